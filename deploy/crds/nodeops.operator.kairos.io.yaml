@@ -97,7 +97,7 @@ spec:
            message: command must name at least a program, for example ["sh", "-c", "uname -a"]
            rule: self.size() > 0 && self[0].trim() != ''
         concurrency:
-         description: "Number of nodes to work on at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. 0 means all nodes at once. If not set: one node at a time if nodes are cordoned, drained or rebooted, otherwise all at once."
+         description: "Number of nodes to work on at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. 0 means all nodes at once. If not set: one node at a time if nodes are cordoned, drained or rebooted, otherwise all at once. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -199,6 +199,7 @@ spec:
          items:
           properties:
            name:
+            description: Name of the referent.
             maxLength: 253
             type: string
           required:
@@ -249,7 +250,7 @@ spec:
          maxItems: 16
          type: array
         maxFailures:
-         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true."
+         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -270,6 +271,7 @@ spec:
          description: "The nodes to run the command on, by their labels. If not set: all nodes."
          properties:
           matchExpressions:
+           description: matchExpressions is a list of label selector requirements.
            items:
             properties:
              key:
@@ -302,6 +304,7 @@ spec:
            additionalProperties:
             maxLength: 63
             type: string
+           description: matchLabels is a map of {key,value} pairs.
            maxProperties: 64
            type: object
          type: object
@@ -353,6 +356,7 @@ spec:
          description: "Requests and limits of the containers that check a node before and after the command. If not set, or {}: as for resources."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -366,10 +370,12 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         rebootOnSuccess:
@@ -380,6 +386,7 @@ spec:
          description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and prove that the command has succeeded. If not set, or {}: as for resources."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -393,10 +400,12 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         rebootTimeoutSeconds:
@@ -409,6 +418,7 @@ spec:
          description: "Requests and limits of the container that runs the command. If not set: it requests nothing, so that full nodes accept it, and has no limit except from a LimitRange of the namespace. With {}, the namespace's defaults apply to requests too."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -422,10 +432,12 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         stopOnFailure:
@@ -494,18 +506,24 @@ spec:
          items:
           properties:
            lastTransitionTime:
+            description: lastTransitionTime is the last time the condition transitioned from one status to another.
             format: date-time
             type: string
            message:
+            description: message is a human readable message indicating details about the transition.
             type: string
            observedGeneration:
+            description: observedGeneration represents the .metadata.generation that the condition was set based upon.
             format: int64
             type: integer
            reason:
+            description: reason contains a programmatic identifier indicating the reason for the condition's last transition.
             type: string
            status:
+            description: status of the condition, one of True, False, Unknown.
             type: string
            type:
+            description: type of condition in CamelCase or in foo.example.com/CamelCase.
             type: string
           required:
            - lastTransitionTime

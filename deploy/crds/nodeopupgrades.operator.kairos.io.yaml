@@ -62,7 +62,7 @@ spec:
        description: The image to upgrade to, the nodes to upgrade, and the precautions to take.
        properties:
         allow:
-         description: Upgrade nodes although the image does not suit them in these points. The message of a node that was refused names the word to write here. Remove it after the upgrade, because it also applies to the next image.
+         description: "Upgrade nodes although the image does not suit them in these points. The message of a node that was refused names the word to write here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull."
          items:
           description: A reason to refuse an image for a node, before anything is changed there.
           enum:
@@ -91,7 +91,7 @@ spec:
          type: object
         concurrency:
          default: 1
-         description: "Number of nodes to upgrade at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. If not set: one node at a time. 0 means all nodes at once. Control-plane nodes are always upgraded one at a time. Defaults to 1."
+         description: "Number of nodes to upgrade at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. If not set: one node at a time. 0 means all nodes at once. Control-plane nodes are always upgraded one at a time. The type is integer or string. Defaults to 1."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -212,6 +212,7 @@ spec:
          items:
           properties:
            name:
+            description: Name of the referent.
             maxLength: 253
             type: string
           required:
@@ -255,7 +256,7 @@ spec:
          maxItems: 16
          type: array
         maxFailures:
-         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true."
+         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -270,6 +271,7 @@ spec:
          description: "The nodes to upgrade, by their labels. If not set: all nodes. Nodes that do not run Kairos are skipped."
          properties:
           matchExpressions:
+           description: matchExpressions is a list of label selector requirements.
            items:
             properties:
              key:
@@ -302,6 +304,7 @@ spec:
            additionalProperties:
             maxLength: 63
             type: string
+           description: matchLabels is a map of {key,value} pairs.
            maxProperties: 64
            type: object
          type: object
@@ -318,6 +321,7 @@ spec:
          description: "Requests and limits of the containers that check a node before and after the command. If not set, or {}: as for resources."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -331,16 +335,19 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         rebootResources:
          description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and prove that the command has succeeded. If not set, or {}: as for resources."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -354,10 +361,12 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         rebootTimeoutSeconds:
@@ -370,6 +379,7 @@ spec:
          description: "Requests and limits of the container that runs the command. If not set: it requests nothing, so that full nodes accept it, and has no limit except from a LimitRange of the namespace. With {}, the namespace's defaults apply to requests too."
          properties:
           claims:
+           description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
            items:
             properties:
              name:
@@ -383,10 +393,12 @@ spec:
           limits:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Limits describes the maximum amount of compute resources allowed.
            type: object
           requests:
            additionalProperties:
             x-kubernetes-int-or-string: true
+           description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
         stopOnFailure:
@@ -443,18 +455,24 @@ spec:
          items:
           properties:
            lastTransitionTime:
+            description: lastTransitionTime is the last time the condition transitioned from one status to another.
             format: date-time
             type: string
            message:
+            description: message is a human readable message indicating details about the transition.
             type: string
            observedGeneration:
+            description: observedGeneration represents the .metadata.generation that the condition was set based upon.
             format: int64
             type: integer
            reason:
+            description: reason contains a programmatic identifier indicating the reason for the condition's last transition.
             type: string
            status:
+            description: status of the condition, one of True, False, Unknown.
             type: string
            type:
+            description: type of condition in CamelCase or in foo.example.com/CamelCase.
             type: string
           required:
            - lastTransitionTime

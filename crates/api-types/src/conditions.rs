@@ -13,6 +13,8 @@ pub mod types {
     pub const BUILT: &str = "Built";
     /// True when every exporter of an OSArtifact has succeeded.
     pub const EXPORTED: &str = "Exported";
+    /// True when an OSArtifact is in phase Ready or Error.
+    pub const FINISHED: &str = "Finished";
     /// True when an OSArtifact is built and exported, or a NodeOp or NodeOpUpgrade has succeeded.
     pub const READY: &str = "Ready";
     /// True while a NodeOp or NodeOpUpgrade goes on or waits. Otherwise the condition is absent.

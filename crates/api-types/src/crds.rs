@@ -15,7 +15,9 @@ pub fn all() -> Vec<CustomResourceDefinition> {
     let mut all = described();
     for crd in &mut all {
         each_schema(crd, replace_entry_schema);
+        each_schema(crd, |schema| visit(schema, &mut state_values));
         each_schema(crd, |schema| visit(schema, &mut state_default));
+        each_schema(crd, |schema| visit(schema, &mut show_summary));
     }
     all
 }
@@ -44,6 +46,31 @@ fn replace_entry_schema(schema: &mut JSONSchemaProps) {
     for (name, field) in entry.properties.iter().flatten() {
         let words = field.description.as_deref().unwrap_or_default();
         description.extend(["\n\n", name, ": ", words]);
+    }
+}
+
+/// Adds to a field's description what `kubectl explain` omits: it shows the type of an
+/// int-or-string field as `<Object>`, and no enum values for the items of a list.
+fn state_values(schema: &mut JSONSchemaProps) {
+    let Some(description) = &mut schema.description else {
+        return;
+    };
+    if schema.x_kubernetes_int_or_string == Some(true) {
+        description.push_str(" The type is integer or string.");
+    }
+    if let Some(JSONSchemaPropsOrArray::Schema(item)) = &schema.items
+        && let Some(values) = &item.enum_
+    {
+        let values: Vec<&str> = values.iter().filter_map(|value| value.0.as_str()).collect();
+        description.extend([" Allowed values: ", &values.join(", "), "."]);
+    }
+}
+
+/// Describes a field of an embedded Kubernetes type by its summary. The reference documentation
+/// leaves these fields out, so [`described`] has the summary only as the title.
+fn show_summary(schema: &mut JSONSchemaProps) {
+    if schema.description.is_none() {
+        schema.description = schema.title.take();
     }
 }
 

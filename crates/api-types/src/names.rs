@@ -49,13 +49,13 @@ pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
 /// reboots the node. New.
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
 
-/// Annotation on a NodeOpUpgrade, set by people: any new value lets the nodes that did not succeed try
-/// again. New.
+/// Annotation on a NodeOpUpgrade, set by people: any new value lets the nodes that did not succeed
+/// try again. New.
 pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 
-/// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place. It
-/// begins no node and permits no reboot any more, ends as soon as it can, and leaves its cordons for
-/// the new NodeOp. New.
+/// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place.
+/// It begins no node and permits no reboot any more, ends as soon as it can, and leaves its cordons
+/// for the new NodeOp. New.
 pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
 
 /// Annotation on a Node, set by people: with [`VALUE_TRUE`], the node belongs to the control plane,
@@ -84,6 +84,10 @@ pub const ANNOTATION_RETAIN: &str = "build.kairos.io/retain";
 
 /// Annotation on a retained volume claim: the uid of its OSArtifact. New.
 pub const ANNOTATION_ARTIFACT_UID: &str = "build.kairos.io/artifact-uid";
+
+/// Annotation on the claim of an OSArtifact: a hash of the `spec.volume` that it was created from.
+/// New.
+pub const ANNOTATION_VOLUME_HASH: &str = "build.kairos.io/volume-hash";
 
 /// Beginning of the names of Pods that only read the files of an OSArtifact.
 pub const DOWNLOAD_POD: &str = "kairos-download-";

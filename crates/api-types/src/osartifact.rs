@@ -23,12 +23,14 @@ pub use pod::{NameOverride, StepResources};
 pub use schema::{NO_FORMAT, NO_SOURCE};
 pub use source::{Architecture, SecretKeySelector, VolumeBindings};
 pub use status::{
-    ArtifactFile, ArtifactPhase, ExporterPhase, ExporterStatus, OSArtifactStatus, StepStatus,
+    ArtifactFile, ArtifactPhase, BuildWarning, ExporterPhase, ExporterStatus, OSArtifactStatus,
+    StepStatus, WarningReason,
 };
 pub use volume::claim_name;
 
 /// The image to build from, the files to build, and where to put them. Use the fields image and
-/// artifacts. Older forms of these fields still work, but not together with image or artifacts.
+/// artifacts. The legacy top-level fields still work, but cannot be combined with image or
+/// artifacts.
 #[derive(CustomResource, KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[kube(
@@ -59,7 +61,7 @@ pub use volume::claim_name;
     validation = Rule::new(schema::ONE_FORM).message(
         "older fields cannot be combined with image and artifacts; write imageName as image.ref, baseImageName as image.buildOptions.baseImage, baseImageDockerfile as image.ociSpec.ref, and the others below artifacts"
     ),
-    validation = Rule::new(artifacts::some_file()).message(NO_FORMAT),
+    validation = Rule::new(artifacts::format_rule()).message(NO_FORMAT),
     validation = Rule::new(
         "!has(self.volumeBindings) || [self.volumeBindings.?buildContext, self.volumeBindings.?overlayISO, self.volumeBindings.?overlayRootfs].all(binding, !binding.hasValue() || (has(self.volumes) && self.volumes.exists(volume, volume.name == binding.value())))"
     ).message(
@@ -75,29 +77,30 @@ pub struct OSArtifactSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifacts: Option<ArtifactsSpec>,
 
-    /// Secrets in the OSArtifact's namespace for pulling images.
+    /// Image pull Secrets in the OSArtifact's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::image_pull_secrets")]
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
-    /// Jobs that run when the files are built. Each has a volume "artifacts" with the files, which
-    /// its containers can mount.
+    /// Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a
+    /// read-only volume named "artifacts" with the files, which its containers can mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<JobSpec>>")]
     pub exporters: Option<Vec<JobSpec>>,
 
-    /// The volume claim for the built files. If not set: 10Gi, ReadWriteOnce, of the default
-    /// storage class. An existing claim stays as it is when this changes.
+    /// Spec of the PersistentVolumeClaim NAME-artifacts, which holds the built files. If not set:
+    /// 10Gi, ReadWriteOnce, of the default StorageClass. An edit replaces a claim that was never
+    /// bound. A bound claim is left unchanged, and status.warnings says so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::embedded::<PersistentVolumeClaimSpec>")]
     pub volume: Option<PersistentVolumeClaimSpec>,
 
-    /// Further volumes for importers and the build.
+    /// Additional volumes for importers and the build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::volumes")]
     pub volumes: Option<Vec<Volume>>,
 
-    /// Containers that run one after the other before the build, to fill volumes.
+    /// Init containers that run before the build, to populate volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<Container>>")]
     pub importers: Option<Vec<Container>>,
@@ -131,8 +134,8 @@ pub struct OSArtifactSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<StepResources>,
 
-    /// Seconds that the builder Pod may run before the build fails. If not set, only waiting has a
-    /// limit, which the controller is configured with.
+    /// Seconds that the builder Pod may run before the build fails. If not set, a running step has
+    /// no timeout; a Pod that cannot make progress fails at the controller's progress deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 2_147_483_647))]
     pub active_deadline_seconds: Option<i64>,
@@ -142,61 +145,68 @@ pub struct OSArtifactSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name_override: Option<NameOverride>,
 
-    /// Older form of image.ref. Together with baseImageName or baseImageDockerfile: the name of the
-    /// image that is built from them.
+    /// The container image to build from or, together with baseImageName or baseImageDockerfile,
+    /// the name of the image that is built from them. Legacy form of image.ref.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub image_name: Option<String>,
 
-    /// Older form of image.buildOptions.baseImage: an image to convert to a Kairos image. Not used
-    /// if baseImageDockerfile is set.
+    /// An image to convert to a Kairos image. Ignored if baseImageDockerfile is set. Legacy form of
+    /// image.buildOptions.baseImage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub base_image_name: Option<String>,
 
-    /// Older form of image.ociSpec.ref: a Dockerfile in a Secret. The default key is "Dockerfile".
+    /// A Secret with the Dockerfile to build. The default key is "Dockerfile". Legacy form of
+    /// image.ociSpec.ref.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_image_dockerfile: Option<SecretKeySelector>,
 
-    /// Older form of image.ociSpec.templateValues.
+    /// Values for the Dockerfile template, which take precedence over those in
+    /// dockerfileTemplateValuesFrom. Legacy form of image.ociSpec.templateValues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dockerfile_template_values: Option<BTreeMap<String, String>>,
 
-    /// Older form of image.ociSpec.templateValuesFrom.
+    /// A Secret whose entries are values for the Dockerfile template. Legacy form of
+    /// image.ociSpec.templateValuesFrom.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dockerfile_template_values_from: Option<SecretKeySelector>,
 
-    /// Older form of image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and
+    /// The volumes in spec.volumes that hold the build context and the overlays. Legacy form of
+    /// image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and
     /// artifacts.overlayRootfsVolume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_bindings: Option<VolumeBindings>,
 
-    /// Older form of artifacts.iso.
+    /// Build an ISO: NAME.iso. Legacy form of artifacts.iso.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub iso: bool,
 
-    /// Older form of artifacts.cloudImage.
+    /// Build a raw disk image: NAME.raw. Legacy form of artifacts.cloudImage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cloud_image: bool,
 
-    /// Older form of artifacts.diskSize.
+    /// Size of the disk images: a whole number of MiB, or a number with a unit such as "10Gi". If
+    /// not set: as small as possible. Legacy form of artifacts.diskSize.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
 
-    /// Older form of artifacts.azureImage.
+    /// Build a disk image for Azure: NAME.vhd. Legacy form of artifacts.azureImage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub azure_image: bool,
 
-    /// Older form of artifacts.gceImage.
+    /// Build a disk image for Google Cloud: NAME.gce.tar.gz. Legacy form of artifacts.gceImage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gce_image: bool,
 
-    /// Older form of artifacts.netboot.
+    /// Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs. Legacy form of
+    /// artifacts.netboot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub netboot: bool,
 
-    /// Older form of artifacts.netbootURL.
+    /// URL from which machines download the files for network boot. If set, the iPXE script
+    /// NAME.ipxe is built too. Legacy form of artifacts.netbootURL.
     #[serde(
         rename = "netbootURL",
         default,
@@ -205,28 +215,33 @@ pub struct OSArtifactSpec {
     #[schemars(length(max = 2048))]
     pub netboot_url: Option<String>,
 
-    /// Older form of artifacts.arch.
+    /// CPU architecture of the images: amd64 or arm64. If not set: that of the node that builds.
+    /// Legacy form of artifacts.arch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Architecture")]
     pub arch: Option<Architecture>,
 
-    /// Older form of artifacts.cloudConfigRef.
+    /// A Secret with the cloud config to include in the images. The default key is
+    /// "cloud-config.yaml". Legacy form of artifacts.cloudConfigRef.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud_config_ref: Option<SecretKeySelector>,
 
-    /// Older form of artifacts.grubConfig.
+    /// A grub.cfg that replaces the ISO's default. Legacy form of artifacts.grubConfig.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grub_config: Option<String>,
 
-    /// Older form of artifacts.osRelease.
+    /// Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID.
+    /// Legacy form of artifacts.osRelease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_release: Option<String>,
 
-    /// Older form of artifacts.kairosRelease.
+    /// Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the
+    /// KAIROS_VERSION. Legacy form of artifacts.kairosRelease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kairos_release: Option<String>,
 
-    /// Older form of artifacts.bundles.
+    /// Images of bundles whose files are copied over the root file system. Legacy form of
+    /// artifacts.bundles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bundles: Option<Vec<String>>,
 }

@@ -1,5 +1,6 @@
-//! Schemas of embedded Kubernetes types. Descriptions would make a CRD too large for client-side
-//! `kubectl apply`, and without limits the API server refuses CEL rules as too expensive.
+//! Schemas of embedded Kubernetes types. Their full descriptions would make a CRD too large for
+//! client-side `kubectl apply`, and without limits the API server rejects CEL rules as too
+//! expensive.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +12,36 @@ use serde_json::{Value, json};
 
 pub(crate) mod edit;
 
-/// Returns the schema of an embedded Kubernetes type without descriptions.
+/// Returns the schema of an embedded Kubernetes type without descriptions. Its direct fields keep
+/// their first sentence as the `title`; one more level would make the OSArtifact CRD too large.
 pub(crate) fn embedded<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = generator.subschema_for::<T>().to_value();
+    summarize(&mut schema);
     shorten(&mut schema);
     Schema::try_from(schema).unwrap_or_default()
+}
+
+/// Sets the `title` of each direct field to the first sentence of its description.
+fn summarize(schema: &mut Value) {
+    if let Some(items) = schema.get_mut("items") {
+        return summarize(items);
+    }
+    let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
+    for field in fields.into_iter().flat_map(|fields| fields.values_mut()) {
+        if let Some(description) = field["description"].as_str() {
+            field["title"] = first_sentence(description).into();
+        }
+    }
+}
+
+fn first_sentence(description: &str) -> &str {
+    let paragraph = description.split("\n\n").next().unwrap_or_default();
+    let mut ends = paragraph
+        .match_indices(". ")
+        .map(|(end, _)| &paragraph[..=end]);
+    let is_abbreviation = |text: &&str| text.ends_with("e.g.") || text.ends_with("i.e.");
+    ends.find(|text| !is_abbreviation(text))
+        .unwrap_or(paragraph)
 }
 
 /// Removes the keyword `description` at any depth, but not properties with this name. Lists the

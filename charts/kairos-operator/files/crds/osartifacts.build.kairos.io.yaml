@@ -46,10 +46,10 @@ spec:
      description: An OSArtifact builds bootable images (ISO, disk images, network boot files) from a container image, and hands them to exporters.
      properties:
       spec:
-       description: The image to build from, the files to build, and where to put them. Use the fields image and artifacts. Older forms of these fields still work, but not together with image or artifacts.
+       description: The image to build from, the files to build, and where to put them. Use the fields image and artifacts. The legacy top-level fields still work, but cannot be combined with image or artifacts.
        properties:
         activeDeadlineSeconds:
-         description: Seconds that the builder Pod may run before the build fails. If not set, only waiting has a limit, which the controller is configured with.
+         description: Seconds that the builder Pod may run before the build fails. If not set, a running step has no timeout; a Pod that cannot make progress fails at the controller's progress deadline.
          format: int64
          maximum: 2147483647.0
          minimum: 1.0
@@ -58,6 +58,7 @@ spec:
          description: Nodes that may build or are preferred. It has no effect if the controller is configured with an affinity.
          properties:
           nodeAffinity:
+           description: Describes node affinity scheduling rules for the pod.
            properties:
             preferredDuringSchedulingIgnoredDuringExecution:
              items:
@@ -149,6 +150,7 @@ spec:
              type: object
            type: object
           podAffinity:
+           description: Describes pod affinity scheduling rules (e.g. co-locate this pod in the same node, zone, etc.
            properties:
             preferredDuringSchedulingIgnoredDuringExecution:
              items:
@@ -295,6 +297,7 @@ spec:
              type: array
            type: object
           podAntiAffinity:
+           description: Describes pod anti-affinity scheduling rules (e.g. avoid putting this pod in the same node, zone, etc.
            properties:
             preferredDuringSchedulingIgnoredDuringExecution:
              items:
@@ -442,7 +445,7 @@ spec:
            type: object
          type: object
         arch:
-         description: Older form of artifacts.arch.
+         description: "CPU architecture of the images: amd64 or arm64. If not set: that of the node that builds. Legacy form of artifacts.arch."
          enum:
           - amd64
           - arm64
@@ -451,7 +454,7 @@ spec:
          description: The files to build from the image. Without a format, only the image is built.
          properties:
           arch:
-           description: "Architecture of the images: amd64 or arm64. If not set: the architecture of the node that builds."
+           description: "CPU architecture of the images: amd64 or arm64. If not set: the architecture of the node that builds."
            enum:
             - amd64
             - arm64
@@ -505,7 +508,7 @@ spec:
            description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs."
            type: boolean
           netbootURL:
-           description: URL at which machines find the files for network boot. If set, the iPXE script NAME.ipxe is built too.
+           description: URL from which machines download the files for network boot. If set, the iPXE script NAME.ipxe is built too.
            maxLength: 2048
            type: string
           osRelease:
@@ -520,10 +523,10 @@ spec:
            maxLength: 63
            type: string
           qcow2:
-           description: "Build a disk image for QEMU: NAME.qcow2. It is the raw disk image without the parts that are empty. nameOverride.cloudImage and resources.cloudImage apply to it too."
+           description: "Build a disk image for QEMU: NAME.qcow2. It is the raw disk image without its empty blocks. nameOverride.cloudImage and resources.cloudImage apply to it too."
            type: boolean
           rootfsVolume:
-           description: Name of a volume in spec.volumes in which the root file system is unpacked, instead of the node's disk. Each build first empties the folder "rootfs" of this volume.
+           description: Name of a volume in spec.volumes that holds the unpacked root file system and the build's temporary files, instead of the node's disk. Each build first empties the directories "rootfs" and "kairos-scratch" of this volume.
            maxLength: 63
            type: string
           uki:
@@ -533,7 +536,7 @@ spec:
              description: "Build a container image, for upgrades: NAME-uki.tar."
              type: boolean
             efi:
-             description: "Build a folder with the EFI files: NAME-uki."
+             description: "Build a directory with the EFI files: NAME-uki."
              type: boolean
             iso:
              description: "Build an ISO: NAME-uki.iso."
@@ -544,15 +547,15 @@ spec:
              type: string
            type: object
           volume:
-           description: "Name of a volume in spec.volumes for the built files. If not set: the volume claim NAME-artifacts, which is created for them."
+           description: "Name of a volume in spec.volumes for the built files. If not set: the PersistentVolumeClaim NAME-artifacts, which is created for them."
            maxLength: 63
            type: string
          type: object
         azureImage:
-         description: Older form of artifacts.azureImage.
+         description: "Build a disk image for Azure: NAME.vhd. Legacy form of artifacts.azureImage."
          type: boolean
         baseImageDockerfile:
-         description: "Older form of image.ociSpec.ref: a Dockerfile in a Secret. The default key is \"Dockerfile\"."
+         description: A Secret with the Dockerfile to build. The default key is "Dockerfile". Legacy form of image.ociSpec.ref.
          properties:
           key:
            description: The key in the Secret.
@@ -566,16 +569,16 @@ spec:
           - name
          type: object
         baseImageName:
-         description: "Older form of image.buildOptions.baseImage: an image to convert to a Kairos image. Not used if baseImageDockerfile is set."
+         description: An image to convert to a Kairos image. Ignored if baseImageDockerfile is set. Legacy form of image.buildOptions.baseImage.
          maxLength: 1024
          type: string
         bundles:
-         description: Older form of artifacts.bundles.
+         description: Images of bundles whose files are copied over the root file system. Legacy form of artifacts.bundles.
          items:
           type: string
          type: array
         cloudConfigRef:
-         description: Older form of artifacts.cloudConfigRef.
+         description: A Secret with the cloud config to include in the images. The default key is "cloud-config.yaml". Legacy form of artifacts.cloudConfigRef.
          properties:
           key:
            description: The key in the Secret.
@@ -589,10 +592,10 @@ spec:
           - name
          type: object
         cloudImage:
-         description: Older form of artifacts.cloudImage.
+         description: "Build a raw disk image: NAME.raw. Legacy form of artifacts.cloudImage."
          type: boolean
         diskSize:
-         description: Older form of artifacts.diskSize.
+         description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10Gi\". If not set: as small as possible. Legacy form of artifacts.diskSize."
          maxLength: 32
          type: string
          x-kubernetes-validations:
@@ -602,10 +605,10 @@ spec:
         dockerfileTemplateValues:
          additionalProperties:
           type: string
-         description: Older form of image.ociSpec.templateValues.
+         description: Values for the Dockerfile template, which take precedence over those in dockerfileTemplateValuesFrom. Legacy form of image.ociSpec.templateValues.
          type: object
         dockerfileTemplateValuesFrom:
-         description: Older form of image.ociSpec.templateValuesFrom.
+         description: A Secret whose entries are values for the Dockerfile template. Legacy form of image.ociSpec.templateValuesFrom.
          properties:
           key:
            description: The key in the Secret.
@@ -619,34 +622,44 @@ spec:
           - name
          type: object
         exporters:
-         description: Jobs that run when the files are built. Each has a volume "artifacts" with the files, which its containers can mount.
+         description: Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a read-only volume named "artifacts" with the files, which its containers can mount.
          items:
           properties:
            activeDeadlineSeconds:
+            description: Specifies the duration in seconds relative to the startTime that the job may be continuously active before the system tries to terminate it; value must be positive integer.
             format: int64
             type: integer
            backoffLimit:
+            description: Specifies the number of retries before marking this job failed.
             format: int32
             type: integer
            backoffLimitPerIndex:
+            description: Specifies the limit for the number of retries within an index before marking this index as failed.
             format: int32
             type: integer
            completionMode:
+            description: completionMode specifies how Pod completions are tracked.
             type: string
            completions:
+            description: Specifies the desired number of successfully finished pods the job should be run with.
             format: int32
             type: integer
            managedBy:
+            description: ManagedBy field indicates the controller that manages a Job.
             type: string
            manualSelector:
+            description: manualSelector controls generation of pod labels and pod selectors.
             type: boolean
            maxFailedIndexes:
+            description: Specifies the maximal number of failed indexes before marking the Job as failed, when backoffLimitPerIndex is set.
             format: int32
             type: integer
            parallelism:
+            description: Specifies the maximum desired number of pods the job should run at any given time.
             format: int32
             type: integer
            podFailurePolicy:
+            description: Specifies the policy of handling failed pods.
             properties:
              rules:
               items:
@@ -687,8 +700,10 @@ spec:
              - rules
             type: object
            podReplacementPolicy:
+            description: podReplacementPolicy specifies when to create replacement Pods.
             type: string
            scheduling:
+            description: scheduling defines the Workload-aware Scheduling configuration for this Job.
             properties:
              disruptionMode:
               properties:
@@ -735,6 +750,7 @@ spec:
               type: object
             type: object
            selector:
+            description: A label query over pods that should match the pod count.
             properties:
              matchExpressions:
               items:
@@ -758,6 +774,7 @@ spec:
               type: object
             type: object
            successPolicy:
+            description: successPolicy specifies the policy when the Job can be declared as succeeded.
             properties:
              rules:
               items:
@@ -773,8 +790,10 @@ spec:
              - rules
             type: object
            suspend:
+            description: suspend specifies whether the Job controller should create Pods or not.
             type: boolean
            template:
+            description: Describes the pod that will be created when executing a job.
             properties:
              metadata:
               properties:
@@ -4299,6 +4318,7 @@ spec:
               type: object
             type: object
            ttlSecondsAfterFinished:
+            description: ttlSecondsAfterFinished limits the lifetime of a Job that has finished execution (either Complete or Failed).
             format: int32
             type: integer
           required:
@@ -4306,10 +4326,10 @@ spec:
           type: object
          type: array
         gceImage:
-         description: Older form of artifacts.gceImage.
+         description: "Build a disk image for Google Cloud: NAME.gce.tar.gz. Legacy form of artifacts.gceImage."
          type: boolean
         grubConfig:
-         description: Older form of artifacts.grubConfig.
+         description: A grub.cfg that replaces the ISO's default. Legacy form of artifacts.grubConfig.
          type: string
         image:
          description: "The container image to build from: an existing image, or how to build it."
@@ -4319,10 +4339,13 @@ spec:
            items:
             properties:
              name:
+              description: Name of the environment variable.
               type: string
              value:
+              description: Variable references $(VAR_NAME) are expanded using the previously defined environment variables in the container and any service environment variables.
               type: string
              valueFrom:
+              description: Source for the environment variable's value.
               properties:
                configMapKeyRef:
                 properties:
@@ -4396,7 +4419,7 @@ spec:
              maxLength: 253
              type: string
             repository:
-             description: The path in the registry, such as "edge/debian".
+             description: The repository in the registry, such as "edge/debian".
              maxLength: 255
              type: string
             tag:
@@ -4416,7 +4439,7 @@ spec:
              maxLength: 1024
              type: string
             fips:
-             description: Use cryptography that FIPS 140 approves.
+             description: Use FIPS 140 approved cryptography.
              type: boolean
             kairosInitImage:
              description: "The image with kairos-init. If not set: the controller's default."
@@ -4435,7 +4458,7 @@ spec:
              maxLength: 128
              type: string
             trustedBoot:
-             description: Build a system for Trusted Boot. It starts only from the signed images in artifacts.uki.
+             description: Build a system for Trusted Boot. It boots only from the signed images in artifacts.uki.
              type: boolean
             version:
              description: The version of the new system, such as "v3.6.0". "latest" means the controller's default.
@@ -4445,11 +4468,11 @@ spec:
             - version
            type: object
           caCertificatesVolume:
-           description: Name of a volume in spec.volumes with further CA certificates to trust for registries.
+           description: Name of a volume in spec.volumes with additional CA certificates to trust for registries.
            maxLength: 63
            type: string
           imageCredentialsSecretRef:
-           description: A Secret with the login of a registry, for pulling and pushing. It takes precedence over imagePullSecrets. The default key is ".dockerconfigjson".
+           description: A Secret with registry credentials, for pulling and pushing. It takes precedence over imagePullSecrets. The default key is ".dockerconfigjson".
            properties:
             key:
              description: The key in the Secret.
@@ -4466,7 +4489,7 @@ spec:
            description: "Your own Dockerfile. Together with buildOptions it has no FROM: its instructions run on the base image, before the base image is converted to a Kairos image."
            properties:
             buildContextVolume:
-             description: Name of a volume in spec.volumes with the folder from which COPY and ADD read.
+             description: Name of a volume in spec.volumes with the build context, from which COPY and ADD read.
              maxLength: 63
              type: string
             ref:
@@ -4517,19 +4540,20 @@ spec:
            maxLength: 1024
            type: string
           storageVolume:
-           description: Name of a volume in spec.volumes in which the tool that builds images keeps them, instead of the node's disk. Each build first empties the folder "containers" of this volume.
+           description: Name of a volume in spec.volumes for buildah's image storage, instead of the node's disk. Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Each build first empties the directories "containers" and "kairos-scratch" of this volume.
            maxLength: 63
            type: string
          type: object
         imageName:
-         description: "Older form of image.ref. Together with baseImageName or baseImageDockerfile: the name of the image that is built from them."
+         description: The container image to build from or, together with baseImageName or baseImageDockerfile, the name of the image that is built from them. Legacy form of image.ref.
          maxLength: 1024
          type: string
         imagePullSecrets:
-         description: Secrets in the OSArtifact's namespace for pulling images.
+         description: Image pull Secrets in the OSArtifact's namespace.
          items:
           properties:
            name:
+            description: Name of the referent.
             maxLength: 253
             type: string
           required:
@@ -4538,18 +4562,21 @@ spec:
          maxItems: 64
          type: array
         importers:
-         description: Containers that run one after the other before the build, to fill volumes.
+         description: Init containers that run before the build, to populate volumes.
          items:
           properties:
            args:
+            description: Arguments to the entrypoint.
             items:
              type: string
             type: array
            command:
+            description: Entrypoint array.
             items:
              type: string
             type: array
            env:
+            description: List of environment variables to set in the container.
             items:
              properties:
               name:
@@ -4623,6 +4650,7 @@ spec:
              type: object
             type: array
            envFrom:
+            description: List of sources to populate environment variables in the container.
             items:
              properties:
               configMapRef:
@@ -4648,10 +4676,13 @@ spec:
              type: object
             type: array
            image:
+            description: Container image name.
             type: string
            imagePullPolicy:
+            description: Image pull policy.
             type: string
            lifecycle:
+            description: Actions that the management system should take in response to container lifecycle events.
             properties:
              postStart:
               properties:
@@ -4765,6 +4796,7 @@ spec:
               type: string
             type: object
            livenessProbe:
+            description: Periodic probe of container liveness.
             properties:
              exec:
               properties:
@@ -4841,8 +4873,10 @@ spec:
               type: integer
             type: object
            name:
+            description: Name of the container specified as a DNS_LABEL.
             type: string
            ports:
+            description: List of ports to expose from the container.
             items:
              properties:
               containerPort:
@@ -4862,6 +4896,7 @@ spec:
              type: object
             type: array
            readinessProbe:
+            description: Periodic probe of container service readiness.
             properties:
              exec:
               properties:
@@ -4938,6 +4973,7 @@ spec:
               type: integer
             type: object
            resizePolicy:
+            description: Resources resize policy for the container.
             items:
              properties:
               resourceName:
@@ -4950,6 +4986,7 @@ spec:
              type: object
             type: array
            resources:
+            description: Compute Resources required by this container.
             properties:
              claims:
               items:
@@ -4972,8 +5009,10 @@ spec:
               type: object
             type: object
            restartPolicy:
+            description: RestartPolicy defines the restart behavior of individual containers in a pod.
             type: string
            restartPolicyRules:
+            description: Represents a list of rules to be checked to determine if the container should be restarted on exit.
             items:
              properties:
               action:
@@ -4995,6 +5034,7 @@ spec:
              type: object
             type: array
            securityContext:
+            description: SecurityContext defines the security options the container should be run with.
             properties:
              allowPrivilegeEscalation:
               type: boolean
@@ -5065,6 +5105,7 @@ spec:
               type: object
             type: object
            startupProbe:
+            description: StartupProbe indicates that the Pod has successfully initialized.
             properties:
              exec:
               properties:
@@ -5141,16 +5182,22 @@ spec:
               type: integer
             type: object
            stdin:
+            description: Whether this container should allocate a buffer for stdin in the container runtime.
             type: boolean
            stdinOnce:
+            description: Whether the container runtime should close the stdin channel after it has been opened by a single attach.
             type: boolean
            terminationMessagePath:
+            description: "Optional: Path at which the file to which the container's termination message will be written is mounted into the container's filesystem."
             type: string
            terminationMessagePolicy:
+            description: Indicate how the termination message should be populated.
             type: string
            tty:
+            description: Whether this container should allocate a TTY for itself, also requires 'stdin' to be true.
             type: boolean
            volumeDevices:
+            description: volumeDevices is the list of block devices to be used by the container.
             items:
              properties:
               devicePath:
@@ -5163,6 +5210,7 @@ spec:
              type: object
             type: array
            volumeMounts:
+            description: Pod volumes to mount into the container's filesystem.
             items:
              properties:
               bindMountOptions:
@@ -5189,16 +5237,17 @@ spec:
              type: object
             type: array
            workingDir:
+            description: Container's working directory.
             type: string
           required:
            - name
           type: object
          type: array
         iso:
-         description: Older form of artifacts.iso.
+         description: "Build an ISO: NAME.iso. Legacy form of artifacts.iso."
          type: boolean
         kairosRelease:
-         description: Older form of artifacts.kairosRelease.
+         description: "Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the KAIROS_VERSION. Legacy form of artifacts.kairosRelease."
          type: string
         nameOverride:
          description: "Names of the built files without their extension, by format. If not set: the name of the OSArtifact."
@@ -5253,10 +5302,10 @@ spec:
              rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
          type: object
         netboot:
-         description: Older form of artifacts.netboot.
+         description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs. Legacy form of artifacts.netboot."
          type: boolean
         netbootURL:
-         description: Older form of artifacts.netbootURL.
+         description: URL from which machines download the files for network boot. If set, the iPXE script NAME.ipxe is built too. Legacy form of artifacts.netbootURL.
          maxLength: 2048
          type: string
         nodeSelector:
@@ -5265,7 +5314,7 @@ spec:
          description: Labels of the nodes that may build, in addition to the labels that the controller is configured with, which take precedence.
          type: object
         osRelease:
-         description: Older form of artifacts.osRelease.
+         description: "Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID. Legacy form of artifacts.osRelease."
          type: string
         podAnnotations:
          additionalProperties:
@@ -5284,6 +5333,7 @@ spec:
            description: Resources of the step that builds the disk image, if cloudImage is not set.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5297,16 +5347,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           buildah:
            description: Resources of the steps that build, convert and push an image.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5320,16 +5373,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           cloudImage:
            description: Resources of the step that builds the disk image.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5343,16 +5399,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           gceImage:
            description: Resources of the step that builds the disk image, if cloudImage and azureImage are not set.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5366,16 +5425,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           imageExtractor:
            description: Resources of the steps that unpack an image to the root file system.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5389,16 +5451,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           iso:
            description: Resources of the step that builds the ISO.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5412,16 +5477,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           netboot:
            description: Resources of the step that builds the files for network boot.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5435,16 +5503,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           pod:
            description: Resources of the whole Pod, in clusters that support Pod-level resources.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5458,16 +5529,19 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
           uki:
            description: Resources of the step that builds signed images.
            properties:
             claims:
+             description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
              items:
               properties:
                name:
@@ -5481,10 +5555,12 @@ spec:
             limits:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Limits describes the maximum amount of compute resources allowed.
              type: object
             requests:
              additionalProperties:
               x-kubernetes-int-or-string: true
+             description: Requests describes the minimum amount of compute resources required.
              type: object
            type: object
          type: object
@@ -5493,26 +5569,33 @@ spec:
          items:
           properties:
            effect:
+            description: Effect indicates the taint effect to match.
             type: string
            key:
+            description: Key is the taint key that the toleration applies to.
             type: string
            operator:
+            description: Operator represents a key's relationship to the value.
             type: string
            tolerationSeconds:
+            description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint.
             format: int64
             type: integer
            value:
+            description: Value is the taint value the toleration matches to.
             type: string
           type: object
          type: array
         volume:
-         description: "The volume claim for the built files. If not set: 10Gi, ReadWriteOnce, of the default storage class. An existing claim stays as it is when this changes."
+         description: "Spec of the PersistentVolumeClaim NAME-artifacts, which holds the built files. If not set: 10Gi, ReadWriteOnce, of the default StorageClass. An edit replaces a claim that was never bound. A bound claim is left unchanged, and status.warnings says so."
          properties:
           accessModes:
+           description: accessModes contains the desired access modes the volume should have.
            items:
             type: string
            type: array
           dataSource:
+           description: "dataSource field can be used to specify either: * An existing VolumeSnapshot object (snapshot.storage.k8s.io/VolumeSnapshot) * An existing PVC (PersistentVolumeClaim) If the provisioner or an external controller can support the specified data source, it will create a new volume based on the contents of the specified data source."
            properties:
             apiGroup:
              type: string
@@ -5525,6 +5608,7 @@ spec:
             - name
            type: object
           dataSourceRef:
+           description: dataSourceRef specifies the object from which to populate the volume with data, if a non-empty volume is desired.
            properties:
             apiGroup:
              type: string
@@ -5539,6 +5623,7 @@ spec:
             - name
            type: object
           resources:
+           description: resources represents the minimum resources the volume should have.
            properties:
             limits:
              additionalProperties:
@@ -5550,6 +5635,7 @@ spec:
              type: object
            type: object
           selector:
+           description: selector is a label query over volumes to consider for binding.
            properties:
             matchExpressions:
              items:
@@ -5573,19 +5659,23 @@ spec:
              type: object
            type: object
           storageClassName:
+           description: storageClassName is the name of the StorageClass required by the claim.
            type: string
           volumeAttributesClassName:
+           description: volumeAttributesClassName may be used to set the VolumeAttributesClass used by this claim.
            type: string
           volumeMode:
+           description: volumeMode defines what type of volume is required by the claim.
            type: string
           volumeName:
+           description: volumeName is the binding reference to the PersistentVolume backing this claim.
            type: string
          type: object
         volumeBindings:
-         description: Older form of image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and artifacts.overlayRootfsVolume.
+         description: The volumes in spec.volumes that hold the build context and the overlays. Legacy form of image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and artifacts.overlayRootfsVolume.
          properties:
           buildContext:
-           description: Volume with the folder from which COPY and ADD of the Dockerfile read.
+           description: Volume with the build context, from which COPY and ADD read.
            maxLength: 63
            type: string
           overlayISO:
@@ -5598,10 +5688,11 @@ spec:
            type: string
          type: object
         volumes:
-         description: Further volumes for importers and the build.
+         description: Additional volumes for importers and the build.
          items:
           properties:
            awsElasticBlockStore:
+            description: awsElasticBlockStore represents an AWS Disk resource that is attached to a kubelet's host machine and then exposed to the pod.
             properties:
              fsType:
               type: string
@@ -5616,6 +5707,7 @@ spec:
              - volumeID
             type: object
            azureDisk:
+            description: azureDisk represents an Azure Data Disk mount on the host and bind mount to the pod.
             properties:
              cachingMode:
               type: string
@@ -5634,6 +5726,7 @@ spec:
              - diskURI
             type: object
            azureFile:
+            description: azureFile represents an Azure File Service mount on the host and bind mount to the pod.
             properties:
              readOnly:
               type: boolean
@@ -5646,6 +5739,7 @@ spec:
              - shareName
             type: object
            cephfs:
+            description: cephFS represents a Ceph FS mount on the host that shares a pod's lifetime.
             properties:
              monitors:
               items:
@@ -5670,6 +5764,7 @@ spec:
              - monitors
             type: object
            cinder:
+            description: cinder represents a cinder volume attached and mounted on kubelets host machine.
             properties:
              fsType:
               type: string
@@ -5688,6 +5783,7 @@ spec:
              - volumeID
             type: object
            configMap:
+            description: configMap represents a configMap that should populate this volume
             properties:
              defaultMode:
               format: int32
@@ -5721,6 +5817,7 @@ spec:
              - name
             type: object
            csi:
+            description: csi (Container Storage Interface) represents ephemeral storage that is handled by certain external CSI drivers.
             properties:
              driver:
               type: string
@@ -5743,6 +5840,7 @@ spec:
              - driver
             type: object
            downwardAPI:
+            description: downwardAPI represents downward API about the pod that should populate this volume
             properties:
              defaultMode:
               format: int32
@@ -5787,6 +5885,7 @@ spec:
               type: array
             type: object
            emptyDir:
+            description: emptyDir represents a temporary directory that shares a pod's lifetime.
             properties:
              medium:
               type: string
@@ -5797,6 +5896,7 @@ spec:
               x-kubernetes-int-or-string: true
             type: object
            ephemeral:
+            description: ephemeral represents a volume that is handled by a cluster storage driver.
             properties:
              volumeClaimTemplate:
               properties:
@@ -5904,6 +6004,7 @@ spec:
               type: object
             type: object
            fc:
+            description: fc represents a Fibre Channel resource that is attached to a kubelet's host machine and then exposed to the pod.
             properties:
              fsType:
               type: string
@@ -5922,6 +6023,7 @@ spec:
               type: array
             type: object
            flexVolume:
+            description: flexVolume represents a generic volume resource that is provisioned/attached using an exec based plugin.
             properties:
              driver:
               type: string
@@ -5944,6 +6046,7 @@ spec:
              - driver
             type: object
            flocker:
+            description: flocker represents a Flocker volume attached to a kubelet's host machine.
             properties:
              datasetName:
               type: string
@@ -5951,6 +6054,7 @@ spec:
               type: string
             type: object
            gcePersistentDisk:
+            description: gcePersistentDisk represents a GCE Disk resource that is attached to a kubelet's host machine and then exposed to the pod.
             properties:
              fsType:
               type: string
@@ -5965,6 +6069,7 @@ spec:
              - pdName
             type: object
            gitRepo:
+            description: gitRepo represents a git repository at a particular revision.
             properties:
              directory:
               type: string
@@ -5976,6 +6081,7 @@ spec:
              - repository
             type: object
            glusterfs:
+            description: glusterfs represents a Glusterfs mount on the host that shares a pod's lifetime.
             properties:
              endpoints:
               type: string
@@ -5988,6 +6094,7 @@ spec:
              - path
             type: object
            hostPath:
+            description: hostPath represents a pre-existing file or directory on the host machine that is directly exposed to the container.
             properties:
              path:
               type: string
@@ -5997,6 +6104,7 @@ spec:
              - path
             type: object
            image:
+            description: image represents an OCI object (a container image or artifact) pulled and mounted on the kubelet's host machine.
             properties:
              pullPolicy:
               type: string
@@ -6004,6 +6112,7 @@ spec:
               type: string
             type: object
            iscsi:
+            description: iscsi represents an ISCSI Disk resource that is attached to a kubelet's host machine and then exposed to the pod.
             properties:
              chapAuthDiscovery:
               type: boolean
@@ -6041,9 +6150,11 @@ spec:
              - targetPortal
             type: object
            name:
+            description: name of the volume.
             maxLength: 63
             type: string
            nfs:
+            description: "nfs represents an NFS mount on the host that shares a pod's lifetime More info: https://kubernetes.io/docs/concepts/storage/volumes#nfs"
             properties:
              path:
               type: string
@@ -6056,6 +6167,7 @@ spec:
              - server
             type: object
            persistentVolumeClaim:
+            description: persistentVolumeClaimVolumeSource represents a reference to a PersistentVolumeClaim in the same namespace.
             properties:
              claimName:
               type: string
@@ -6065,6 +6177,7 @@ spec:
              - claimName
             type: object
            photonPersistentDisk:
+            description: photonPersistentDisk represents a PhotonController persistent disk attached and mounted on kubelets host machine.
             properties:
              fsType:
               type: string
@@ -6074,6 +6187,7 @@ spec:
              - pdID
             type: object
            portworxVolume:
+            description: portworxVolume represents a portworx volume attached and mounted on kubelets host machine.
             properties:
              fsType:
               type: string
@@ -6085,6 +6199,7 @@ spec:
              - volumeID
             type: object
            projected:
+            description: projected items for all in one resources secrets, configmaps, and downward API
             properties:
              defaultMode:
               format: int32
@@ -6271,6 +6386,7 @@ spec:
               type: array
             type: object
            quobyte:
+            description: quobyte represents a Quobyte mount on the host that shares a pod's lifetime.
             properties:
              group:
               type: string
@@ -6289,6 +6405,7 @@ spec:
              - volume
             type: object
            rbd:
+            description: rbd represents a Rados Block Device mount on the host that shares a pod's lifetime.
             properties:
              fsType:
               type: string
@@ -6318,6 +6435,7 @@ spec:
              - monitors
             type: object
            scaleIO:
+            description: scaleIO represents a ScaleIO persistent volume attached and mounted on Kubernetes nodes.
             properties:
              fsType:
               type: string
@@ -6350,6 +6468,7 @@ spec:
              - system
             type: object
            secret:
+            description: secret represents a secret that should populate this volume.
             properties:
              defaultMode:
               format: int32
@@ -6381,6 +6500,7 @@ spec:
               type: string
             type: object
            storageos:
+            description: storageOS represents a StorageOS volume attached and mounted on Kubernetes nodes.
             properties:
              fsType:
               type: string
@@ -6399,6 +6519,7 @@ spec:
               type: string
             type: object
            vsphereVolume:
+            description: vsphereVolume represents a vSphere volume attached and mounted on kubelets host machine.
             properties:
              fsType:
               type: string
@@ -6446,43 +6567,55 @@ spec:
           description: A file that was built.
           properties:
            bytes:
-            description: The size of the file, or of all files in the folder, in bytes.
+            description: The size of the file, or of all files in the directory, in bytes.
             format: int64
             type: integer
            file:
-            description: The name of the file in the volume. A folder has a slash at the end.
+            description: The name of the file in the volume. A directory has a slash at the end.
             type: string
            kind:
             description: "The output to which the file belongs: image, or a field of spec.nameOverride such as iso."
             type: string
            sha256:
-            description: "The SHA-256 checksum of the file in hexadecimal. For a folder: of what sha256sum prints for its files, sorted by their paths."
+            description: "The SHA-256 checksum of the file in hexadecimal. For a directory: of what sha256sum prints for its files, sorted by their paths."
             type: string
           type: object
          type: array
         builderNode:
-         description: The node on which the Pod builds. Exporters prefer it, because the volume is there.
+         description: The node of the builder Pod. Exporters prefer it, because the volume is there.
          type: string
         builderPod:
-         description: The Pod that builds. Its name changes with the files that the spec asks for.
+         description: The name of the builder Pod. It changes with every edit that changes the built files.
+         type: string
+        builderPodUID:
+         description: The UID of the builder Pod, once the controller has seen it. If this Pod disappears before the build is finished, that counts as an interruption.
+         type: string
+        claimName:
+         description: The PersistentVolumeClaim that holds the built files. Not set if artifacts.volume names another kind of volume.
          type: string
         conditions:
-         description: Built, Exported and Ready, each with a reason. Use them with kubectl wait.
+         description: Built, Exported, Ready and Finished. Finished is True in the phases Ready and Error, so that kubectl wait --for=condition=Finished also returns when the build fails.
          items:
           properties:
            lastTransitionTime:
+            description: lastTransitionTime is the last time the condition transitioned from one status to another.
             format: date-time
             type: string
            message:
+            description: message is a human readable message indicating details about the transition.
             type: string
            observedGeneration:
+            description: observedGeneration represents the .metadata.generation that the condition was set based upon.
             format: int64
             type: integer
            reason:
+            description: reason contains a programmatic identifier indicating the reason for the condition's last transition.
             type: string
            status:
+            description: status of the condition, one of True, False, Unknown.
             type: string
            type:
+            description: type of condition in CamelCase or in foo.example.com/CamelCase.
             type: string
           required:
            - lastTransitionTime
@@ -6501,7 +6634,7 @@ spec:
           description: The state of one exporter.
           properties:
            hash:
-            description: Hash of the exporter, the build and the retry. The Job has it too.
+            description: Hash of the exporter, the build and the retry. The Job has it as an annotation.
             type: string
            index:
             description: The index of the exporter in spec.exporters, from 0.
@@ -6526,11 +6659,14 @@ spec:
          description: "The image that was pushed, with its digest: REGISTRY/REPOSITORY@DIGEST."
          type: string
         interruptions:
-         description: How often this build has begun again because it was interrupted, for example by a drain of its node.
+         description: How many times this build was restarted because it was interrupted, for example by a drain of its node.
          format: int64
          type: integer
+        lastHandledRetry:
+         description: The last value of the annotation build.kairos.io/retry that the controller has seen.
+         type: string
         message:
-         description: The current state in a sentence, or what went wrong and what to do.
+         description: The current state, or the cause of a failure followed by what to do.
          type: string
         minDiskSize:
          description: The smallest disk on which the built disk images finish their first boot, such as "13Gi".
@@ -6548,8 +6684,11 @@ spec:
           - Ready
           - Error
          type: string
+        rebuild:
+         description: The last value of the annotation build.kairos.io/rebuild. It is kept when the annotation is removed, so that the removal does not start a build.
+         type: string
         retry:
-         description: The value of the annotation build.kairos.io/retry with which this build began.
+         description: The value of the annotation build.kairos.io/retry with which this build started.
          type: string
         step:
          description: The current step within the phase, such as "3/6 build-iso".
@@ -6560,16 +6699,37 @@ spec:
           description: One step of a build.
           properties:
            finishedAt:
-            description: Time at which the step ended.
+            description: Time at which the step finished.
             format: date-time
             type: string
            name:
             description: The name of the step and of its container in the builder Pod.
             type: string
            startedAt:
-            description: Time at which the step began.
+            description: Time at which the step started.
             format: date-time
             type: string
+          type: object
+         type: array
+        warnings:
+         description: Problems that do not fail the build, such as a default password in a disk image.
+         items:
+          description: A problem that does not fail the build.
+          properties:
+           message:
+            description: The problem, followed by what to do.
+            type: string
+           reason:
+            description: "The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput or ClaimNotUpdated."
+            enum:
+             - DefaultPassword
+             - DiskTooSmall
+             - SuspiciousInput
+             - ClaimNotUpdated
+            type: string
+          required:
+           - message
+           - reason
           type: object
          type: array
        type: object

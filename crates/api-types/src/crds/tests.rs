@@ -7,7 +7,7 @@ use super::all;
 /// Client-side `kubectl apply` stores the whole object in an annotation of at most 256 KiB.
 const MAX_JSON_BYTES: usize = 200 * 1024;
 
-/// Fields with embedded Kubernetes types, which have no descriptions inside.
+/// Fields with embedded Kubernetes types, whose own fields have only a summary.
 const EMBEDDED: [&str; 12] = [
     "affinity",
     "buildEnv",
@@ -153,15 +153,52 @@ fn every_field_with_a_default_says_so_where_kubectl_explain_shows_it() {
 }
 
 #[test]
-fn embedded_kubernetes_types_carry_no_descriptions_of_their_own() {
-    each_property(
-        "",
-        &schema_of("OSArtifact")["properties"]["spec"],
-        &mut |path, property| {
-            let described = property.contains_key("description");
-            assert!(!(is_inside_embedded(path) && described), "{path}");
-        },
-    );
+fn embedded_kubernetes_types_have_only_a_summary_of_their_fields() {
+    let spec = &schema_of("OSArtifact")["properties"]["spec"];
+    let mut described = Vec::new();
+    each_property("", spec, &mut |path, property| {
+        let description = property.get("description").and_then(Value::as_str);
+        if let Some(description) = description.filter(|_| is_inside_embedded(path)) {
+            assert!(description.len() < 400, "{path}: {description}");
+            assert!(path.matches('.').count() <= 3, "{path}");
+            described.push(path.to_owned());
+        }
+    });
+    for path in [
+        ".exporters[].backoffLimit",
+        ".exporters[].template",
+        ".volume.storageClassName",
+        ".volume.resources",
+        ".importers[].volumeMounts",
+    ] {
+        assert!(described.iter().any(|known| known == path), "{path}");
+    }
+}
+
+#[test]
+fn a_description_states_the_type_and_values_that_kubectl_explain_omits() {
+    let spec = &schema_of("NodeOpUpgrade")["properties"]["spec"]["properties"];
+    for (field, expected) in [
+        ("concurrency", "integer or string"),
+        ("maxFailures", "integer or string"),
+        ("allow", "KubernetesSkew"),
+    ] {
+        let description = spec[field]["description"].as_str().unwrap();
+        assert!(description.contains(expected), "{field}: {description}");
+    }
+}
+
+#[test]
+fn a_legacy_field_explains_itself_before_it_names_its_successor() {
+    let spec = &schema_of("OSArtifact")["properties"]["spec"]["properties"];
+    let descriptions = spec.as_object().unwrap().values();
+    let descriptions = descriptions.filter_map(|field| field["description"].as_str());
+    let legacy = descriptions.filter_map(|text| text.split_once(" form of "));
+    let explanations: Vec<&str> = legacy.map(|(explanation, _)| explanation).collect();
+    assert_eq!(explanations.len(), 19);
+    for explanation in explanations {
+        assert!(explanation.contains(". "), "{explanation}");
+    }
 }
 
 #[test]

@@ -17,8 +17,8 @@ pub struct ArtifactsSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cloud_image: bool,
 
-    /// Build a disk image for QEMU: NAME.qcow2. It is the raw disk image without the parts that are
-    /// empty. nameOverride.cloudImage and resources.cloudImage apply to it too.
+    /// Build a disk image for QEMU: NAME.qcow2. It is the raw disk image without its empty blocks.
+    /// nameOverride.cloudImage and resources.cloudImage apply to it too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub qcow2: bool,
 
@@ -34,8 +34,8 @@ pub struct ArtifactsSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub netboot: bool,
 
-    /// URL at which machines find the files for network boot. If set, the iPXE script NAME.ipxe is
-    /// built too.
+    /// URL from which machines download the files for network boot. If set, the iPXE script
+    /// NAME.ipxe is built too.
     #[serde(rename = "netbootURL", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
     pub netboot_url: Option<String>,
@@ -51,8 +51,8 @@ pub struct ArtifactsSpec {
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
 
-    /// Architecture of the images: amd64 or arm64. If not set: the architecture of the node that
-    /// builds.
+    /// CPU architecture of the images: amd64 or arm64. If not set: the architecture of the node
+    /// that builds.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Architecture")]
     pub arch: Option<Architecture>,
@@ -90,13 +90,14 @@ pub struct ArtifactsSpec {
     #[schemars(length(max = 63))]
     pub overlay_rootfs_volume: Option<String>,
 
-    /// Name of a volume in spec.volumes in which the root file system is unpacked, instead of the
-    /// node's disk. Each build first empties the folder "rootfs" of this volume.
+    /// Name of a volume in spec.volumes that holds the unpacked root file system and the build's
+    /// temporary files, instead of the node's disk. Each build first empties the directories
+    /// "rootfs" and "kairos-scratch" of this volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub rootfs_volume: Option<String>,
 
-    /// Name of a volume in spec.volumes for the built files. If not set: the volume claim
+    /// Name of a volume in spec.volumes for the built files. If not set: the PersistentVolumeClaim
     /// NAME-artifacts, which is created for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
@@ -129,13 +130,13 @@ pub const UKI_FORMATS: [(&str, &str, &str); 3] = [
     (
         "efi",
         "uki-efi",
-        "a folder with signed EFI files for Trusted Boot",
+        "a directory with signed EFI files for Trusted Boot",
     ),
 ];
 
-/// Returns the rule that refuses an image that exists if no file is to be made of it. `arch` alone
-/// passes: the official web UI sends it, and shows only refusals of the controller.
-pub(super) fn some_file() -> String {
+/// Returns the validation rule that rejects `image.ref` without an output format. `arch` alone
+/// passes: the official web UI sends it, and only shows errors that the controller reports.
+pub(super) fn format_rule() -> String {
     let any = |parent: &str, fields: &[&str]| {
         let fields = fields.iter();
         let wanted = fields.map(|field| format!("has({parent}.{field}) && {parent}.{field}"));
@@ -162,7 +163,7 @@ pub struct UkiSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub container: bool,
 
-    /// Build a folder with the EFI files: NAME-uki.
+    /// Build a directory with the EFI files: NAME-uki.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub efi: bool,
 

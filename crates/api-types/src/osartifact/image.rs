@@ -35,7 +35,7 @@ pub struct ImageSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub push: bool,
 
-    /// A Secret with the login of a registry, for pulling and pushing. It takes precedence over
+    /// A Secret with registry credentials, for pulling and pushing. It takes precedence over
     /// imagePullSecrets. The default key is ".dockerconfigjson".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_credentials_secret_ref: Option<SecretKeySelector>,
@@ -46,13 +46,14 @@ pub struct ImageSpec {
     #[schemars(schema_with = "crate::schema::embedded::<Vec<EnvVar>>")]
     pub build_env: Option<Vec<EnvVar>>,
 
-    /// Name of a volume in spec.volumes with further CA certificates to trust for registries.
+    /// Name of a volume in spec.volumes with additional CA certificates to trust for registries.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub ca_certificates_volume: Option<String>,
 
-    /// Name of a volume in spec.volumes in which the tool that builds images keeps them, instead of
-    /// the node's disk. Each build first empties the folder "containers" of this volume.
+    /// Name of a volume in spec.volumes for buildah's image storage, instead of the node's disk.
+    /// Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Each build
+    /// first empties the directories "containers" and "kairos-scratch" of this volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub storage_volume: Option<String>,
@@ -85,11 +86,11 @@ pub struct BuildOptions {
     #[schemars(length(max = 128))]
     pub model: Option<String>,
 
-    /// Build a system for Trusted Boot. It starts only from the signed images in artifacts.uki.
+    /// Build a system for Trusted Boot. It boots only from the signed images in artifacts.uki.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trusted_boot: bool,
 
-    /// Use cryptography that FIPS 140 approves.
+    /// Use FIPS 140 approved cryptography.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fips: bool,
 
@@ -127,7 +128,7 @@ pub struct OciSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template_values: Option<BTreeMap<String, String>>,
 
-    /// Name of a volume in spec.volumes with the folder from which COPY and ADD read.
+    /// Name of a volume in spec.volumes with the build context, from which COPY and ADD read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub build_context_volume: Option<String>,
@@ -141,7 +142,7 @@ pub struct BuildImage {
     #[schemars(length(max = 253))]
     pub registry: String,
 
-    /// The path in the registry, such as "edge/debian".
+    /// The repository in the registry, such as "edge/debian".
     #[schemars(length(max = 255))]
     pub repository: String,
 

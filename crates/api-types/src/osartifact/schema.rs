@@ -47,7 +47,7 @@ pub(super) fn file_name(_: &mut SchemaGenerator) -> Schema {
     text(200, "^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$", message)
 }
 
-/// Refuses fields of the flat form next to the nested form, unless they are empty. Uses `has`,
+/// Rejects legacy top-level fields next to the nested form, unless they are empty. Uses `has`,
 /// because the API server cannot limit the size of optional values.
 pub(super) const ONE_FORM: &str = "!(has(self.image) || has(self.artifacts)) || !(\
     has(self.imageName) && self.imageName != '' || has(self.baseImageName) && self.baseImageName != '' || \

@@ -21,7 +21,7 @@ pub struct SecretKeySelector {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VolumeBindings {
-    /// Volume with the folder from which COPY and ADD of the Dockerfile read.
+    /// Volume with the build context, from which COPY and ADD read.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub build_context: Option<String>,
@@ -37,7 +37,7 @@ pub struct VolumeBindings {
     pub overlay_rootfs: Option<String>,
 }
 
-/// The architecture of an image.
+/// The CPU architecture of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Architecture {

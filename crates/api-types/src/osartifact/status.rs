@@ -17,28 +17,46 @@ pub struct OSArtifactStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
 
-    /// The current state in a sentence, or what went wrong and what to do.
+    /// The current state, or the cause of a failure followed by what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+
+    /// Problems that do not fail the build, such as a default password in a disk image.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<BuildWarning>,
 
     /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// How often this build has begun again because it was interrupted, for example by a drain of
-    /// its node.
+    /// How many times this build was restarted because it was interrupted, for example by a drain
+    /// of its node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interruptions: Option<i64>,
 
-    /// The value of the annotation build.kairos.io/retry with which this build began.
+    /// The value of the annotation build.kairos.io/retry with which this build started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
-    /// The Pod that builds. Its name changes with the files that the spec asks for.
+    /// The last value of the annotation build.kairos.io/retry that the controller has seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_handled_retry: Option<String>,
+
+    /// The last value of the annotation build.kairos.io/rebuild. It is kept when the annotation is
+    /// removed, so that the removal does not start a build.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<String>,
+
+    /// The name of the builder Pod. It changes with every edit that changes the built files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub builder_pod: Option<String>,
 
-    /// The node on which the Pod builds. Exporters prefer it, because the volume is there.
+    /// The UID of the builder Pod, once the controller has seen it. If this Pod disappears before
+    /// the build is finished, that counts as an interruption.
+    #[serde(rename = "builderPodUID", skip_serializing_if = "Option::is_none")]
+    pub builder_pod_uid: Option<String>,
+
+    /// The node of the builder Pod. Exporters prefer it, because the volume is there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub builder_node: Option<String>,
 
@@ -49,6 +67,11 @@ pub struct OSArtifactStatus {
     /// The image that was pushed, with its digest: REGISTRY/REPOSITORY@DIGEST.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+
+    /// The PersistentVolumeClaim that holds the built files. Not set if artifacts.volume names
+    /// another kind of volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_name: Option<String>,
 
     /// The files in the volume, with their sizes and checksums at the end of their build. They stay
     /// until those of the next build are complete.
@@ -63,7 +86,8 @@ pub struct OSArtifactStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exporters: Vec<ExporterStatus>,
 
-    /// Built, Exported and Ready, each with a reason. Use them with kubectl wait.
+    /// Built, Exported, Ready and Finished. Finished is True in the phases Ready and Error, so that
+    /// kubectl wait --for=condition=Finished also returns when the build fails.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
@@ -72,17 +96,40 @@ pub struct OSArtifactStatus {
 /// The state of a build.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ArtifactPhase {
-    /// Nothing has started.
+    /// No step has started yet.
     #[default]
     Pending,
-    /// The builder Pod runs.
+    /// The builder Pod is running.
     Building,
-    /// The files are built, and exporters run.
+    /// The files are built, and exporters are running.
     Exporting,
     /// The files are built, and every exporter has succeeded.
     Ready,
     /// The build or an exporter failed.
     Error,
+}
+
+/// A problem that does not fail the build.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildWarning {
+    /// The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput or ClaimNotUpdated.
+    pub reason: WarningReason,
+
+    /// The problem, followed by what to do.
+    pub message: String,
+}
+
+/// The kind of a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WarningReason {
+    /// Disk images are built without a cloud config, so they have a well-known password.
+    DefaultPassword,
+    /// The disk images must be enlarged before their first boot.
+    DiskTooSmall,
+    /// A pull Secret or the cloud config is probably not what the user intended.
+    SuspiciousInput,
+    /// spec.volume was edited after the claim was bound.
+    ClaimNotUpdated,
 }
 
 /// One step of a build.
@@ -92,11 +139,11 @@ pub struct StepStatus {
     /// The name of the step and of its container in the builder Pod.
     pub name: String,
 
-    /// Time at which the step began.
+    /// Time at which the step started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
 
-    /// Time at which the step ended.
+    /// Time at which the step finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
 }
@@ -105,17 +152,17 @@ pub struct StepStatus {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ArtifactFile {
-    /// The name of the file in the volume. A folder has a slash at the end.
+    /// The name of the file in the volume. A directory has a slash at the end.
     pub file: String,
 
     /// The output to which the file belongs: image, or a field of spec.nameOverride such as iso.
     pub kind: String,
 
-    /// The size of the file, or of all files in the folder, in bytes.
+    /// The size of the file, or of all files in the directory, in bytes.
     pub bytes: i64,
 
-    /// The SHA-256 checksum of the file in hexadecimal. For a folder: of what sha256sum prints for
-    /// its files, sorted by their paths.
+    /// The SHA-256 checksum of the file in hexadecimal. For a directory: of what sha256sum prints
+    /// for its files, sorted by their paths.
     pub sha256: String,
 }
 
@@ -126,7 +173,7 @@ pub struct ExporterStatus {
     /// The index of the exporter in spec.exporters, from 0.
     pub index: i32,
 
-    /// Hash of the exporter, the build and the retry. The Job has it too.
+    /// Hash of the exporter, the build and the retry. The Job has it as an annotation.
     pub hash: String,
 
     /// The value of the annotation build.kairos.io/retry with which the exporter was started.
@@ -145,7 +192,7 @@ pub struct ExporterStatus {
 /// The state of an exporter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExporterPhase {
-    /// The Job runs, or is about to be created.
+    /// The Job is running, or is about to be created.
     #[default]
     Running,
     /// The Job is complete.

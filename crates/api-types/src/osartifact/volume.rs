@@ -7,14 +7,14 @@ use super::{OSArtifact, OSArtifactSpec};
 /// Name of the volume in each Pod that uses it.
 const VOLUME: &str = "artifacts";
 
-/// Returns the name of the volume claim that is created for the files of an OSArtifact.
+/// Returns the name of the PersistentVolumeClaim that is created for the files of an OSArtifact.
 pub fn claim_name(artifact: &str) -> String {
     format!("{artifact}-artifacts")
 }
 
 impl OSArtifactSpec {
-    /// Returns the volume that artifacts.volume names. `None` means the volume claim that is
-    /// created.
+    /// Returns the volume that artifacts.volume names. `None` means the claim that the controller
+    /// creates.
     pub fn own_volume(&self) -> Option<&Volume> {
         let name = self.artifacts.as_ref()?.volume.as_ref()?;
         let mut volumes = self.volumes.iter().flatten();
@@ -23,7 +23,7 @@ impl OSArtifactSpec {
 }
 
 impl OSArtifact {
-    /// Returns the volume with the built files. `read_only` applies to a volume claim.
+    /// Returns the volume with the built files. `read_only` applies to a PersistentVolumeClaim.
     pub fn files_volume(&self, read_only: Option<bool>) -> Volume {
         let name = self.metadata.name.as_deref().unwrap_or_default();
         let own = self.spec.own_volume().cloned();
