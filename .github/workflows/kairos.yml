@@ -31,9 +31,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-        - {test: kairos-vm, firmware: bios}
-        - {test: kairos-vm, firmware: uefi}
-        - {test: kairos-vm-guard, firmware: bios}
+        - {test: kairos-vm, firmware: bios, kubernetes: kubelet}
+        - {test: kairos-vm, firmware: bios, kubernetes: k3s}
+        - {test: kairos-vm, firmware: uefi, kubernetes: k3s}
+        - {test: kairos-vm-guard, firmware: bios, kubernetes: k3s}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -42,9 +43,21 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - name: download k3s
+      if: matrix.kubernetes == 'k3s'
+      run: |
+        curl --fail --location --silent --show-error --retry 3 --output "$RUNNER_TEMP/k3s" \
+          "https://github.com/k3s-io/k3s/releases/download/${K3S_VERSION/+/%2B}/k3s"
+        echo "$K3S_SHA256  $RUNNER_TEMP/k3s" | sha256sum --check --strict
+        chmod +x "$RUNNER_TEMP/k3s"
+        echo "K3S=$RUNNER_TEMP/k3s" >> "$GITHUB_ENV"
+      env:
+        K3S_VERSION: v1.35.1+k3s1
+        # Must match the entry for k3s in sha256sum-amd64.txt of the release.
+        K3S_SHA256: e406ca6e47673d747ab4665c90a9285615fe082e2593343725ed043ae163abbf
     - run: |
         sudo --preserve-env=HOME,PATH env KAIROS_E2E_FIRMWARE="$FIRMWARE" \
-          cargo xtask test "--$TEST" --kairos-tools "$IMAGES"
+          cargo xtask test "--$TEST" --kairos-tools "$IMAGES" ${K3S:+--k3s "$K3S"}
       env:
         TEST: ${{ matrix.test }}
         FIRMWARE: ${{ matrix.firmware }}
@@ -52,5 +65,5 @@ jobs:
       if: failure()
       uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
       with:
-        name: console-${{ matrix.test }}-${{ matrix.firmware }}
+        name: console-${{ matrix.test }}-${{ matrix.firmware }}-${{ matrix.kubernetes }}
         path: target/e2e-dumps/machine/*.log

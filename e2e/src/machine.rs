@@ -1,47 +1,35 @@
-//! A virtual machine that boots Kairos with k3s as its only server, with the operator as users
-//! install it there, and images to upgrade to.
+//! A single-node cluster on a virtual machine that boots Kairos, with the operator and images to
+//! upgrade to.
+//!
+//! With a plain kubelet, the control plane and the controllers are processes of the host. With k3s,
+//! everything runs on the machine, and the operator is installed as docs/one-node.md describes.
 
 mod page;
+mod versions;
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use api_types::nodeop::{NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
-use kube::Api;
+use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use crate::assets::K3S_VERSION;
 use crate::cluster::Cluster;
+use crate::guard::ProcessHandle;
 use crate::images::{Image, ImageConfig, Store};
-use crate::nodes::{Machine, System};
-use crate::operator::CONTROLLERS;
+use crate::nodes::{Distribution, Machine, RealNodes, System};
+use crate::operator::{self, CONTROLLERS, Controller};
 use crate::world::has_ended;
 use crate::{objects, progress, wait};
 use page::Computer;
-
-/// Environment variable with the file that `cargo xtask image --k3s` writes.
-const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
-/// The address of the registry, which names of images have, because kairos-agent uses no mirror.
-const REGISTRY: &str = "10.99.0.1:5000";
-/// The name of the node.
-pub const NODE: &str = "machine";
-/// The version of Kairos that is installed on the machine.
-pub const INSTALLED: &str = "v3.6.0";
-/// A version that boots.
-pub const NEXT: &str = "v3.7.0";
-/// A version whose kernel finds no initrd.
-pub const DOES_NOT_BOOT: &str = "v3.8.0";
-/// A version that boots, but its k3s ends at once.
-pub const DOES_NOT_JOIN: &str = "v3.9.0";
-/// Another version that boots.
-pub const LATEST: &str = "v3.10.0";
+pub use versions::{DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, image};
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
 /// and longer if the machine goes back by itself.
@@ -53,56 +41,88 @@ const REQUEST: Duration = Duration::from_mins(1);
 /// The namespace of the upgrades.
 const NAMESPACE: &str = "default";
 
-/// Returns the name of the image of a version.
-pub fn image(version: &str) -> String {
-    format!("{REGISTRY}/kairos:{version}")
-}
-
-/// Returns a version of Kairos as the operator reports it.
-pub fn with_k3s(version: &str) -> String {
-    format!("{version}-k3s{K3S_VERSION}")
-}
-
 /// The machine and what it needs.
 pub struct Site {
     /// The machine.
     pub machine: Machine,
+    /// How the machine runs Kubernetes.
+    pub distribution: Distribution,
+    /// The controllers that run on the host. Empty with k3s, where they are Pods.
+    pub controllers: Vec<ProcessHandle>,
     /// The time of each step so far.
     pub times: Times,
     computer: Computer,
-    // The last field is dropped last. This cluster only has the registry and the network.
+    // The last field is dropped last. With k3s, this cluster provides only registry and network.
     _cluster: Arc<Cluster>,
 }
 
 impl Site {
-    /// Makes the images, starts the machine, and installs the operator there. The console is logged to
+    /// Makes the images, and starts the machine and the operator. The console is logged to
     /// `LOG.log`.
     pub async fn start(log: &str) -> anyhow::Result<Self> {
-        let installation = std::env::var_os(INSTALLATION).map(PathBuf::from).context(
-            "there is no installation for k3s; run this test by `cargo xtask test --kairos-vm`",
-        )?;
+        let distribution = Distribution::from_environment()?;
         let mut times = Times::default();
         let (cluster, nodes) = Cluster::builder().start_with_nodes(&[]).await?;
-        times.end("start a registry");
+        times.end("start a control plane and a registry");
         let folder = cluster.folder().join("machine");
-        let system = block_in_place(|| System::make(&folder, INSTALLED))?;
+        let system = block_in_place(|| System::make(&folder, INSTALLED, distribution.clone()))?;
         times.end("make a Kairos system");
         block_in_place(|| store_images(nodes.images(), &system))?;
         times.end("make images of newer systems");
         let control_plane = cluster.nodes_control_plane()?;
         let machine = Machine::start(&control_plane, &folder, NODE, &system, log).await?;
         times.end("install it on a disk, and first boot until Ready");
-        let computer = Computer::new(&cluster, folder.join("computer"), &machine, &installation)?;
+        let home = folder.join("computer");
+        let (computer, controllers) = match &distribution {
+            Distribution::Kubelet => {
+                let controllers = start_controllers(&cluster, &nodes).await?;
+                (
+                    Computer::for_test_cluster(&cluster, home, &machine)?,
+                    controllers,
+                )
+            }
+            Distribution::K3s(k3s) => {
+                let computer = Computer::for_k3s(&cluster, home, &machine, k3s)?;
+                computer
+                    .follow(&machine, "Install the operator", "")
+                    .await?;
+                (computer, Vec::new())
+            }
+        };
         let mut site = Self {
             machine,
+            distribution,
+            controllers,
             times,
             computer,
             _cluster: cluster,
         };
-        site.follow("Install the operator", "").await?;
-        site.wait_for_operator().await?;
+        match site.distribution {
+            Distribution::Kubelet => site.wait_for_labels().await?,
+            Distribution::K3s(_) => site.wait_for_operator().await?,
+        }
         site.times.end("install the operator");
         Ok(site)
+    }
+
+    /// Returns a version of Kairos as the operator reports it for this machine.
+    pub fn reported(&self, version: &str) -> String {
+        match &self.distribution {
+            Distribution::Kubelet => version.to_owned(),
+            Distribution::K3s(k3s) => format!("{version}-k3s{}", k3s.version),
+        }
+    }
+
+    /// Waits until the node labeller has recognized the machine.
+    async fn wait_for_labels(&self) -> anyhow::Result<()> {
+        let nodes: Api<Node> = Api::all(self.machine.client().clone());
+        let is_labeled = wait::within(START, async || {
+            let node = timeout(REQUEST, nodes.get(NODE)).await;
+            matches!(node, Ok(Ok(node)) if node.labels().contains_key("kairos.io/managed"))
+        })
+        .await;
+        ensure!(is_labeled, "{NODE} was not labeled within {START:?}");
+        Ok(())
     }
 
     /// Runs the commands that docs/one-node.md has in a section, for this image, and returns their
@@ -111,7 +131,7 @@ impl Site {
         self.computer.follow(&self.machine, section, image).await
     }
 
-    /// Waits until all controllers are available, and the node has its labels.
+    /// Waits until all controllers are available on k3s, and the node has its labels.
     async fn wait_for_operator(&self) -> anyhow::Result<()> {
         let mut answer = String::new();
         let runs = wait::within(START, async || {
@@ -131,7 +151,7 @@ impl Site {
     }
 
     /// Returns a line for the container of each controller: how often it was started again, its Pod, and
-    /// how it has ended the last time.
+    /// how it has ended the last time. Only for k3s.
     pub async fn restarts(&self) -> anyhow::Result<String> {
         let container = ".status.containerStatuses[0]";
         let script = format!(
@@ -255,6 +275,38 @@ impl Upgrade {
     }
 }
 
+/// Starts the controllers that upgrades need as processes of the host.
+async fn start_controllers(
+    cluster: &Cluster,
+    nodes: &RealNodes,
+) -> anyhow::Result<Vec<ProcessHandle>> {
+    // Like a k3s server, the machine stands for the control plane of a single-node cluster.
+    let role = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
+    let api: Api<Node> = Api::all(cluster.client()?);
+    let (params, patch) = (PatchParams::default(), Patch::Merge(role));
+    timeout(REQUEST, api.patch(NODE, &params, &patch)).await??;
+
+    let detect = "kairos-operator/node-labeller:test";
+    let labeller = operator::controller_image("node-labeller")?;
+    nodes.images().put(detect, labeller)?;
+    let agent = operator::agent_image(nodes)?;
+    let names = ["nodeop-controller", "upgrade-controller", "node-labeller"];
+    operator::install_controllers(cluster, &names).await?;
+    let mut running = Vec::new();
+    for name in names {
+        let controller = Controller::new(cluster, name, None).await?;
+        let controller = match name {
+            "nodeop-controller" => controller
+                .argument("--priority-class-name=kairos-operations")
+                .argument(&format!("--agent-image={agent}")),
+            "node-labeller" => controller.argument(&format!("--detect-image={detect}")),
+            _ => controller,
+        };
+        running.push(controller.start(cluster)?);
+    }
+    Ok(running)
+}
+
 /// Stores an image of each version. They differ in a layer, so a node pulls most of it only once, or
 /// never if it has imported that of the installed version from a file.
 fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
@@ -272,9 +324,13 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     put(DOES_NOT_BOOT, &|layer| {
         layer.file("boot/initrd", 0o644, b"no initrd")
     })?;
+    let node_binary = match system.distribution() {
+        Distribution::Kubelet => "usr/bin/kubelet",
+        Distribution::K3s(_) => "usr/bin/k3s",
+    };
     put(DOES_NOT_JOIN, &|layer| {
         layer.file(
-            "usr/bin/k3s",
+            node_binary,
             0o755,
             b"#!/bin/sh\necho unknown flag\nexit 1\n",
         )
@@ -311,12 +367,12 @@ impl fmt::Display for Times {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all: Duration = self.steps.iter().map(|(_, elapsed)| *elapsed).sum();
         let all = ("all".to_owned(), all);
-        writeln!(formatter, "{:<40} seconds", "step")?;
+        writeln!(formatter, "{:<50} seconds", "step")?;
         self.steps
             .iter()
             .chain([&all])
             .try_for_each(|(step, elapsed)| {
-                writeln!(formatter, "{step:<40} {:>7}", elapsed.as_secs())
+                writeln!(formatter, "{step:<50} {:>7}", elapsed.as_secs())
             })
     }
 }

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use api_types::nodeop::{NodePhase, NodeStatus};
-use e2e::machine::{DOES_NOT_JOIN, INSTALLED, NEXT, NODE, Site, Upgrade, with_k3s};
+use e2e::machine::{DOES_NOT_JOIN, INSTALLED, NEXT, NODE, Site, Upgrade};
 use e2e::wait;
 
 /// Time in which the guard of a machine that has joined removes itself.
@@ -18,14 +18,14 @@ const GUARDED: Duration = Duration::from_mins(20);
 
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_goes_back_by_itself_unless_its_k3s_joins_the_cluster() {
+async fn a_machine_goes_back_by_itself_unless_it_joins_the_cluster() {
     let mut site = Site::start("guard").await.unwrap();
     let bad = Upgrade {
         version: DOES_NOT_JOIN,
         fallback_after: Some(300),
         ..Upgrade::default()
     };
-    let without_k3s = site.upgrade(&bad).await.unwrap();
+    let not_joined = site.upgrade(&bad).await.unwrap();
     let after_return = site.booted().await.unwrap();
 
     let good = Upgrade {
@@ -44,9 +44,16 @@ async fn a_machine_goes_back_by_itself_unless_its_k3s_joins_the_cluster() {
     }
     println!("{}", site.times);
 
-    has_failed(&without_k3s, &["FellBack", "did not join the cluster"]);
+    has_failed(
+        &site,
+        &not_joined,
+        &["FellBack", "did not join the cluster"],
+    );
     assert_eq!(after_return, "v3.6.0 COS_PASSIVE");
-    assert_eq!(good.report, Some(format!("Upgraded {}", with_k3s(NEXT))));
+    assert_eq!(
+        good.report,
+        Some(format!("Upgraded {}", site.reported(NEXT)))
+    );
     assert_eq!(left, "");
     assert_eq!(boots, ["v3.7.0 COS_ACTIVE"; 2]);
 }
@@ -70,16 +77,16 @@ async fn a_machine_goes_back_by_itself_if_its_new_system_has_no_network() {
     println!("{}", site.times);
 
     let reason = "did not join the network: no gateway answers";
-    has_failed(&status.node_statuses[NODE], &[reason]);
+    has_failed(&site, &status.node_statuses[NODE], &[reason]);
     assert_eq!(site.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
 }
 
 /// Checks that the machine has failed, and that its message has these words and names the system to
 /// which it goes back.
-fn has_failed(entry: &NodeStatus, words: &[&str]) {
+fn has_failed(site: &Site, entry: &NodeStatus, words: &[&str]) {
     let message = entry.message.as_deref().unwrap_or_default();
     assert_eq!(entry.phase, NodePhase::Failed, "{message}");
-    for part in words.iter().chain([&&*with_k3s(INSTALLED)]) {
+    for part in words.iter().chain([&&*site.reported(INSTALLED)]) {
         assert!(message.contains(part), "{part} is not in {message}");
     }
 }

@@ -7,7 +7,8 @@
     reason = "a test ends at the first surprise"
 )]
 
-use e2e::machine::{DOES_NOT_BOOT, INSTALLED, LATEST, NEXT, Site, Upgrade, image, with_k3s};
+use e2e::machine::{DOES_NOT_BOOT, INSTALLED, LATEST, NEXT, Site, Upgrade, image};
+use e2e::nodes::Distribution;
 
 /// Upgrades the machine without the operator. Prints the differences between the new system and the
 /// running one, which the operator has written from the same image. Leaves out the folders in which
@@ -44,12 +45,16 @@ const KILLED: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_boot() {
     let mut site = Site::start("upgrade").await.unwrap();
-    let installed = image(INSTALLED);
-    let images = site.follow("Choose an image", &installed).await.unwrap();
-    site.times.end("carry an image there, and import it");
+    let has_k3s = matches!(site.distribution, Distribution::K3s(_));
+    let mut images = None;
+    if has_k3s {
+        let installed = image(INSTALLED);
+        images = Some(site.follow("Choose an image", &installed).await.unwrap());
+        site.times.end("carry an image there, and import it");
+    }
     let preview = site.follow("Preview", &image(LATEST)).await.unwrap();
     site.times.end("kubectl kairos upgrade --preview");
-    let before = site.restarts().await.unwrap();
+    let before = ControllerPods::read(&site).await;
 
     let upgrade = Upgrade {
         version: LATEST,
@@ -58,8 +63,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
         ..Upgrade::default()
     };
     let upgraded = site.upgrade(&upgrade).await.unwrap();
-    let after = site.restarts().await.unwrap();
-    let killed = site.machine.run(KILLED).await.unwrap();
+    let after = ControllerPods::read(&site).await;
     let after_upgrade = site.booted().await.unwrap();
     let former = site.machine.run(FORMER).await.unwrap();
     let mount_point = site.machine.run("ls -d /mnt").await.unwrap();
@@ -79,14 +83,18 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     let failed = site.upgrade(&upgrade).await.unwrap();
     let after_failure = site.booted().await.unwrap();
 
-    for section in ["Copy the datastore", "Remove the operator"] {
-        site.follow(section, "").await.unwrap();
-        site.times.end(section);
+    if has_k3s {
+        for section in ["Copy the datastore", "Remove the operator"] {
+            site.follow(section, "").await.unwrap();
+            site.times.end(section);
+        }
     }
     println!("{}", site.times);
 
-    let report = format!("Upgraded {}", with_k3s(NEXT));
-    assert!(images.contains("quay.io/kairos/debian:"), "{images}");
+    let report = format!("Upgraded {}", site.reported(NEXT));
+    if let Some(images) = images {
+        assert!(images.contains("quay.io/kairos/debian:"), "{images}");
+    }
     assert!(preview.contains("the node can be upgraded"), "{preview}");
     assert!(!preview.contains("would not go back"), "{preview}");
     assert_eq!(upgraded.report, Some(report));
@@ -99,10 +107,41 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     assert!(rolled_back.contains(lasts), "{rolled_back}");
     assert_eq!(after_rollback, "v3.7.0 COS_PASSIVE");
     let message = failed.message.unwrap();
-    let fell_back = format!("FellBack {}; the new system", with_k3s(NEXT));
+    let fell_back = format!("FellBack {}; the new system", site.reported(NEXT));
     assert!(message.contains(&fell_back), "{message}");
     assert!(message.contains("did not boot"), "{message}");
     assert_eq!(after_failure, "v3.7.0 COS_PASSIVE");
+    for controller in &site.controllers {
+        assert_eq!(controller.exit(), None, "{}", controller.log_tail(20));
+    }
+    if let (Some(before), Some(after)) = (before, after) {
+        only_the_reboot_restarted_controllers(&before.restarts, &after.restarts);
+        assert_eq!(after.killed, "");
+    }
+}
+
+/// The state of the controllers' Pods.
+struct ControllerPods {
+    /// The output of [`Site::restarts`].
+    restarts: String,
+    /// The output of [`KILLED`].
+    killed: String,
+}
+
+impl ControllerPods {
+    /// Returns `None` with a plain kubelet, where the controllers are not Pods.
+    async fn read(site: &Site) -> Option<Self> {
+        match site.distribution {
+            Distribution::Kubelet => None,
+            Distribution::K3s(_) => Some(Self {
+                restarts: site.restarts().await.unwrap(),
+                killed: site.machine.run(KILLED).await.unwrap(),
+            }),
+        }
+    }
+}
+
+fn only_the_reboot_restarted_controllers(before: &str, after: &str) {
     assert!(
         before.lines().all(|line| line.starts_with("0 ")),
         "{before}"
@@ -113,5 +152,4 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     let by_boot =
         |line: &str| line.starts_with("1 ") && by_shutdown.iter().any(|end| line.contains(end));
     assert!(after.lines().all(by_boot), "{after}");
-    assert_eq!(killed, "");
 }

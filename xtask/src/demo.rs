@@ -1,12 +1,12 @@
 //! `cargo xtask demo`: builds the demo and the programs that it starts, and starts the demo.
 
-use std::{os::unix::process::CommandExt, process::ExitCode};
+use std::{os::unix::process::CommandExt, path::PathBuf, process::ExitCode};
 
 use anyhow::{anyhow, ensure};
 use assets::{Tool, root_file_system};
 
 use crate::{
-    agent, k3s, test,
+    agent, inputs,
     workspace::{PLUGIN, Workspace, compile},
 };
 
@@ -49,8 +49,16 @@ pub(crate) struct Arguments {
     /// Start a virtual machine that boots Kairos as the only node instead, and leave it running
     /// until Ctrl-C. Takes the real tools of Kairos from this folder or these images, like
     /// `cargo xtask test --kairos-tools`.
-    #[arg(long, value_name = "FOLDER|IMAGES", conflicts_with_all = ["preview", "keep"])]
+    #[arg(
+        long,
+        value_name = "DIRECTORY|IMAGES",
+        conflicts_with_all = ["preview", "keep"],
+        value_parser = inputs::parse_kairos_tools
+    )]
     kairos_vm: Option<String>,
+    /// Run this released k3s binary on the virtual machine instead of a plain kubelet.
+    #[arg(long, value_name = "FILE", requires = "kairos_vm", value_parser = inputs::parse_k3s)]
+    k3s: Option<PathBuf>,
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
@@ -64,11 +72,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     } else {
         [&assets::CONTROL_PLANE[..], &assets::NODE, &[Tool::Kubectl]].concat()
     };
-    assets::check_requirements(match arguments.kairos_vm {
-        // Go builds k3s.
-        Some(_) => &assets::OTHERS,
-        None => &tools,
-    })?;
+    assets::check_requirements(&tools)?;
     let get = || {
         assets::get(&tools)?;
         if !only_preview {
@@ -94,7 +98,10 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     // Replaces this process, so that Ctrl-C and the exit code belong to the demo.
     let mut demo = workspace.program("demo");
     if let Some(source) = &arguments.kairos_vm {
-        demo.envs([test::kairos_tools(source)?, k3s::for_machine(workspace)?]);
+        demo.envs([inputs::kairos_tools_variable(source)]);
+    }
+    if let Some(k3s) = &arguments.k3s {
+        demo.envs(inputs::prepare_k3s(workspace, k3s)?);
     }
     let last_step = workspace.build_programs(LAST_STEP);
     demo.arg(what).arg(last_step.get_program());

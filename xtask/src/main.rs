@@ -7,7 +7,7 @@ mod demo;
 mod deny;
 mod generate;
 mod image;
-mod k3s;
+mod inputs;
 mod parts;
 mod plugin;
 mod release;

@@ -48,11 +48,40 @@ const LONG_TESTS: [&str; 12] = [
     "node_labeller",
 ];
 
-/// Test files that need the real programs of Kairos, and what of each does.
-pub(crate) const NEED_KAIROS_TOOLS: [(&str, &str); 2] = [
-    ("node_kairos", "node_kairos"),
-    ("artifact_build", "the web UI of Kairos"),
+/// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
+pub(crate) struct OptIn {
+    pub(crate) binary: &'static str,
+    pub(crate) file: &'static str,
+    /// Substrings of the tests' names. Empty for a scenario within a test, which skips itself.
+    pub(crate) tests: &'static [&'static str],
+}
+
+/// All tests in default parts that need a real Kairos binary.
+pub(crate) const OPT_IN: [OptIn; 4] = [
+    OptIn {
+        binary: "kairos-agent",
+        file: KAIROS_NODE,
+        tests: &["real_agent", "kairos_agent_"],
+    },
+    OptIn {
+        binary: "kairos-init",
+        file: KAIROS_NODE,
+        tests: &["kairos_init_"],
+    },
+    OptIn {
+        binary: "auroraboot",
+        file: KAIROS_NODE,
+        tests: &["auroraboot_"],
+    },
+    OptIn {
+        binary: "auroraboot",
+        file: "artifact_build",
+        tests: &[],
+    },
 ];
+
+/// The test file in which every test needs a real Kairos binary.
+pub(crate) const KAIROS_NODE: &str = "node_kairos";
 
 impl Part {
     /// The parts that run if none is selected.
@@ -76,7 +105,7 @@ impl Part {
 
     /// Reports whether the operator reboots test nodes, for which its agent must be built.
     pub(crate) fn reboots(self) -> bool {
-        matches!(self, Self::Nodes)
+        matches!(self, Self::Nodes) || self.has_machine()
     }
 
     /// Reports whether the part starts a virtual machine, on which the operator is installed.

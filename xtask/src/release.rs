@@ -11,7 +11,7 @@ use oci_image::{archive, hex_digest, tar_gzip};
 use serde_json::json;
 
 use crate::{
-    image, k3s, plugin,
+    image, plugin,
     workspace::{PLUGIN, Workspace},
 };
 
@@ -84,7 +84,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         let path = output.join(format!("{name}.oci.tar"));
         (&**name, path)
     });
-    k3s::write(workspace, joined, &arguments.registry, output)?;
+    image::write_k3s_bundle(workspace, joined, &arguments.registry, output)?;
     add_plugin(workspace, arguments)?;
     let files = workspace.files()?;
     write(output, "crds.yaml", crds(workspace, &files)?.as_bytes())?;

@@ -1,24 +1,14 @@
 #!/bin/sh
-# Turns a small Debian into a Kairos system with k3s. Runs in mount and PID namespaces of its own.
+# Turns a small Debian into a Kairos system. Runs in mount and PID namespaces of its own.
 set -eu
-# usage: system.sh ROOT DEBIAN KAIROS_INIT VERSION K3S K3S_VERSION PROGRAM...
-# ROOT is an empty folder, DEBIAN an archive, and K3S the folder of k3s.sh. The programs are those
-# that its containerd needs.
-root=$1 debian=$2 init=$3 version=$4 k3s=$5 k3s_version=$6
-shift 6
+# usage: system.sh ROOT DEBIAN KAIROS_INIT VERSION KUBERNETES
+# ROOT is an empty directory and DEBIAN an archive. The directory KUBERNETES has the binaries in bin/
+# and their systemd units in units/.
+root=$1 debian=$2 init=$3 version=$4 kubernetes=$5
 
 tar --extract --xattrs --xattrs-include='*' --file "$debian" --directory "$root"
-cp "$k3s/k3s" "$@" "$root/usr/bin/"
-cp "$k3s/install.sh" "$root/install.sh"
-# k3s starts itself by this name.
-ln -s k3s "$root/usr/bin/containerd"
-# The released k3s also unpacks this program and runs others of it, so that `k3s kubectl` works.
-cat > "$root/usr/sbin/k3s" << 'EOF'
-#!/bin/sh
-case ${1-} in kubectl | ctr) program=$1 && shift && exec "/usr/bin/$program" "$@" ;; esac
-exec /usr/bin/k3s "$@"
-EOF
-chmod 755 "$root/usr/sbin/k3s"
+cp --dereference "$kubernetes"/bin/* "$root/usr/bin/"
+cp "$kubernetes"/units/* "$root/usr/lib/systemd/system/"
 # k3s looks for network plugins here.
 mkdir -p "$root/opt/cni"
 ln -s /usr/lib/cni "$root/opt/cni/bin"
@@ -40,19 +30,23 @@ mount --rbind /dev "$root/dev"
 inside() { chroot "$root" env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 # The Debian has the packages already.
 inside /kairos-init --version "$version" --skip-step installPackages,installKernel,initrd,cleanup
-inside INSTALL_K3S_SKIP_DOWNLOAD=true INSTALL_K3S_SKIP_SELINUX_RPM=true INSTALL_K3S_SKIP_START=true \
-    INSTALL_K3S_BIN_DIR=/usr/bin INSTALL_K3S_EXEC=server sh /install.sh
+for unit in "$kubernetes"/units/*; do
+    inside systemctl enable "${unit##*/}"
+done
 kernel=$(ls "$root/lib/modules")
+# Without KVM, most of an upgrade is spent on copying files, so drop what the machine never reads.
+(
+    cd "$root/usr/lib"
+    rm -rf ./*-linux-gnu/perl ./*-linux-gnu/gconv udev/hwdb* ../share/perl ../../var/lib/dpkg/info
+    find cni -type f ! -name ptp ! -name host-local ! -name portmap ! -name loopback -delete
+    cd "modules/$kernel/kernel"
+    rm -rf arch/x86/kvm drivers/infiniband drivers/net/ethernet drivers/nvme drivers/target \
+        fs/btrfs fs/ceph fs/nfs* fs/smb fs/xfs net/ceph net/sched net/sctp net/sunrpc
+)
+inside depmod "$kernel"
 rm -f "$root"/boot/initrd*
 inside dracut --quiet --force /boot/initrd "$kernel"
 umount -R "$root/dev" "$root/sys" "$root/proc"
-# Images of Kairos with k3s have these lines.
-sed -i '/^KAIROS_\(VARIANT\|SOFTWARE_VERSION\|SOFTWARE_VERSION_PREFIX\)=/d' "$root/etc/kairos-release"
-cat >> "$root/etc/kairos-release" << EOF
-KAIROS_VARIANT="standard"
-KAIROS_SOFTWARE_VERSION="$k3s_version"
-KAIROS_SOFTWARE_VERSION_PREFIX="k3s"
-EOF
 # Each machine makes its own.
-rm -rf "$root/kairos-init" "$root/install.sh" "$root"/etc/ssh/ssh_host_* "$root"/var/lib/apt/lists/*
+rm -rf "$root/kairos-init" "$root"/etc/ssh/ssh_host_* "$root"/var/lib/apt/lists/*
 : > "$root/etc/machine-id"

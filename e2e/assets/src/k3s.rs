@@ -1,50 +1,58 @@
-//! Builds k3s, which no registry of packages has built.
+//! A released k3s binary, which the developer supplies with `--k3s FILE`.
 
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context;
-use sha2::{Digest as _, Sha256};
 
-use crate::{alive, build, cache_folder};
+/// Environment variable with the absolute path of the binary.
+pub const K3S_VARIABLE: &str = "KAIROS_E2E_K3S";
 
-/// The version that k3s reports.
-pub const K3S_VERSION: &str = "v1.35.1+k3s1";
-/// The Go module. Its releases have `+` in their names, which Go modules cannot have.
-const MODULE: &str = "github.com/k3s-io/k3s@v1.35.1-0.20260211145931-c5b158798933";
-const SCRIPT: &str = include_str!("../machine/k3s.sh");
-/// Seconds that the build takes on two cores.
-const BUILD_SECONDS: u64 = 600;
+/// A k3s release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct K3s {
+    /// Path of the binary.
+    pub binary: PathBuf,
+    /// The version that it reports, such as `v1.35.1+k3s1`.
+    pub version: String,
+}
 
-/// Returns a folder with the program `k3s`, and with `install.sh`, which writes its service. Builds
-/// the program the first time, which blocks.
-pub fn k3s() -> anyhow::Result<PathBuf> {
-    let hash = format!(
-        "{:x}",
-        Sha256::digest([MODULE, K3S_VERSION, SCRIPT].concat())
-    );
-    let programs = cache_folder()?.join("programs");
-    let folder = programs.join(format!("k3s-{hash:.16}"));
-    if folder.exists() {
-        return Ok(folder);
+impl K3s {
+    /// Returns the release that [`K3S_VARIABLE`] names, or `None` if the variable is unset.
+    pub fn from_environment() -> anyhow::Result<Option<Self>> {
+        let binary = std::env::var_os(K3S_VARIABLE).filter(|path| !path.is_empty());
+        binary.map(|path| Self::inspect(path.into())).transpose()
     }
-    fs::create_dir_all(&programs)
-        .with_context(|| format!("failed to create {}", programs.display()))?;
-    let _lock = build::lock(&programs.join("k3s.lock"), "k3s", BUILD_SECONDS)?;
-    if !folder.exists() {
-        let unfinished = tempfile::tempdir_in(&programs).context("failed to create a folder")?;
-        let mut script = Command::new("sh");
-        script
-            .env("GOFLAGS", "")
-            .env("GOWORK", "off")
-            .args(["-c", SCRIPT, "k3s.sh", MODULE, K3S_VERSION])
-            .arg(unfinished.path());
-        alive("building k3s", BUILD_SECONDS, || {
-            build::run(&mut script, "build k3s")
-        })?;
-        fs::rename(unfinished.keep(), &folder)
-            .with_context(|| format!("failed to put {} in place", folder.display()))?;
+
+    /// Runs the binary to read its version. Fails if it is not an executable k3s.
+    pub fn inspect(binary: PathBuf) -> anyhow::Result<Self> {
+        let path = binary.display();
+        let output = Command::new(&binary)
+            .arg("--version")
+            .output()
+            .with_context(|| format!("failed to run {path}; check that it is executable"))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let version = parse_version(&text)
+            .with_context(|| format!("{path} is not a k3s release: --version printed {text:?}"))?
+            .to_owned();
+        Ok(Self { binary, version })
     }
-    Ok(folder)
+}
+
+/// Finds the version in the output of `k3s --version`, which starts with the name of the file.
+fn parse_version(output: &str) -> Option<&str> {
+    let mut words = output.split_whitespace();
+    words.find(|word| word.starts_with('v') && word.contains("+k3s"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_is_read_from_the_output_of_k3s() {
+        let output = "k3s version v1.35.1+k3s1 (50fa2d70)\ngo version go1.25.6\n";
+        assert_eq!(parse_version(output), Some("v1.35.1+k3s1"));
+        assert_eq!(parse_version("Kubernetes v1.34.3\n"), None);
+    }
 }

@@ -1,68 +1,109 @@
-//! Programs of Kairos, from a folder or images that the developer names. They are too large and
-//! change too often to be part of the repository. Without them, tests use stand-ins.
+//! The Kairos binaries, from a directory or from images that the developer supplies with
+//! `--kairos-tools`. Without them, tests use stand-ins.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
-use rustix::fs::{FlockOperation, flock};
 use sha2::{Digest, Sha256};
 
 use super::{apt_install, cache_folder};
 
-/// Environment variable with the source of the programs. `cargo xtask test --kairos-tools` sets it.
-const SOURCE: &str = "KAIROS_E2E_TOOLS";
+/// Environment variable with an absolute directory or a comma-separated list of images.
+pub const KAIROS_TOOLS_VARIABLE: &str = "KAIROS_E2E_TOOLS";
 
-/// The source of Kairos' programs.
+/// The multi-call binary of Kairos 4, which dispatches on its file name.
+const MULTI_CALL: &str = "kairos";
+/// The commands that [`MULTI_CALL`] provides.
+const MULTI_CALL_COMMANDS: [&str; 2] = ["kairos-agent", "immucore"];
+
+/// Where the Kairos binaries come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KairosTools {
-    /// A folder with a file `PROGRAM.zst` for each program.
-    Folder(PathBuf),
-    /// Names of the images that contain the programs.
+    /// A directory with a file `NAME` or `NAME.zst` for each binary.
+    Directory(PathBuf),
+    /// References of the images that contain the binaries.
     Images(Vec<String>),
 }
 
-/// Returns the source of Kairos' programs. Returns none if none is named.
-pub fn kairos_tools() -> Option<KairosTools> {
-    let source = std::env::var(SOURCE)
-        .ok()
-        .filter(|source| !source.is_empty())?;
-    Some(if Path::new(&source).is_absolute() {
-        KairosTools::Folder(source.into())
-    } else {
-        KairosTools::Images(source.split(',').map(str::to_owned).collect())
-    })
+impl KairosTools {
+    /// Parses the value of [`KAIROS_TOOLS_VARIABLE`].
+    pub fn parse(source: &str) -> Self {
+        if Path::new(source).is_absolute() {
+            Self::Directory(source.into())
+        } else {
+            Self::Images(source.split(',').map(str::to_owned).collect())
+        }
+    }
+
+    /// Reports whether this source has the binary, such as `kairos-agent`.
+    pub fn provides(&self, name: &str) -> bool {
+        match self {
+            Self::Directory(directory) => find_file(directory, name).is_some(),
+            Self::Images(images) => find_image(images, name).is_some(),
+        }
+    }
 }
 
-/// Returns the path of a Kairos program such as `kairos-agent`, unpacked into the cache (blocking).
-/// Returns none if neither a folder nor an image of this name is named.
+/// Returns the source of the Kairos binaries, or `None` if the developer supplied none.
+pub fn kairos_tools() -> Option<KairosTools> {
+    let source = std::env::var(KAIROS_TOOLS_VARIABLE).ok()?;
+    (!source.is_empty()).then(|| KairosTools::parse(&source))
+}
+
+/// Returns the path of a Kairos binary such as `kairos-agent`, copied into the cache (blocking).
+/// Returns `None` if no source is supplied, or if the source lacks this binary.
 pub fn kairos_program(name: &str) -> anyhow::Result<Option<PathBuf>> {
-    let folder = match kairos_tools() {
-        Some(KairosTools::Folder(folder)) => folder,
-        Some(KairosTools::Images(images)) => {
-            let is_it = |image: &&String| image.contains(&format!("/{name}:"));
-            let image = images.iter().find(is_it);
-            return image.map(|image| program_of(image, name)).transpose();
-        }
-        None => return Ok(None),
-    };
-    let packed = folder.join(format!("{name}.zst"));
-    let content = fs::read(&packed).with_context(|| {
-        let folder = folder.display();
-        format!("failed to read {name}.zst in {folder}, which {SOURCE} names")
-    })?;
-    let key = format!("{:x}", Sha256::digest(content));
-    let program = cache_folder()?.join(format!("{name}-{}", &key[..16]));
-    if !program.exists() {
-        unpack(&packed, &program)?;
+    match kairos_tools() {
+        Some(KairosTools::Directory(directory)) => find_file(&directory, name)
+            .map(|file| install(&file, name, &cache_folder()?))
+            .transpose(),
+        Some(KairosTools::Images(images)) => find_image(&images, name)
+            .map(|image| program_of(image, name))
+            .transpose(),
+        None => Ok(None),
     }
-    // zstd copies the permissions, and the packed programs may be read only.
-    let executable = Permissions::from_mode(0o755);
-    fs::set_permissions(&program, executable)
-        .with_context(|| format!("failed to make {} executable", program.display()))?;
-    Ok(Some(program))
+}
+
+fn find_image<'a>(images: &'a [String], name: &str) -> Option<&'a String> {
+    let repository = format!("/{name}:");
+    images.iter().find(|image| image.contains(&repository))
+}
+
+/// Returns the file that provides a command. A binary of that name wins over the multi-call binary.
+fn find_file(directory: &Path, name: &str) -> Option<PathBuf> {
+    let multi_call = MULTI_CALL_COMMANDS.contains(&name).then_some(MULTI_CALL);
+    std::iter::once(name)
+        .chain(multi_call)
+        .flat_map(|file| [directory.join(file), directory.join(format!("{file}.zst"))])
+        .find(|file| file.is_file())
+}
+
+/// Copies or decompresses `source` to `CACHE/kairos-CHECKSUM/NAME`, and makes it executable. The
+/// file name is exactly `name`, because the multi-call binary dispatches on it.
+fn install(source: &Path, name: &str, cache: &Path) -> anyhow::Result<PathBuf> {
+    let failed = || format!("failed to copy {} into the cache", source.display());
+    let content = fs::read(source).with_context(failed)?;
+    let checksum = format!("{:x}", Sha256::digest(&content));
+    let directory = cache.join(format!("kairos-{checksum:.16}"));
+    let binary = directory.join(name);
+    if binary.exists() {
+        return Ok(binary);
+    }
+    fs::create_dir_all(&directory).with_context(failed)?;
+    // Renamed when complete, because other tests may install the same binary concurrently.
+    let staging = tempfile::tempdir_in(&directory).with_context(failed)?;
+    let staged = staging.path().join(name);
+    if source.extension().is_some_and(|end| end == "zst") {
+        decompress(source, &staged).with_context(failed)?;
+    } else {
+        fs::write(&staged, content).with_context(failed)?;
+    }
+    fs::set_permissions(&staged, Permissions::from_mode(0o755)).with_context(failed)?;
+    fs::rename(&staged, &binary).with_context(failed)?;
+    Ok(binary)
 }
 
 /// Returns the path of the program `/NAME` of an image, copied into the cache.
@@ -110,23 +151,55 @@ pub fn copy_image(source: &str, folder: &Path) -> anyhow::Result<()> {
     fs::rename(unfinished.keep(), folder).with_context(failed)
 }
 
-fn unpack(packed: &Path, program: &Path) -> anyhow::Result<()> {
+fn decompress(source: &Path, target: &Path) -> anyhow::Result<()> {
     apt_install(&["zstd"])?;
-    let failed = || format!("failed to unpack {}", packed.display());
-    let lock = File::create(program.with_extension("lock")).with_context(failed)?;
-    flock(&lock, FlockOperation::LockExclusive).with_context(failed)?;
-    if program.exists() {
-        return Ok(());
-    }
-    let unpacked = program.with_extension("unpacked");
     let output = Command::new("zstd")
         .args(["--decompress", "--force", "--quiet", "-o"])
-        .args([&unpacked, packed])
+        .args([target, source])
         .output()
-        .with_context(failed)?;
-    if !output.status.success() {
-        let cause = String::from_utf8_lossy(&output.stderr);
-        bail!("{}: {}", failed(), cause.trim());
+        .context("failed to run zstd")?;
+    let cause = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}", cause.trim());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_binary_may_be_plain_compressed_or_part_of_the_multi_call_binary() {
+        for (files, name, expected) in [
+            (&["kairos-init"][..], "kairos-init", Some("kairos-init")),
+            (&["kairos-init.zst"], "kairos-init", Some("kairos-init.zst")),
+            (&["kairos"], "kairos-agent", Some("kairos")),
+            (&["kairos.zst"], "immucore", Some("kairos.zst")),
+            (
+                &["kairos", "immucore.zst"],
+                "immucore",
+                Some("immucore.zst"),
+            ),
+            (&["kairos"], "kairos-init", None),
+            (&["kairos"], "auroraboot", None),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            for file in files {
+                fs::write(directory.path().join(file), "").unwrap();
+            }
+            let expected = expected.map(|file| directory.path().join(file));
+            assert_eq!(find_file(directory.path(), name), expected, "{files:?}");
+        }
     }
-    fs::rename(&unpacked, program).with_context(failed)
+
+    #[test]
+    fn the_multi_call_binary_is_installed_as_an_executable_with_the_name_of_the_command() {
+        let directory = tempfile::tempdir().unwrap();
+        let source = directory.path().join(MULTI_CALL);
+        fs::write(&source, "content").unwrap();
+        let binary = install(&source, "kairos-agent", directory.path()).unwrap();
+        assert_eq!(binary.file_name().unwrap(), "kairos-agent");
+        assert_eq!(fs::read_to_string(&binary).unwrap(), "content");
+        let mode = fs::metadata(&binary).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o755);
+    }
 }

@@ -1,5 +1,5 @@
 //! The table of programs: where each one comes from, in which version. Not in it are Prometheus and
-//! libfaketime (`debian.rs`), k3s (`k3s.rs`), and cargo-deny, which only `cargo xtask deny` needs.
+//! libfaketime (`debian.rs`), and cargo-deny, which only `cargo xtask deny` needs.
 
 /// The version of Kubernetes that clusters run if no other one is asked for. conda-forge has it
 /// built, and the images in the examples suit it.

@@ -12,21 +12,23 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{NEXT, NODE, REGISTRY};
-use crate::assets::{self, K3S_VERSION, Tool};
-use crate::chart;
+use super::versions::{NEXT, NODE, REGISTRY};
+use crate::assets::{self, K3s, Tool};
 use crate::cluster::Cluster;
 use crate::guard::Process;
 use crate::nodes::{Authority, GATEWAY, Machine};
+use crate::{chart, operator};
 
 const PAGE: &str = include_str!("../../../docs/one-node.md");
 /// Timeout for a command. Without hardware virtualization, a rollback takes some minutes.
 const COMMAND: Duration = Duration::from_mins(40);
+/// Environment variable with the file that `cargo xtask image --k3s` writes.
+const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
 /// What differs from the computer of an owner: ssh gets a key of its own, `cargo xtask test` has
 /// made the installation, and quay.io is [`published_images`]. `ip netns exec` has made a mount
 /// namespace, so the machine of the test keeps its /etc/hosts.
 const DIFFERENCES: &str = r#"set -e
-mount --bind hosts /etc/hosts
+[ ! -e hosts ] || mount --bind hosts /etc/hosts
 ssh() { command ssh $SSH_OPTIONS "$@"; }
 scp() { command scp $SSH_OPTIONS "$@"; }
 kubectl() { "$KUBECTL" "$@"; }
@@ -42,14 +44,17 @@ pub(super) struct Computer {
 }
 
 impl Computer {
-    /// Makes the folder in which its commands run, and starts the server that is quay.io for them.
-    /// `installation` is the file that `cargo xtask image --k3s` writes.
-    pub(super) fn new(
+    /// Prepares a computer from which the page installs the operator on k3s, and starts the server
+    /// that stands in for quay.io.
+    pub(super) fn for_k3s(
         cluster: &Cluster,
         folder: PathBuf,
         machine: &Machine,
-        installation: &Path,
+        k3s: &K3s,
     ) -> anyhow::Result<Self> {
+        let installation = env::var_os(INSTALLATION).map(PathBuf::from).context(
+            "the k3s bundle is missing; run this test with `cargo xtask test --kairos-vm --k3s FILE`",
+        )?;
         let images = installation.parent().context("the file has no folder")?;
         let containers = folder.join(".config/containers");
         let registry = format!("[[registry]]\nlocation = '{REGISTRY}'\ninsecure = true\n");
@@ -57,8 +62,28 @@ impl Computer {
         symlink(images, folder.join("target/images"))?;
         fs::create_dir_all(&containers)?;
         fs::write(containers.join("registries.conf"), registry)?;
-        let server = published_images(&folder)?.network_namespace(machine.network_namespace());
-        cluster.spawn(server)?;
+        let server = published_images(&folder, &k3s.version)?;
+        cluster.spawn(server.network_namespace(machine.network_namespace()))?;
+        Self::new(folder, machine)
+    }
+
+    /// Prepares a computer that already has the plugin and a kubeconfig of the test cluster, as
+    /// after the section "Install the operator".
+    pub(super) fn for_test_cluster(
+        cluster: &Cluster,
+        folder: PathBuf,
+        machine: &Machine,
+    ) -> anyhow::Result<Self> {
+        let (bin, plugin) = (folder.join("installed/bin"), "kubectl-kairos");
+        fs::create_dir_all(&bin)?;
+        symlink(operator::binary(plugin)?, bin.join(plugin))?;
+        let kubeconfig = fs::read_to_string(cluster.kubeconfig())?;
+        let kubeconfig = kubeconfig.replace(&cluster.url(), cluster.inner_url());
+        fs::write(folder.join("kairos.yaml"), kubeconfig)?;
+        Self::new(folder, machine)
+    }
+
+    fn new(folder: PathBuf, machine: &Machine) -> anyhow::Result<Self> {
         let programs = folder.join("installed");
         let path = format!("{}/bin:{}", programs.display(), env::var("PATH")?);
         let variables = vec![
@@ -135,8 +160,8 @@ impl Computer {
 
 /// Returns the server of quay.io, which has one tag for the machine. It answers each request by a
 /// file in `folder`.
-fn published_images(folder: &Path) -> anyhow::Result<Process> {
-    let kubernetes = K3S_VERSION.replace('+', "-");
+fn published_images(folder: &Path, k3s_version: &str) -> anyhow::Result<Process> {
+    let kubernetes = k3s_version.replace('+', "-");
     let tag = format!("12-standard-amd64-generic-{NEXT}-k3s-{kubernetes}");
     let authority = Authority::new()?;
     let own = authority.issue("quay.io", None, &["quay.io".to_owned()])?;

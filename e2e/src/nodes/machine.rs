@@ -1,8 +1,9 @@
-//! A virtual machine that boots Kairos with k3s: firmware, GRUB, kernel, systemd and k3s are real. It
-//! is the only server of its own cluster, and reaches the registry of a test cluster.
+//! A virtual machine that boots Kairos: firmware, GRUB, kernel and systemd are real. It runs either a
+//! plain kubelet that joins the test cluster, or k3s as a cluster of its own.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use super::disk::run_script;
 use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LINK, MAX_NODES};
 use super::node::has_condition_ready;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
-use crate::assets::{self, K3S_VERSION, NEWEST_KUBERNETES, Tool, root_file_system};
+use crate::assets::{self, K3s, Tool, root_file_system};
 use crate::cluster::{dump_folder, forward};
 use crate::guard::{Process, ProcessHandle};
 use crate::images::{self, Image, PAUSE};
@@ -31,6 +32,10 @@ use crate::wait;
 
 const SYSTEM: &str = include_str!("../../assets/machine/system.sh");
 const DISK: &str = include_str!("../../assets/machine/disk.sh");
+const CONTAINERD_UNIT: &str = include_str!("../../assets/machine/containerd.service");
+const KUBELET_UNIT: &str = include_str!("../../assets/machine/kubelet.service");
+const K3S_UNIT: &str = include_str!("../../assets/machine/k3s.service");
+
 /// Debian packages that make and start a machine.
 const PACKAGES: [&str; 8] = [
     "e2fsprogs",
@@ -44,7 +49,7 @@ const PACKAGES: [&str; 8] = [
 ];
 
 /// Debian packages of the Kairos system: those of the table in kairos-init that a virtual machine
-/// needs, and what k3s needs.
+/// needs, and what Kubernetes needs.
 const SYSTEM_PACKAGES: &[&str] = &[
     "ca-certificates",
     "conntrack",
@@ -96,7 +101,9 @@ mount -o remount,ro /run/initramfs/cos-state
 /// Environment variable that selects the firmware: `uefi`, or a BIOS.
 const FIRMWARE: &str = "KAIROS_E2E_FIRMWARE";
 
-/// Port of the API server on the machine.
+const RELEASE_FILE: &str = "etc/kairos-release";
+
+/// Port of the API server of k3s.
 const API_SERVER_PORT: u16 = 6443;
 
 /// Hardware addresses of the network card, and of the link to the control plane.
@@ -110,8 +117,47 @@ const REQUEST: Duration = Duration::from_mins(1);
 /// ten minutes on a busy machine.
 const BOOT: Duration = Duration::from_mins(30);
 
+/// How a machine runs Kubernetes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Distribution {
+    /// A plain kubelet and containerd, which join the test cluster.
+    Kubelet,
+    /// k3s, as the only node of its own cluster. It uses only the registry of the test cluster.
+    K3s(K3s),
+}
+
+impl Distribution {
+    /// Returns k3s if the developer supplied it with `--k3s`, and a plain kubelet otherwise.
+    pub fn from_environment() -> anyhow::Result<Self> {
+        Ok(K3s::from_environment()?.map_or(Self::Kubelet, Self::K3s))
+    }
+
+    /// Writes the directories `bin` and `units` that `system.sh` installs (blocking).
+    fn stage(&self, directory: &Path) -> anyhow::Result<()> {
+        let (bin, units) = (directory.join("bin"), directory.join("units"));
+        fs::create_dir_all(&bin)?;
+        fs::create_dir_all(&units)?;
+        match self {
+            Self::Kubelet => {
+                for tool in [Tool::Containerd, Tool::ContainerdShim, Tool::Kubelet] {
+                    let binary = assets::tool(tool)?;
+                    symlink(&binary, bin.join(binary.file_name().unwrap_or_default()))?;
+                }
+                fs::write(units.join("containerd.service"), CONTAINERD_UNIT)?;
+                fs::write(units.join("kubelet.service"), KUBELET_UNIT)?;
+            }
+            Self::K3s(k3s) => {
+                symlink(&k3s.binary, bin.join("k3s"))?;
+                fs::write(units.join("k3s.service"), K3S_UNIT)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The files of a Kairos system, made by the real kairos-init.
 pub struct System {
+    distribution: Distribution,
     root: PathBuf,
     scripts: PathBuf,
 }
@@ -119,10 +165,9 @@ pub struct System {
 impl System {
     /// Makes a Kairos system of this version from Debian packages, in a new folder (blocking). Needs
     /// root.
-    pub fn make(folder: &Path, version: &str) -> anyhow::Result<Self> {
-        let init = assets::kairos_program("kairos-init")?.context(
-            "failed to make a Kairos system: name the tools of Kairos by --kairos-tools",
-        )?;
+    pub fn make(folder: &Path, version: &str, distribution: Distribution) -> anyhow::Result<Self> {
+        let init = assets::kairos_program("kairos-init")?
+            .context("failed to make a Kairos system: supply kairos-init with --kairos-tools")?;
         assets::apt_install(&PACKAGES)?;
         let debian = root_file_system::with_packages(&assets::cache_folder()?, SYSTEM_PACKAGES)?;
         let scripts = folder.join("scripts");
@@ -134,17 +179,27 @@ impl System {
             fs::write(scripts.join("disk.sh"), DISK)
         };
         write().with_context(|| format!("failed to write to {}", folder.display()))?;
-        let arguments = [
-            root.clone(),
-            debian,
-            init,
-            version.into(),
-            assets::k3s()?,
-            K3S_VERSION.into(),
-            assets::tool_for(Tool::ContainerdShim, Some(NEWEST_KUBERNETES))?,
-        ];
+        let kubernetes = folder.join("kubernetes");
+        distribution
+            .stage(&kubernetes)
+            .context("failed to collect the Kubernetes binaries of the machine")?;
+        let arguments = [root.clone(), debian, init, version.into(), kubernetes];
         run_script(&scripts.join("system.sh"), &arguments)?;
-        Ok(Self { root, scripts })
+        let system = Self {
+            distribution,
+            root,
+            scripts,
+        };
+        if let Distribution::K3s(k3s) = &system.distribution {
+            let release = release_with_k3s(&system.file(RELEASE_FILE)?, &k3s.version);
+            fs::write(system.root.join(RELEASE_FILE), release)?;
+        }
+        Ok(system)
+    }
+
+    /// Returns how the system runs Kubernetes.
+    pub fn distribution(&self) -> &Distribution {
+        &self.distribution
     }
 
     /// Returns the content of a file. `path` is relative to the root.
@@ -159,6 +214,23 @@ impl System {
     }
 }
 
+/// Adds the keys to /etc/kairos-release that the published Kairos images with k3s have.
+fn release_with_k3s(release: &str, version: &str) -> String {
+    let keys = [
+        ("KAIROS_VARIANT", "standard"),
+        ("KAIROS_SOFTWARE_VERSION", version),
+        ("KAIROS_SOFTWARE_VERSION_PREFIX", "k3s"),
+    ];
+    let is_replaced = |line: &str| {
+        keys.iter()
+            .any(|(key, _)| line.split('=').next() == Some(key))
+    };
+    let kept = release.lines().filter(|line| !is_replaced(line));
+    let added = keys.map(|(key, value)| format!("{key}=\"{value}\""));
+    let lines: Vec<String> = kept.map(str::to_owned).chain(added).collect();
+    lines.join("\n") + "\n"
+}
+
 /// A running machine. It ends with the guard of its cluster.
 pub struct Machine {
     name: String,
@@ -169,8 +241,8 @@ pub struct Machine {
     process: ProcessHandle,
     kubeconfig: PathBuf,
     client: Client,
-    /// The port at which this process reaches the API server.
-    _api_server: Port,
+    /// The port at which this process reaches the API server of k3s.
+    k3s_port: Option<Port>,
 }
 
 impl Machine {
@@ -189,7 +261,13 @@ impl Machine {
             .args(["-q", "-t", "ed25519", "-N", "", "-f"])
             .arg(&key))?;
         let public_key = fs::read_to_string(key.with_extension("pub"))?;
-        let config = cloud_config(control_plane, name, index, &public_key)?;
+        let config = cloud_config(
+            control_plane,
+            &system.distribution,
+            name,
+            index,
+            &public_key,
+        )?;
         let (config_file, disk) = (folder.join("cloud-config.yaml"), folder.join("disk"));
         // JSON is valid YAML.
         fs::write(&config_file, format!("#cloud-config\n{config}\n"))?;
@@ -205,23 +283,26 @@ impl Machine {
             .network_namespace(&network_namespace);
         let process = control_plane.guard.spawn(&process)?;
 
-        let api_server = Port::reserve()?;
-        let inside = SocketAddr::new(MACHINE_LINK[1].into(), API_SERVER_PORT);
-        let guard = control_plane.guard;
-        let address = api_server.address;
-        forward(guard, &network_namespace, address, inside)?;
         let mut machine = Self {
             name: name.to_owned(),
             cable,
             key,
             console,
             process,
-            kubeconfig: folder.join("kubeconfig"),
+            kubeconfig: control_plane.guard.folder().join("admin.kubeconfig"),
             client: control_plane.client.clone(),
             network_namespace,
-            _api_server: api_server,
+            k3s_port: None,
         };
-        machine.client = machine.connect(address).await?;
+        if let Distribution::K3s(_) = system.distribution {
+            let port = Port::reserve()?;
+            let inside = SocketAddr::new(MACHINE_LINK[1].into(), API_SERVER_PORT);
+            let guard = control_plane.guard;
+            forward(guard, &machine.network_namespace, port.address, inside)?;
+            machine.kubeconfig = folder.join("kubeconfig");
+            machine.client = machine.connect(port.address).await?;
+            machine.k3s_port = Some(port);
+        }
         machine.wait_ready("").await?;
         machine.run(AFTER_INSTALL).await?;
         Ok(machine)
@@ -403,6 +484,7 @@ fn has_hardware_virtualization() -> bool {
 /// Returns the cloud config with the files of the node, and a user who may do everything.
 fn cloud_config(
     control_plane: &ControlPlane<'_>,
+    distribution: &Distribution,
     name: &str,
     index: u8,
     public_key: &str,
@@ -426,11 +508,19 @@ fn cloud_config(
         proxy: authority.issue("system:kube-proxy", None, &[])?,
     };
     let mut files = config.files();
-    files.retain(|(path, _)| path.starts_with("etc/cni/"));
-    files.push(("etc/rancher/k3s/config.yaml", k3s_config(name).to_string()));
-    let registry = format!("http://{}", registry_address());
-    let mirrors = json!({"mirrors": {"*": {"endpoint": [registry]}}});
-    files.push(("etc/rancher/k3s/registries.yaml", mirrors.to_string()));
+    match distribution {
+        Distribution::Kubelet => {
+            let needed = ["etc/kubernetes/", "etc/containerd/", "etc/cni/"];
+            files.retain(|(path, _)| needed.iter().any(|prefix| path.starts_with(prefix)));
+        }
+        Distribution::K3s(_) => {
+            files.retain(|(path, _)| path.starts_with("etc/cni/"));
+            files.push(("etc/rancher/k3s/config.yaml", k3s_config(name).to_string()));
+            let registry = format!("http://{}", registry_address());
+            let mirrors = json!({"mirrors": {"*": {"endpoint": [registry]}}});
+            files.push(("etc/rancher/k3s/registries.yaml", mirrors.to_string()));
+        }
+    }
     let ([card, link], [there, here]) = (CARDS, MACHINE_LINK);
     files.push((
         "etc/systemd/network/10-card.network",
@@ -456,9 +546,9 @@ fn cloud_config(
     }))
 }
 
-/// Returns the configuration of k3s, whose certificate has the address for the tests. Without the
-/// Pods that it installs, whose images are nowhere, and without flannel, whose network plugin is
-/// only in the released k3s.
+/// Returns the configuration of k3s, whose certificate has the address for the tests. The packaged
+/// components are disabled because the test registry lacks their images, and Debian's CNI plugins
+/// replace flannel.
 fn k3s_config(name: &str) -> Value {
     json!({
         "node-name": name,
@@ -481,4 +571,17 @@ fn run(command: &mut std::process::Command) -> anyhow::Result<()> {
         bail!("{command:?} failed: {}", cause.trim());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_system_with_k3s_has_the_release_keys_of_a_standard_image() {
+        let core = "KAIROS_VARIANT=\"core\"\nKAIROS_VERSION=\"v3.6.0\"\n";
+        let expected = "KAIROS_VERSION=\"v3.6.0\"\nKAIROS_VARIANT=\"standard\"\n\
+            KAIROS_SOFTWARE_VERSION=\"v1.35.1+k3s1\"\nKAIROS_SOFTWARE_VERSION_PREFIX=\"k3s\"\n";
+        assert_eq!(release_with_k3s(core, "v1.35.1+k3s1"), expected);
+    }
 }

@@ -17,7 +17,7 @@ use std::{env, io};
 pub use assets::{Reason, supported};
 pub use authority::{Authority, Credentials};
 pub use history::{Boot, End};
-pub use machine::{Machine, System};
+pub use machine::{Distribution, Machine, System};
 pub use network::GATEWAY;
 pub use node::Node;
 pub use spec::{BootState, NodeSpec};

@@ -35,9 +35,7 @@ struct WebUi<'a> {
 pub(crate) async fn the_web_ui_builds_receives_and_cancels(cluster: &Cluster, site: &Site) {
     let found = tokio::task::spawn_blocking(|| assets::kairos_program("auroraboot"));
     let Some(program) = found.await.unwrap().unwrap() else {
-        println!(
-            "no folder with Kairos' programs is named: the server of the web UI is not tested"
-        );
+        println!("the web UI is not tested: supply auroraboot with --kairos-tools");
         return;
     };
     let mut manifests = EXAMPLE.split("---\n");

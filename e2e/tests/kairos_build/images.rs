@@ -1,7 +1,9 @@
 //! The images of the build: the programs of Kairos with the tools that they need, and the Debian
 //! system that becomes a Kairos image.
 
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use e2e::assets::{self, KairosTools};
 use e2e::images::{self, Image, ImageConfig, Store};
@@ -42,11 +44,17 @@ const PACKAGES: [&str; 20] = [
     "xorriso",
     "zstd",
 ];
-/// Scripts that the folder with Kairos' programs may have, and their paths in the image. They write
-/// to the file system vfat where the kernel has no driver for it.
-const SCRIPTS: [(&str, &str); 2] = [
-    ("mount.vfat", "usr/sbin/mount.vfat"),
-    ("rsync-for-vfat", "usr/local/bin/rsync"),
+/// Scripts that write to a vfat file system where the kernel has no driver for it, by their paths in
+/// the image.
+const NO_VFAT: [(&str, &str); 2] = [
+    (
+        "usr/sbin/mount.vfat",
+        include_str!("../../assets/no-vfat/mount.vfat"),
+    ),
+    (
+        "usr/local/bin/rsync",
+        include_str!("../../assets/no-vfat/rsync-for-vfat"),
+    ),
 ];
 /// The sources that decide how an image is converted.
 const CONVERSION: [&str; 3] = [
@@ -67,7 +75,7 @@ pub(crate) fn put(store: &Store) -> PathBuf {
         .program("artifact-worker", &worker)
         .unwrap();
     let kairos_init = match assets::kairos_tools() {
-        Some(KairosTools::Folder(folder)) => put_programs(store, tools, &folder),
+        Some(KairosTools::Directory(_)) => put_programs(store, tools),
         Some(KairosTools::Images(names)) => {
             store.put(TOOLS, tools).unwrap();
             put_official(store, &cache, &names)
@@ -79,15 +87,17 @@ pub(crate) fn put(store: &Store) -> PathBuf {
 }
 
 /// Adds the programs in the folder to the image with tools. Returns what identifies kairos-init.
-fn put_programs(store: &Store, tools: Image, folder: &Path) -> String {
-    let program = |name: &str| assets::kairos_program(name).unwrap().unwrap();
+fn put_programs(store: &Store, tools: Image) -> String {
+    let program = |name: &str| {
+        let found = assets::kairos_program(name).unwrap();
+        found.unwrap_or_else(|| panic!("the directory of --kairos-tools has no {name}"))
+    };
     let mut all = tools
         .program("usr/local/bin/auroraboot", &program("auroraboot"))
         .unwrap();
-    for (name, path) in SCRIPTS {
-        let script = folder.join(name);
-        if script.exists() {
-            all = all.program(path, &script).unwrap();
+    if !kernel_has_vfat() {
+        for (path, script) in NO_VFAT {
+            all = all.file(path, 0o755, script.as_bytes()).unwrap();
         }
     }
     let blobs = all.finish().unwrap();
@@ -99,8 +109,19 @@ fn put_programs(store: &Store, tools: Image, folder: &Path) -> String {
         .program("kairos-init", &kairos_init)
         .unwrap();
     store.put(KAIROS_INIT, image).unwrap();
-    // The name of the unpacked program contains its checksum.
+    // The path in the cache contains its checksum.
     kairos_init.display().to_string()
+}
+
+/// Reports whether the vfat driver is built in, loaded, or available as a module.
+fn kernel_has_vfat() -> bool {
+    let is_loaded = fs::read_to_string("/proc/filesystems")
+        .unwrap()
+        .contains("vfat");
+    let module = Command::new("modprobe")
+        .args(["--dry-run", "vfat"])
+        .output();
+    is_loaded || module.is_ok_and(|output| output.status.success())
 }
 
 /// Stores the images that the developer names. Returns the name of the image with kairos-init.

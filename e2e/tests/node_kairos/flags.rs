@@ -13,9 +13,9 @@ const TABLE: &str = include_str!("../../../crates/artifact-controller/tests/data
 
 pub(crate) fn program(name: &str) -> PathBuf {
     let found = kairos_program(name).unwrap();
-    found.expect(
-        "name the folder with the programs of Kairos: cargo xtask test --kairos-tools FOLDER",
-    )
+    found.unwrap_or_else(|| {
+        panic!("this test needs the real {name}: run `cargo xtask test --kairos-tools DIRECTORY`")
+    })
 }
 
 /// Fails if the help of a program or of its command lacks a flag.
@@ -39,15 +39,28 @@ fn knows(name: &str, command: Option<&str>, flags: &Value) {
     }
 }
 
-#[test]
-fn the_programs_of_kairos_know_every_flag_of_the_table() {
+fn knows_every_flag_of_the_table(name: &str) {
     let table: Value = serde_saphyr::from_str(TABLE).unwrap();
-    for name in ["auroraboot", "kairos-init"] {
-        knows(name, None, &table[name]["global"]);
-        for (command, known) in table[name]["commands"].as_object().unwrap() {
-            knows(name, Some(command), &known["flags"]);
-        }
+    knows(name, None, &table[name]["global"]);
+    for (command, known) in table[name]["commands"].as_object().unwrap() {
+        knows(name, Some(command), &known["flags"]);
     }
+}
+
+// `cargo xtask test` selects these tests by the name of the binary that they need.
+
+#[test]
+fn auroraboot_knows_every_flag_of_the_table() {
+    knows_every_flag_of_the_table("auroraboot");
+}
+
+#[test]
+fn kairos_init_knows_every_flag_of_the_table() {
+    knows_every_flag_of_the_table("kairos-init");
+}
+
+#[test]
+fn kairos_agent_knows_every_flag_that_upgrades_use() {
     // The script of an upgrade does without `--exclude-path`, so no upgrade would show its loss.
     let flags = json!({"--source": "text", "--recovery": "bool", "--exclude-path": "text"});
     knows("kairos-agent", Some("upgrade"), &flags);

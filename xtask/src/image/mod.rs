@@ -2,6 +2,7 @@
 //! engine. The same source gives the same bytes, without paths of the machine, times and owners.
 
 mod contents;
+mod k3s;
 mod programs;
 mod sbom;
 
@@ -15,11 +16,13 @@ use anyhow::{Context, ensure};
 use oci_image::{Blobs, Compression, Image, ImageConfig, archive, digest};
 
 use crate::{
-    k3s, plugin,
+    plugin,
     workspace::{PLUGIN, Workspace},
 };
 
 use contents::Contents;
+pub(crate) use contents::names;
+pub(crate) use k3s::write as write_k3s_bundle;
 pub(crate) use programs::{debug as static_program, release as released_programs};
 
 /// Maximum size of a compressed image in bytes, because a node must pull the image before a
@@ -111,17 +114,17 @@ pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Resu
     Ok(folder)
 }
 
+/// Makes the images and the bundle that installs them on k3s, and returns the bundle's path.
+pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+    let registry = "localhost";
+    let folder = for_release(workspace, registry)?;
+    write_k3s_bundle(workspace, archives(workspace, &folder), registry, &folder)?;
+    Ok(folder.join(k3s::FILE))
+}
+
 /// Returns the bill of materials of a package's programs. `target` is a name of Rust.
 pub(crate) fn bill(workspace: &Workspace, package: &str, target: &str) -> anyhow::Result<String> {
     sbom::Bills::load(workspace, target)?.of(package)
-}
-
-/// Returns name and version of each image.
-pub(crate) fn names(workspace: &Workspace) -> Vec<(String, String)> {
-    contents::of(workspace)
-        .into_iter()
-        .map(|contents| (contents.name, contents.version))
-        .collect()
 }
 
 /// Returns the name and the archive of each image in a folder that [`run`] has filled.

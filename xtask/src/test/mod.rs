@@ -4,12 +4,13 @@
 mod rights;
 mod runner;
 
-use std::{fs, process::ExitCode, time::Instant};
+use std::{path::PathBuf, process::ExitCode, time::Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
+use assets::KairosTools;
 
 use crate::{
-    agent, deny, k3s,
+    agent, deny, inputs,
     parts::{self, Part},
     tidy,
     workspace::Workspace,
@@ -25,6 +26,7 @@ use runner::{Counts, Row};
 #[derive(Debug, clap::Args)]
 // A switch for each part is what users expect of a command line.
 #[allow(clippy::struct_excessive_bools)]
+#[command(group = clap::ArgGroup::new("machine").args(["kairos_vm", "kairos_vm_guard"]).multiple(true))]
 pub(crate) struct Arguments {
     /// Only tests without an API server, with simulated faults.
     #[arg(long)]
@@ -63,10 +65,16 @@ pub(crate) struct Arguments {
     /// v1.33.x for the newest 1.33 (with --api or --sim).
     #[arg(long, value_name = "VERSION")]
     kubernetes: Option<String>,
-    /// Test with the real programs of Kairos: a folder with a file NAME.zst for each, or, only for
-    /// --kairos and --kairos-vm…, names of images with tags, separated by commas. Other tests use stand-ins.
-    #[arg(long, value_name = "FOLDER|IMAGES")]
+    /// Test with real Kairos binaries instead of stand-ins.
+    ///
+    /// Either a directory with kairos-agent (or the multi-call binary kairos), kairos-init and
+    /// auroraboot, each plain or as NAME.zst, or a comma-separated list of images with tags. Tests
+    /// whose binary is missing are reported as not run.
+    #[arg(long, value_name = "DIRECTORY|IMAGES", value_parser = inputs::parse_kairos_tools)]
     kairos_tools: Option<String>,
+    /// Run this released k3s binary on the virtual machine instead of a plain kubelet.
+    #[arg(long, value_name = "FILE", requires = "machine", value_parser = inputs::parse_k3s)]
+    k3s: Option<PathBuf>,
 }
 
 impl Arguments {
@@ -88,7 +96,7 @@ impl Arguments {
     }
 
     /// Returns the environment variables of the tests.
-    fn environment(&self, workspace: &Workspace) -> anyhow::Result<Vec<(&'static str, String)>> {
+    fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
         let mut environment = vec![workspace.programs_variable()];
         // The programs of Kubernetes spend a fifth of their time on collecting garbage. With this,
         // they use more memory, and a quarter of that time.
@@ -102,31 +110,13 @@ impl Arguments {
             environment.push(("KAIROS_E2E_KUBERNETES", version.clone()));
         }
         match &self.kairos_tools {
-            Some(source) => environment.push(kairos_tools(source)?),
+            Some(source) => environment.push(inputs::kairos_tools_variable(source)),
             None => {
-                println!(
-                    "no --kairos-tools FOLDER: tests use stand-ins for the programs of Kairos"
-                );
+                println!("without --kairos-tools, tests use stand-ins for the Kairos binaries");
             }
         }
-        Ok(environment)
+        environment
     }
-}
-
-/// Returns the environment variable by which tests find the real programs of Kairos. `source` is a
-/// folder, or names of images.
-pub(crate) fn kairos_tools(source: &str) -> anyhow::Result<(&'static str, String)> {
-    let is_folder = !source.contains(':');
-    let folder = is_folder
-        .then(|| fs::canonicalize(source))
-        .transpose()
-        .with_context(|| {
-            format!(
-                "failed to find --kairos-tools {source}: write a folder, or images with their tags"
-            )
-        })?;
-    let source = folder.map_or_else(|| source.to_owned(), |folder| folder.display().to_string());
-    Ok(("KAIROS_E2E_TOOLS", source))
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
@@ -167,23 +157,37 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
 
     let requests = Requests::begin(workspace)?;
-    let mut environment = arguments.environment(workspace)?;
+    let mut environment = arguments.environment(workspace);
     environment.push(requests.variable());
-    if selected.iter().any(|part| part.has_machine()) {
-        environment.push(k3s::for_machine(workspace)?);
+    if let Some(k3s) = &arguments.k3s {
+        environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
     let mut files = parts::files(workspace, &selected);
-    let mut left_out = Vec::new();
-    if arguments.kairos_tools.is_none() {
-        let reason = "name the real programs of Kairos by --kairos-tools";
-        for (file, what) in parts::NEED_KAIROS_TOOLS {
-            if files.contains(&file) {
-                left_out.push(Row::not_run(what, reason, false));
-            }
-            files.retain(|known| *known != what);
-        }
+    let tools = arguments.kairos_tools.as_deref().map(KairosTools::parse);
+    let is_supplied = |binary| tools.as_ref().is_some_and(|tools| tools.provides(binary));
+    let missing: Vec<&parts::OptIn> = parts::OPT_IN
+        .iter()
+        .filter(|opt_in| files.contains(&opt_in.file) && !is_supplied(opt_in.binary))
+        .collect();
+    let left_out = missing.iter().map(|opt_in| {
+        let reason = format!(
+            "the tests with {}; supply it with --kairos-tools",
+            opt_in.binary
+        );
+        Row::not_run(opt_in.file, &reason, false)
+    });
+    if !parts::OPT_IN
+        .iter()
+        .any(|opt_in| is_supplied(opt_in.binary))
+    {
+        files.retain(|file| *file != parts::KAIROS_NODE);
     }
-    rows.extend(runner::side_by_side(workspace, &files, &environment)?);
+    rows.extend(runner::side_by_side(
+        workspace,
+        &files,
+        &missing,
+        &environment,
+    )?);
     let all_ran = all && rows.iter().all(Row::has_passed);
     rows.extend(left_out);
     rows.extend(requests.row(workspace, all_ran)?);

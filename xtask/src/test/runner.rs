@@ -116,6 +116,7 @@ pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
 pub(super) fn side_by_side(
     workspace: &Workspace,
     files: &[&str],
+    skipped: &[&parts::OptIn],
     environment: &[(&str, String)],
 ) -> anyhow::Result<Vec<Row>> {
     let next = Mutex::new(files.iter());
@@ -138,6 +139,9 @@ pub(super) fn side_by_side(
                 vec!["--test", file]
             };
             selection.extend(["--", "--test-threads", threads]);
+            let own = skipped.iter().filter(|opt_in| opt_in.file == *file);
+            let names = own.flat_map(|opt_in| opt_in.tests);
+            selection.extend(names.flat_map(|name| ["--skip", name]));
             let is_on_request = file.starts_with("kairos_") || is_machine;
             if is_on_request {
                 // They print how long each step takes.

@@ -10,29 +10,16 @@ use std::{
 use anyhow::{Context, ensure};
 use tar::{Builder, Header};
 
-use crate::{image, workspace::Workspace};
+use super::contents;
+use crate::workspace::Workspace;
 
-const FILE: &str = "kairos-operator-k3s.tar";
+pub(super) const FILE: &str = "kairos-operator-k3s.tar";
 /// k3s imports all images in this folder, at once and at each start.
 const IMAGES: &str = "agent/images";
 /// k3s applies the files in this folder, at once and at each start.
 const MANIFEST: &str = "server/manifests/kairos-operator.yaml";
 /// The files for `kubectl apply -k`, which the manifest consists of.
 const COMPONENTS: &str = "deploy";
-
-/// Makes images and file on this machine, and returns the environment variable by which the tests
-/// with a virtual machine find the file.
-pub(crate) fn for_machine(workspace: &Workspace) -> anyhow::Result<(&'static str, String)> {
-    let folder = image::for_release(workspace, "localhost")?;
-    write(
-        workspace,
-        image::archives(workspace, &folder),
-        "localhost",
-        &folder,
-    )?;
-    let path = folder.join(FILE);
-    Ok(("KAIROS_E2E_K3S_INSTALLATION", path.display().to_string()))
-}
 
 /// Writes the file into a folder. `archives` are the images by the names of their controllers, and
 /// `registry` is the prefix of the image names.
@@ -71,7 +58,7 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
 
 /// Returns the same objects as `kubectl apply -k deploy/default`, with images of this registry.
 fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
-    let images = image::names(workspace);
+    let images = contents::names(workspace);
     let controllers = images.iter().map(|(name, _)| &**name);
     let folders: Vec<String> = ["default", "crds"]
         .into_iter()
@@ -121,7 +108,7 @@ mod tests {
         assert_eq!(objects[0]["kind"], "Namespace");
         assert_eq!(of_kind("CustomResourceDefinition").len(), 3);
         let deployments = of_kind("Deployment");
-        assert_eq!(deployments.len(), image::names(&workspace).len());
+        assert_eq!(deployments.len(), contents::names(&workspace).len());
         for deployment in deployments {
             let container = &deployment["spec"]["template"]["spec"]["containers"][0];
             let image = container["image"].as_str().unwrap();

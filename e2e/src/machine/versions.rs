@@ -1,0 +1,21 @@
+//! The names of the machine and of the Kairos versions that it is upgraded to.
+
+/// The address of the registry, which names of images have, because kairos-agent uses no mirror.
+pub(super) const REGISTRY: &str = "10.99.0.1:5000";
+/// The name of the node.
+pub const NODE: &str = "machine";
+/// The version of Kairos that is installed on the machine.
+pub const INSTALLED: &str = "v3.6.0";
+/// A version that boots.
+pub const NEXT: &str = "v3.7.0";
+/// A version whose kernel finds no initrd.
+pub const DOES_NOT_BOOT: &str = "v3.8.0";
+/// A version that boots, but its kubelet or k3s exits at once.
+pub const DOES_NOT_JOIN: &str = "v3.9.0";
+/// Another version that boots.
+pub const LATEST: &str = "v3.10.0";
+
+/// Returns the name of the image of a version.
+pub fn image(version: &str) -> String {
+    format!("{REGISTRY}/kairos:{version}")
+}
