@@ -1,10 +1,10 @@
-//! One module per command. Each has a pure part that makes text or objects, and a function `run`
-//! that makes the requests.
+//! One module per subcommand. Each has pure functions that render text or build objects, and a
+//! `run` function that makes the API calls.
 
-pub mod images;
-pub mod logs;
-pub mod retry;
-pub mod rollback;
-pub mod run;
-pub mod status;
-pub mod upgrade;
+pub(crate) mod images;
+pub(crate) mod logs;
+pub(crate) mod retry;
+pub(crate) mod rollback;
+pub(crate) mod run;
+pub(crate) mod status;
+pub(crate) mod upgrade;

@@ -1,4 +1,4 @@
-//! The connection to the API server, chosen in the same way as by kubectl.
+//! The connection to the API server, configured the same way as kubectl.
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -17,52 +17,53 @@ use serde_json::Value;
 
 use crate::explain::{explain, is_missing_object};
 use crate::flags::ConnectionFlags;
-use crate::rights::Rights;
+use crate::rbac::Permissions;
 
-/// Deadline of one request.
+/// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// User agent of the plugin. The API server also uses it as field manager of created objects.
 const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
-/// Exit code of an interrupted program.
+/// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
-/// Clients, and the rights of the command that uses them.
+/// API clients, and the RBAC permissions of the subcommand that uses them.
 #[derive(Clone)]
-pub struct Connection {
+pub(crate) struct Connection {
     clients: Clients,
     server: String,
     namespace: String,
-    rights: Rights,
+    permissions: Permissions,
     flags: ConnectionFlags,
 }
 
 impl Connection {
     /// Reads the kubeconfig. Sends nothing.
-    pub async fn open(flags: &ConnectionFlags, rights: Rights) -> anyhow::Result<Self> {
+    pub(crate) async fn open(
+        flags: &ConnectionFlags,
+        permissions: Permissions,
+    ) -> anyhow::Result<Self> {
         let options = KubeConfigOptions {
             context: flags.context.clone(),
             cluster: flags.cluster.clone(),
             user: flags.user.clone(),
         };
-        let reading = configuration(flags.kubeconfig.as_deref(), &options);
-        let config = reading.await.map_err(|error| {
-            // Outside of a Pod, only the error of the kubeconfig helps.
-            let of_kubeconfig = error
+        let loading = configuration(flags.kubeconfig.as_deref(), &options);
+        let config = loading.await.map_err(|error| {
+            // Outside of a Pod, only the kubeconfig error is relevant.
+            let kubeconfig_error = error
                 .downcast_ref::<InferConfigError>()
                 .and_then(std::error::Error::source);
-            let cause = of_kubeconfig.map_or_else(|| error.to_string(), ToString::to_string);
-            anyhow!(
-                "failed to find a cluster: {cause}; set --kubeconfig, --context or the variable KUBECONFIG"
-            )
+            let cause = kubeconfig_error.map_or_else(|| error.to_string(), ToString::to_string);
+            anyhow!("failed to find a cluster: {cause}; set --kubeconfig, --context or KUBECONFIG")
         })?;
-        Self::new(config, flags, rights)
+        Self::new(config, flags, permissions)
     }
 
     /// Returns a connection with this configuration. Sends nothing.
-    pub fn new(
+    pub(crate) fn new(
         mut config: Config,
         flags: &ConnectionFlags,
-        rights: Rights,
+        permissions: Permissions,
     ) -> anyhow::Result<Self> {
         let agent = HeaderValue::from_static(USER_AGENT);
         config.headers.push((header::USER_AGENT, agent));
@@ -71,25 +72,25 @@ impl Connection {
             server: config.cluster_url.to_string(),
             namespace: namespace.unwrap_or(&config.default_namespace).clone(),
             clients: Clients::from_config(config)?,
-            rights,
+            permissions,
             flags: flags.clone(),
         })
     }
 
-    /// Awaits a call until the deadline. `what` completes "failed to …" in the error.
-    pub async fn call<T>(
+    /// Awaits an API call with a timeout. `what` completes "failed to …" in the error.
+    pub(crate) async fn call<T>(
         &self,
         what: impl Display,
         call: impl Future<Output = kube::Result<T>>,
     ) -> anyhow::Result<T> {
-        // On the heap, or the future of each caller would contain the request once more.
+        // Boxed to keep the callers' futures small.
         deadline(REQUEST_TIMEOUT, what, Box::pin(call))
             .await
-            .map_err(|error| explain(&error, &self.rights, &self.server, &self.namespace))
+            .map_err(|error| explain(&error, &self.permissions, &self.server, &self.namespace))
     }
 
-    /// Awaits a call about one object until the deadline. Returns None if there is no such object.
-    pub async fn call_if_exists<T>(
+    /// Like [`Self::call`], but returns `None` if the object does not exist.
+    pub(crate) async fn call_if_exists<T>(
         &self,
         what: impl Display,
         call: impl Future<Output = kube::Result<T>>,
@@ -104,30 +105,29 @@ impl Connection {
         self.call(what, if_exists).await
     }
 
-    /// Returns the objects of this kind in the namespace.
-    pub fn api<K>(&self) -> Api<K>
+    /// Returns the API for this kind in the namespace.
+    pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
         Api::namespaced(self.clients.api.clone(), &self.namespace)
     }
 
-    /// Returns untyped objects in the namespace. Our types would add fields that a manifest leaves
-    /// out.
-    pub fn dynamic(&self, resource: &ApiResource) -> Api<DynamicObject> {
+    /// Returns an untyped API in the namespace. Our types would add fields that a manifest omits.
+    pub(crate) fn dynamic(&self, resource: &ApiResource) -> Api<DynamicObject> {
         Api::namespaced_with(self.clients.api.clone(), &self.namespace, resource)
     }
 
     /// Returns all nodes of the cluster.
-    pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
+    pub(crate) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let api: Api<Node> = Api::all(self.client().clone());
         let all = ListParams::default();
         Ok(self.call("list nodes", api.list(&all)).await?.items)
     }
 
     /// Creates the object of a manifest in the namespace, and returns it. Sends the request once,
-    /// because a repeated one could create a second object.
-    pub async fn create<K: Resource<DynamicType = ()>>(
+    /// because a retry could create a duplicate.
+    pub(crate) async fn create<K: Resource<DynamicType = ()>>(
         &self,
         manifest: &Value,
     ) -> anyhow::Result<DynamicObject> {
@@ -140,17 +140,17 @@ impl Connection {
             .await
     }
 
-    /// Creates an object, and deletes it when the work with it has ended, also after a signal.
-    pub async fn with_temporary<K: Resource<DynamicType = ()>>(
+    /// Creates an object, runs `work`, and deletes the object afterwards, even after a signal.
+    pub(crate) async fn with_temporary<K: Resource<DynamicType = ()>>(
         &self,
         manifest: &Value,
         work: impl AsyncFnOnce(&DynamicObject) -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {
-        // From now on, no signal ends the program before the object is deleted.
+        // From here on, signals do not terminate the process before the object is deleted.
         let interrupt = shutdown::from_signals()?;
         let object = self.create::<K>(manifest).await?;
-        let ended = tokio::select! {
-            ended = work(&object) => ended,
+        let result = tokio::select! {
+            result = work(&object) => result,
             () = interrupt.cancelled() => Ok(ExitCode::from(INTERRUPTED)),
         };
         let name = object.name_any();
@@ -159,27 +159,27 @@ impl Connection {
             DeleteParams::background(),
         );
         let what = format!("delete {} {name}", K::kind(&()));
-        // Somebody else may have deleted it.
+        // Another client may have deleted it.
         let deleted = self
             .call_if_exists(what, api.delete(&name, &parameters))
             .await;
-        ended.and_then(|code| deleted.map(|_| code))
+        result.and_then(|code| deleted.map(|_| code))
     }
 
-    /// Returns a command for the user, in the same cluster and namespace. Without the flags, it
-    /// would find no such object, or another one of the same name.
-    pub fn command(&self, words: &str) -> String {
-        let words = [vec![words.to_owned()], self.flags.words()].concat();
-        format!("`{}`", words.join(" "))
+    /// Formats a command to suggest to the user. It includes the connection flags, without which it
+    /// could address an object of the same name elsewhere.
+    pub(crate) fn command(&self, command: &str) -> String {
+        let args = [vec![command.to_owned()], self.flags.to_args()].concat();
+        format!("`{}`", args.join(" "))
     }
 
-    /// Returns the client for requests that may be repeated.
-    pub fn client(&self) -> &Client {
+    /// Returns the client for requests that are safe to retry.
+    pub(crate) fn client(&self) -> &Client {
         &self.clients.api
     }
 
     /// Returns the namespace in which the command works.
-    pub fn namespace(&self) -> &str {
+    pub(crate) fn namespace(&self) -> &str {
         &self.namespace
     }
 }
@@ -189,10 +189,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::commands::status::RIGHTS;
+    use crate::commands::status::PERMISSIONS;
 
     #[tokio::test]
-    async fn flags_choose_a_context_and_replace_its_cluster_and_namespace() {
+    async fn flags_select_a_context_and_override_its_cluster_and_namespace() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let kubeconfig = json!({
             "current-context": "other",
@@ -208,24 +208,24 @@ mod tests {
             context: Some("prod".to_owned()),
             ..ConnectionFlags::default()
         };
-        let connection = Connection::open(&flags, RIGHTS).await.unwrap();
+        let connection = Connection::open(&flags, PERMISSIONS).await.unwrap();
         assert_eq!(connection.server, "http://a.example/");
         assert_eq!(connection.namespace, "team");
         (flags.cluster, flags.namespace) = (Some("b".to_owned()), Some("edge".to_owned()));
-        let connection = Connection::open(&flags, RIGHTS).await.unwrap();
+        let connection = Connection::open(&flags, PERMISSIONS).await.unwrap();
         assert_eq!(connection.server, "http://b.example/");
         assert_eq!(connection.namespace, "edge");
     }
 
     #[tokio::test]
-    async fn a_command_for_the_user_has_the_flags_that_select_the_cluster_and_the_namespace() {
+    async fn a_suggested_command_includes_the_connection_flags() {
         let flags = ConnectionFlags {
             context: Some("prod".to_owned()),
             namespace: Some("team".to_owned()),
             ..ConnectionFlags::default()
         };
         let config = Config::new("http://127.0.0.1:1".parse().unwrap());
-        let connection = Connection::new(config, &flags, RIGHTS).unwrap();
+        let connection = Connection::new(config, &flags, PERMISSIONS).unwrap();
         assert_eq!(
             connection.command("kubectl kairos status op"),
             "`kubectl kairos status op --context prod --namespace team`"

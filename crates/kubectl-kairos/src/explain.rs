@@ -1,23 +1,28 @@
-//! Adds the next step to errors of the API server. Pure.
+//! Adds a remedy to API errors. Pure.
 
 use anyhow::anyhow;
 use kube::core::Status;
 use operator_runtime::client::ApiError;
 
-use crate::rights::Rights;
+use crate::rbac::Permissions;
 
-/// Returns the error with the next step. `server` is the address of the API server.
-pub fn explain(error: &ApiError, rights: &Rights, server: &str, namespace: &str) -> anyhow::Error {
+/// Returns the error followed by its remedy. `server` is the address of the API server.
+pub(crate) fn explain(
+    error: &ApiError,
+    permissions: &Permissions,
+    server: &str,
+    namespace: &str,
+) -> anyhow::Error {
     let Some(status) = error.status() else {
         return anyhow!(
-            "{error}; check that {server} can be reached, or choose another cluster with --context or --kubeconfig"
+            "{error}; check that {server} is reachable, or choose another cluster with --context or --kubeconfig"
         );
     };
     match status.code {
         401 => {
             anyhow!("{error}; log in again, or choose another user with --user or --context")
         }
-        403 => anyhow!("{error}; {}", rights.remedy(namespace)),
+        403 => anyhow!("{error}; {}", permissions.remedy(namespace)),
         404 if !is_missing_object(status) => {
             anyhow!("{error}; install kairos-operator in this cluster first")
         }
@@ -28,8 +33,8 @@ pub fn explain(error: &ApiError, rights: &Rights, server: &str, namespace: &str)
     }
 }
 
-/// Reports whether an object is missing. If its kind is missing, the answer names no object.
-pub fn is_missing_object(status: &Status) -> bool {
+/// Reports whether an object is missing. If its CRD is missing, the response names no object.
+pub(crate) fn is_missing_object(status: &Status) -> bool {
     let details = status.details.as_ref();
     status.code == 404 && details.is_some_and(|details| !details.name.is_empty())
 }
@@ -42,13 +47,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::commands::images::RIGHTS;
+    use crate::commands::images::PERMISSIONS;
 
     fn explained(error: &ApiError) -> String {
-        explain(error, &RIGHTS, "https://cluster.example:6443", "team").to_string()
+        explain(error, &PERMISSIONS, "https://cluster.example:6443", "team").to_string()
     }
 
-    fn refused(code: u16, reason: &str, message: &str, name: &str) -> ApiError {
+    fn rejected(code: u16, reason: &str, message: &str, name: &str) -> ApiError {
         let details: StatusDetails = serde_json::from_value(json!({"name": name})).unwrap();
         ApiError::Failed {
             what: "list nodes".to_owned(),
@@ -63,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_does_not_answer_is_named_with_the_flags_that_choose_another() {
+    fn a_timeout_names_the_server_and_the_flags_that_select_another() {
         let error = ApiError::TimedOut {
             what: "list nodes".to_owned(),
             limit: Duration::from_secs(30),
@@ -72,24 +77,24 @@ mod tests {
     }
 
     #[test]
-    fn missing_rights_come_with_the_role_that_gives_them() {
+    fn a_forbidden_error_includes_the_required_role() {
         let message = "nodes is forbidden: User \"ann\" cannot list resource \"nodes\" in API group \"\" at the cluster scope";
-        insta::assert_snapshot!(explained(&refused(403, "Forbidden", message, "")));
+        insta::assert_snapshot!(explained(&rejected(403, "Forbidden", message, "")));
     }
 
     #[test]
-    fn a_kind_that_is_not_installed_and_a_missing_object_have_different_remedies() {
-        let kind = explained(&refused(404, "NotFound", "404 page not found", ""));
+    fn a_missing_crd_and_a_missing_object_have_different_remedies() {
+        let kind = explained(&rejected(404, "NotFound", "404 page not found", ""));
         assert!(kind.contains("install kairos-operator"), "{kind}");
-        let object = explained(&refused(404, "NotFound", "nodes \"a\" not found", "a"));
+        let object = explained(&rejected(404, "NotFound", "nodes \"a\" not found", "a"));
         assert!(!object.contains("install"), "{object}");
     }
 
     #[test]
-    fn a_name_that_is_taken_comes_with_the_flag_that_chooses_another() {
-        let taken = explained(&refused(409, "AlreadyExists", "a already exists", "a"));
+    fn a_name_conflict_suggests_the_name_flag() {
+        let taken = explained(&rejected(409, "AlreadyExists", "a already exists", "a"));
         assert!(taken.contains("--name"), "{taken}");
-        let changed = explained(&refused(409, "Conflict", "a has been modified", "a"));
+        let changed = explained(&rejected(409, "Conflict", "a has been modified", "a"));
         assert!(!changed.contains("--name"), "{changed}");
     }
 }

@@ -3,8 +3,8 @@
 use crate::connection::Connection;
 use crate::operation::{Kind, Operation};
 
-/// Returns the kinds that KIND/NAME may mean, and the name. KIND may have its group, as kubectl
-/// prints it.
+/// Returns the kinds that KIND/NAME may mean, and the name. KIND may include its API group, as
+/// kubectl prints it.
 fn parse(text: &str) -> anyhow::Result<(&'static [Kind], &str)> {
     let Some((kind, name)) = text.split_once('/') else {
         return Ok((&[Kind::Upgrade, Kind::NodeOp], text));
@@ -19,7 +19,7 @@ fn parse(text: &str) -> anyhow::Result<(&'static [Kind], &str)> {
 }
 
 /// Returns the operation with this name, or none if there is no such object.
-pub async fn by_kind(
+pub(crate) async fn by_kind(
     connection: &Connection,
     kind: Kind,
     name: &str,
@@ -31,7 +31,7 @@ pub async fn by_kind(
 }
 
 /// Returns the operation. An upgrade and its NodeOp have the same name; this returns the upgrade.
-pub async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
+pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
     let (kinds, name) = parse(text)?;
     for &kind in kinds {
         if let Some(found) = by_kind(connection, kind, name).await? {
@@ -48,26 +48,26 @@ pub async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::status::RIGHTS;
+    use crate::commands::status::PERMISSIONS;
     use crate::testing;
 
     #[tokio::test]
-    async fn without_the_operator_no_operation_is_called_missing() {
-        for (answer, expected) in [
+    async fn a_missing_crd_is_not_reported_as_a_missing_operation() {
+        for (response, expected) in [
             ("404 page not found", "install kairos-operator"),
             (
                 r#"{"code": 404, "details": {"name": "a"}}"#,
                 "there is no operation a",
             ),
         ] {
-            let connection = testing::connection(RIGHTS, 404, answer).await;
+            let connection = testing::connection(PERMISSIONS, 404, response).await;
             let error = operation(&connection, "a").await.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn a_name_may_have_its_kind_before_it() {
+    fn a_name_may_be_prefixed_with_its_kind() {
         let both = [Kind::Upgrade, Kind::NodeOp];
         assert_eq!(parse("a").unwrap(), (&both[..], "a"));
         assert_eq!(parse("nodeop/a").unwrap(), (&both[1..], "a"));

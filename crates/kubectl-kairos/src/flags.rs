@@ -1,31 +1,31 @@
-//! Flags of all commands.
+//! Flags that subcommands share.
 
 use std::path::PathBuf;
 
 /// The flags with which kubectl selects cluster and namespace.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
-pub struct ConnectionFlags {
-    /// Use this kubeconfig file.
+pub(crate) struct ConnectionFlags {
+    /// Path to the kubeconfig file.
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
-    /// Use this context of the kubeconfig.
+    /// The kubeconfig context to use.
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
-    /// Use this cluster of the kubeconfig.
+    /// The kubeconfig cluster to use.
     #[arg(long, global = true, value_name = "NAME")]
     pub cluster: Option<String>,
-    /// Use this user of the kubeconfig.
+    /// The kubeconfig user to use.
     #[arg(long, global = true, value_name = "NAME")]
     pub user: Option<String>,
-    /// Work in this namespace.
+    /// The namespace to use.
     #[arg(short, long, global = true, value_name = "NAME")]
     pub namespace: Option<String>,
 }
 
 impl ConnectionFlags {
-    /// Returns the flags that are set, as words of a command line.
-    pub fn words(&self) -> Vec<String> {
+    /// Returns the flags that are set, as command-line arguments.
+    pub(crate) fn to_args(&self) -> Vec<String> {
         let file = self.kubeconfig.as_ref();
         let flags = [
             ("--kubeconfig", file.map(|file| file.display().to_string())),

@@ -1,41 +1,45 @@
-//! The kubectl plugin: the work on nodes for which kubectl has no single line. It writes the objects
-//! that users could write by hand.
+//! `kubectl kairos`, the kubectl plugin.
 //!
-//! These modules have input and output: [`commands`] (one module for each command), [`connection`] to
-//! the API server, [`find`], [`follow`], [`output`] of nodes, [`registry`] of images, [`screen`]. The
-//! others are pure: they turn objects into text or other objects.
+//! The plugin creates the same objects that users could write by hand and reports their status.
+//! The controllers do all the work, so interrupting the plugin does not affect an upgrade.
+//!
+//! `cli` parses the command line, and each module in `commands` implements one subcommand. I/O is
+//! confined to those modules and to `connection`, `find`, `follow`, `pod_logs`, `registry` and
+//! `terminal`. All other modules are pure: they turn objects into text or into other objects.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-use arguments::{Arguments, Command};
+use clap::Parser as _;
+use cli::{Cli, Command};
 
-pub mod arguments;
-pub mod commands;
-pub mod connection;
-pub mod explain;
-pub mod find;
-pub mod flags;
-pub mod follow;
-pub mod manifest;
-pub mod operation;
-pub mod outcome;
-pub mod output;
-pub mod preview;
-pub mod progress;
-pub mod registry;
-pub mod rights;
-pub mod screen;
-pub mod selector;
-pub mod tags;
+mod cli;
+mod commands;
+mod connection;
+mod explain;
+mod find;
+mod flags;
+mod follow;
+mod manifest;
+mod operation;
+mod pod_logs;
+mod preview;
+mod progress;
+mod rbac;
+mod registry;
+mod selector;
+mod summary;
+mod tags;
+mod terminal;
 #[cfg(test)]
 mod testing;
-pub mod text;
+mod text;
 
-/// Runs one command. Errors go to standard error, with the next step.
-pub async fn run(arguments: Arguments) -> ExitCode {
-    let flags = &arguments.connection;
-    let result = match arguments.command {
+/// Parses the command line of this process and runs the subcommand. Errors go to stderr.
+pub async fn run() -> ExitCode {
+    let cli = Cli::parse();
+    let flags = &cli.connection;
+    let result = match cli.command {
         Command::Images(arguments) => commands::images::run(flags, &arguments).await,
         Command::Upgrade(arguments) => commands::upgrade::run(flags, &arguments).await,
         Command::Status(arguments) => commands::status::run(flags, &arguments).await,
@@ -46,11 +50,11 @@ pub async fn run(arguments: Arguments) -> ExitCode {
     };
     result.unwrap_or_else(|error| {
         // The reader of the output has exited, as in `kubectl kairos status NAME | head`.
-        let is_closed = error
+        let is_broken_pipe = error
             .downcast_ref::<std::io::Error>()
             .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe);
-        if !is_closed {
-            screen::note(&format!("error: {error:#}"));
+        if !is_broken_pipe {
+            terminal::note(&format!("error: {error:#}"));
         }
         ExitCode::FAILURE
     })

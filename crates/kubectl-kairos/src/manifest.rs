@@ -1,13 +1,12 @@
-//! The objects that the plugin writes, in the form in which users write them: without default
-//! values. Pure.
+//! Builds manifests as users would write them, without default values. Pure.
 
 use kube::Resource;
 use serde_json::{Value, json};
 
-use crate::screen;
+use crate::terminal;
 
-/// Returns an object of this kind with these fields. Leaves out null fields.
-pub fn manifest<K: Resource<DynamicType = ()>>(mut fields: Value) -> Value {
+/// Returns an object of this kind with these fields. Omits null fields.
+pub(crate) fn manifest<K: Resource<DynamicType = ()>>(mut fields: Value) -> Value {
     remove_nulls(&mut fields);
     fields["apiVersion"] = json!(K::api_version(&()));
     fields["kind"] = json!(K::kind(&()));
@@ -21,23 +20,23 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-/// The flags of kubectl for a dry run.
+/// kubectl's dry-run flags.
 #[derive(Clone, Debug, clap::Args)]
-pub struct DryRunFlags {
-    /// Print the object that would be written, and change nothing.
+pub(crate) struct DryRunFlags {
+    /// Print the object that would be created, without creating it.
     #[arg(long, value_parser = ["client"])]
     dry_run: Option<String>,
-    /// Print the object in this format.
+    /// Output format of a dry run.
     #[arg(short, long, value_parser = ["yaml"], requires = "dry_run")]
     output: Option<String>,
 }
 
 impl DryRunFlags {
     /// In a dry run, prints the manifest. Reports whether it is a dry run.
-    pub fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
+    pub(crate) fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
         if self.dry_run.is_some() {
             let text = serde_saphyr::to_string(manifest)?;
-            screen::print(&[text.trim_end().to_owned()])?;
+            terminal::print(&[text.trim_end().to_owned()])?;
         }
         Ok(self.dry_run.is_some())
     }
@@ -50,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_holds_what_was_asked_for_and_nothing_else() {
+    fn a_manifest_omits_unset_fields() {
         let manifest = manifest::<NodeOp>(json!({
             "metadata": {"generateName": "run-", "namespace": "team"},
             "spec": {"command": ["uptime"], "image": null, "drainOptions": {"enabled": true, "force": null}},

@@ -17,7 +17,7 @@ use crate::text::{Severity, duration, one_line};
 
 /// Kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A NodeOpUpgrade.
     Upgrade,
     /// A NodeOp.
@@ -26,7 +26,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the resource name for kubectl.
-    pub fn resource(self) -> &'static str {
+    pub(crate) fn resource(self) -> &'static str {
         match self {
             Self::Upgrade => "nodeopupgrade",
             Self::NodeOp => "nodeop",
@@ -34,7 +34,7 @@ impl Kind {
     }
 
     /// Returns the resource for requests.
-    pub fn api_resource(self) -> ApiResource {
+    pub(crate) fn api_resource(self) -> ApiResource {
         match self {
             Self::Upgrade => ApiResource::erase::<NodeOpUpgrade>(&()),
             Self::NodeOp => ApiResource::erase::<NodeOp>(&()),
@@ -44,19 +44,19 @@ impl Kind {
 
 /// A NodeOp or a NodeOpUpgrade.
 #[derive(Clone, Debug)]
-pub struct Operation {
+pub(crate) struct Operation {
     /// Kind of the object.
     pub kind: Kind,
     /// Metadata of the object.
     pub metadata: ObjectMeta,
     /// Spec of the object.
     pub spec: Value,
-    /// Status of the object. Without a phase, its controller has written none yet.
+    /// Status of the object. Without a phase, its controller has not reconciled it yet.
     pub status: NodeOpUpgradeStatus,
 }
 
-/// Reasons that block an operation until somebody changes something.
-const NEEDS_A_PERSON: [&str; 8] = [
+/// Reasons that block an operation until an administrator intervenes.
+const BLOCKING_REASONS: [&str; 8] = [
     reasons::NO_MATCHING_NODES,
     reasons::BEFORE_FIRST_NODE_FAILED,
     reasons::INVALID_SPEC,
@@ -69,9 +69,9 @@ const NEEDS_A_PERSON: [&str; 8] = [
 
 impl Operation {
     /// Returns the operation that an object describes.
-    pub fn new(kind: Kind, mut object: DynamicObject) -> anyhow::Result<Self> {
+    pub(crate) fn new(kind: Kind, mut object: DynamicObject) -> anyhow::Result<Self> {
         let mut fields = object.data["status"].take();
-        make_plain(&mut fields);
+        sanitize_strings(&mut fields);
         let status: Option<NodeOpUpgradeStatus> =
             serde_json::from_value(fields).with_context(|| {
                 let name = object.metadata.name.as_deref().unwrap_or_default();
@@ -86,68 +86,67 @@ impl Operation {
     }
 
     /// Returns the name of the object.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
-    /// Returns the current state, as a sentence for people.
-    pub fn message(&self) -> &str {
+    /// Returns the current state, as a human-readable sentence.
+    pub(crate) fn message(&self) -> &str {
         self.status.message.as_deref().unwrap_or_default()
     }
 
     /// Returns the number of nodes in each state.
-    pub fn counts(&self) -> NodeCounts {
+    pub(crate) fn counts(&self) -> NodeCounts {
         self.status.summary.clone().unwrap_or_default()
     }
 
-    /// Returns how many selected nodes have no result.
-    pub fn without_result(&self) -> i64 {
+    /// Returns how many selected nodes are not finished.
+    pub(crate) fn unfinished_nodes(&self) -> i64 {
         let counts = self.counts();
         counts.total - counts.completed - counts.failed
     }
 
-    /// Returns how to go on after a failure. `retry` is the command for another attempt. If no node
-    /// has failed, only the message of the operation says what did.
-    pub fn advice(&self, retry: &str) -> Option<String> {
+    /// Returns the next step after a failure. `retry` is the command that retries the operation. If
+    /// no node has failed, only the message of the operation says what did.
+    pub(crate) fn advice(&self, retry: &str) -> Option<String> {
         if self.status.phase != Some(UpgradePhase::Failed) {
             return None;
         }
         Some(match self.counts().failed {
             0 => self.message().to_owned(),
-            _ => format!("to try again on the nodes that did not succeed: {retry}"),
+            _ => format!("to retry the nodes that did not succeed: {retry}"),
         })
     }
 
-    /// Reports whether the operation has ended.
-    pub fn is_finished(&self) -> bool {
+    /// Reports whether the operation is finished.
+    pub(crate) fn is_finished(&self) -> bool {
         let phase = self.status.phase;
         matches!(phase, Some(UpgradePhase::Completed | UpgradePhase::Failed))
     }
 
     /// Returns the exit code that shows whether the operation succeeded.
-    pub fn exit_code(&self) -> ExitCode {
+    pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(u8::from(self.status.phase != Some(UpgradePhase::Completed)))
     }
 
-    /// Returns the reason why the operation is blocked until somebody changes something. Nodes that
-    /// are being worked on continue, for example after an invalid edit.
-    pub fn obstacle(&self) -> Option<&str> {
+    /// Returns the reason why the operation is blocked until an administrator intervenes. Nodes in
+    /// progress continue, for example after an invalid edit.
+    pub(crate) fn blocker(&self) -> Option<&str> {
         let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
         let is_blocked =
-            progressing.status != "True" && NEEDS_A_PERSON.contains(&&*progressing.reason);
+            progressing.status != "True" && BLOCKING_REASONS.contains(&&*progressing.reason);
         is_blocked.then_some(&*progressing.message)
     }
 
-    /// Returns what the operation waits for, unless nodes are being worked on, it has ended, or it
-    /// is blocked.
-    pub fn wait(&self) -> Option<&str> {
+    /// Returns what the operation waits for, unless it is progressing, finished or blocked.
+    pub(crate) fn wait_message(&self) -> Option<&str> {
         let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
-        let waits = progressing.status != "True" && !self.is_finished();
-        (waits && self.obstacle().is_none()).then_some(&*progressing.message)
+        let is_waiting = progressing.status != "True" && !self.is_finished();
+        (is_waiting && self.blocker().is_none()).then_some(&*progressing.message)
     }
 
     /// Returns how many nodes are done, and how many have failed.
-    pub fn totals(&self) -> Vec<String> {
+    pub(crate) fn totals(&self) -> Vec<String> {
         let Some(counts) = &self.status.summary else {
             return vec!["its nodes are not known yet".to_owned()];
         };
@@ -156,14 +155,16 @@ impl Operation {
         [done].into_iter().chain(failed).collect()
     }
 
-    /// Returns the elapsed time. Once a node is done, also the time per node, and the remaining time
-    /// that follows from it.
-    pub fn progress(&self, now: Timestamp) -> Vec<String> {
-        let Some(begun) = &self.status.start_time else {
+    /// Returns the elapsed time. Once a node is done, also the time per node, and the remaining
+    /// time that follows from it.
+    pub(crate) fn progress(&self, now: Timestamp) -> Vec<String> {
+        let Some(started) = &self.status.start_time else {
             return Vec::new();
         };
-        let ended = self.status.completion_time.as_ref();
-        let elapsed = ended.map_or(now, |ended| ended.0).duration_since(begun.0);
+        let finished = self.status.completion_time.as_ref();
+        let elapsed = finished
+            .map_or(now, |finished| finished.0)
+            .duration_since(started.0);
         let elapsed = elapsed.as_secs();
         let mut parts = vec![duration(elapsed)];
         let counts = self.counts();
@@ -182,7 +183,7 @@ impl Operation {
     }
 
     /// Returns the phase in one word.
-    pub fn phase_word(&self) -> String {
+    pub(crate) fn phase_label(&self) -> String {
         let (severity, word) = match self.status.phase {
             None => (Severity::Warning, "New".to_owned()),
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed".to_owned()),
@@ -194,12 +195,13 @@ impl Operation {
     }
 }
 
-/// Makes each text one line without colors, because messages may have the output of programs.
-fn make_plain(value: &mut Value) {
+/// Reduces each string to one line without escape codes, because messages may contain command
+/// output.
+fn sanitize_strings(value: &mut Value) {
     match value {
         Value::String(text) => *text = one_line(text),
-        Value::Array(values) => values.iter_mut().for_each(make_plain),
-        Value::Object(fields) => fields.values_mut().for_each(make_plain),
+        Value::Array(values) => values.iter_mut().for_each(sanitize_strings),
+        Value::Object(fields) => fields.values_mut().for_each(sanitize_strings),
         _ => {}
     }
 }
@@ -212,7 +214,7 @@ impl fmt::Display for Operation {
 
 /// Returns the state of a node in one word: its result, or else its step. A command that has failed
 /// and will be retried does not look like one that runs.
-pub fn node_word(node: &NodeStatus) -> (Severity, String) {
+pub(crate) fn node_state(node: &NodeStatus) -> (Severity, String) {
     match (node.phase, node.step) {
         (NodePhase::Failed, _) => (Severity::Error, "Failed".to_owned()),
         (NodePhase::Completed, _) if node.reason == Some(NodeReason::Skipped) => {
@@ -227,18 +229,18 @@ pub fn node_word(node: &NodeStatus) -> (Severity, String) {
     }
 }
 
-/// Returns the message of a node for a line that has [`node_word`] already. Many messages begin with
-/// this word.
-pub fn node_message(node: &NodeStatus) -> &str {
+/// Returns the message of a node for a line that has [`node_state`] already. Many messages start
+/// with this word.
+pub(crate) fn node_message(node: &NodeStatus) -> &str {
     let message = node.message.as_deref().unwrap_or_default();
-    let (_, word) = node_word(node);
+    let (_, word) = node_state(node);
     let rest = message.strip_prefix(&*word);
     rest.and_then(|rest| rest.strip_prefix(": "))
         .unwrap_or(message)
 }
 
 /// Returns how long ago a time was.
-pub fn age(since: Option<&Time>, now: Timestamp) -> String {
+pub(crate) fn age(since: Option<&Time>, now: Timestamp) -> String {
     since
         .map(|since| duration(now.duration_since(since.0).as_secs()))
         .unwrap_or_default()
@@ -250,14 +252,14 @@ mod tests {
     use crate::testing::{at, node, operation};
 
     #[test]
-    fn an_invalid_edit_blocks_an_operation_only_when_no_node_is_being_worked_on() {
+    fn an_invalid_edit_blocks_an_operation_only_when_no_node_is_in_progress() {
         let nodes = [("worker-1".to_owned(), node("Draining", ""))];
         let mut edited = operation("Running", &nodes);
         let (name, reason) = (types::PROGRESSING, reasons::INVALID_SPEC);
-        for (is_at_work, expected) in [(true, None), (false, Some("why"))] {
+        for (is_progressing, expected) in [(true, None), (false, Some("why"))] {
             let known = &mut edited.status.conditions;
-            conditions::set(known, name, is_at_work, reason, "why", None, at(0));
-            assert_eq!(edited.obstacle(), expected);
+            conditions::set(known, name, is_progressing, reason, "why", None, at(0));
+            assert_eq!(edited.blocker(), expected);
         }
     }
 
@@ -266,7 +268,7 @@ mod tests {
         let mut retried = node("Running", "a Pod of the Job failed: exited with 3");
         retried.reason = Some(NodeReason::Retrying);
         let expected = (Severity::Warning, "Retrying".to_owned());
-        assert_eq!(node_word(&retried), expected);
+        assert_eq!(node_state(&retried), expected);
     }
 
     #[test]

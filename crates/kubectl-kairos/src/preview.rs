@@ -7,37 +7,37 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
 use crate::manifest::manifest;
-use crate::operation::{Operation, node_message, node_word};
-use crate::outcome::name_some;
+use crate::operation::{Operation, node_message, node_state};
 use crate::selector;
+use crate::summary::abbreviate_names;
 use crate::text::{Severity, table};
 
-/// Returns the nodes in starting order, and what stands in the way.
-pub fn lines(preview: &Preview) -> Vec<String> {
+/// Returns the nodes in starting order, and the blockers.
+pub(crate) fn lines(preview: &Preview) -> Vec<String> {
     let groups = preview.groups.iter().map(|group| {
         let nodes = usize::try_from(group.nodes).unwrap_or_default();
-        let names = name_some(&group.first, nodes);
+        let names = abbreviate_names(&group.first, nodes);
         vec![group.name.clone(), nodes.to_string(), names]
     });
     let mut lines = vec![format!("nodes in starting order: {}", preview.nodes)];
     lines.extend(table(&["GROUP", "NODES", "FIRST"], groups));
     lines.push(String::new());
-    lines.push(format!("obstacles: {}", preview.obstacle_count));
+    lines.push(format!("blockers: {}", preview.obstacle_count));
     if !preview.obstacles.is_empty() {
-        let obstacles = preview.obstacles.iter().map(|obstacle| {
-            let node = obstacle.node.clone().unwrap_or_default();
-            let reason = Severity::Warning.paint(&obstacle.reason);
-            vec![node, reason, obstacle.message.clone()]
+        let blockers = preview.obstacles.iter().map(|blocker| {
+            let node = blocker.node.clone().unwrap_or_default();
+            let reason = Severity::Warning.paint(&blocker.reason);
+            vec![node, reason, blocker.message.clone()]
         });
-        lines.extend(table(&["NODE", "REASON", "MESSAGE"], obstacles));
+        lines.extend(table(&["NODE", "REASON", "MESSAGE"], blockers));
     }
     lines
 }
 
 /// Returns the result of the preflight on each node.
-pub fn results(checked: &Operation) -> Vec<String> {
+pub(crate) fn results(checked: &Operation) -> Vec<String> {
     let rows = checked.status.node_statuses.iter().map(|(name, node)| {
-        let (severity, word) = node_word(node);
+        let (severity, word) = node_state(node);
         let result = match node_message(node) {
             "" => word,
             message => message.to_owned(),
@@ -49,16 +49,17 @@ pub fn results(checked: &Operation) -> Vec<String> {
     lines
 }
 
-/// Reports whether all nodes without a result lack the image, so that waiting may be in vain.
-pub fn lacks_image(checked: &Operation) -> bool {
+/// Reports whether every unfinished node is failing to pull the image, so waiting may be futile.
+pub(crate) fn is_failing_to_pull(checked: &Operation) -> bool {
     let nodes = checked.status.node_statuses.values();
-    let mut open = nodes.filter(|node| !node.phase.is_terminal()).peekable();
-    open.peek().is_some() && open.all(|node| node.reason == Some(NodeReason::ImagePullFailed))
+    let mut unfinished = nodes.filter(|node| !node.phase.is_terminal()).peekable();
+    unfinished.peek().is_some()
+        && unfinished.all(|node| node.reason == Some(NodeReason::ImagePullFailed))
 }
 
 /// Returns the NodeOp that runs only the preflight of the operation `planned`, on the first node of
-/// each group, and the seconds that it may take. Returns none if there is no preflight or no node.
-pub fn preflight(
+/// each group, and its timeout in seconds. Returns `None` if there is no preflight or no node.
+pub(crate) fn preflight(
     planned: &NodeOp,
     owner: Option<OwnerReference>,
     preview: &Preview,
@@ -98,10 +99,11 @@ pub fn preflight(
     Some((manifest::<NodeOp>(fields), seconds))
 }
 
-/// Returns the script that runs a preflight, and reports a node on which it finds no obstacle.
+/// Returns the script that runs a preflight, and reports a node on which it finds no blocker.
 /// `drains` tells it that the operation drains nodes, which the preview does not.
 fn script(has_control_plane: bool, drains: bool) -> String {
-    // Workers start after the control plane has the new version, so the present one does not matter.
+    // Workers start after the control plane has the new version, so the current one does not
+    // matter.
     let version = has_control_plane.then(|| {
         format!("[ \"${ENV_NODE_ROLE}\" = control-plane ] || export {ENV_API_SERVER_VERSIONS}=\n")
     });
@@ -119,7 +121,7 @@ mod tests {
     use crate::testing::{node, operation, plain};
 
     #[test]
-    fn a_preview_shows_the_order_of_nodes_and_the_obstacles() {
+    fn a_preview_shows_the_order_of_nodes_and_the_blockers() {
         let workers: Vec<String> = (1..21).map(|index| format!("worker-{index}")).collect();
         let stored = json!({
             "nodes": 100,
@@ -130,7 +132,7 @@ mod tests {
             "obstacleCount": 2,
             "obstacles": [
                 {"reason": "WindowClosed", "message": "no maintenance window is open"},
-                {"node": "worker-1", "reason": "DrainBlocked", "message": "its budget team/db allows no eviction"},
+                {"node": "worker-1", "reason": "DrainBlocked", "message": "PDB team/db allows no eviction"},
             ],
         });
         let preview = serde_json::from_value(stored).unwrap();
@@ -140,10 +142,10 @@ mod tests {
         ControlPlane   3       control-1, control-2, control-3
         Workers        97      worker-1, worker-2, worker-3, worker-4, worker-5, worker-6, worker-7, worker-8 and 89 more
 
-        obstacles: 2
+        blockers: 2
         NODE       REASON         MESSAGE
         -          WindowClosed   no maintenance window is open
-        worker-1   DrainBlocked   its budget team/db allows no eviction
+        worker-1   DrainBlocked   PDB team/db allows no eviction
         ");
     }
 
@@ -170,19 +172,19 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_waits_as_long_as_a_node_may_get_the_image() {
+    fn a_preview_keeps_waiting_while_any_node_may_still_pull_the_image() {
         let running = ("worker-1".to_owned(), node("Preflight", ""));
         let mut entry = node("Preflight", "ErrImagePull: not found");
         entry.reason = Some(NodeReason::ImagePullFailed);
-        let lacks = ("worker-2".to_owned(), entry);
-        let ended = ("worker-3".to_owned(), node("Completed", ""));
+        let failing = ("worker-2".to_owned(), entry);
+        let finished = ("worker-3".to_owned(), node("Completed", ""));
         for (nodes, expected) in [
-            (vec![running, lacks.clone()], false),
-            (vec![lacks, ended.clone()], true),
-            (vec![ended], false),
+            (vec![running, failing.clone()], false),
+            (vec![failing, finished.clone()], true),
+            (vec![finished], false),
             (vec![], false),
         ] {
-            assert_eq!(lacks_image(&operation("Running", &nodes)), expected);
+            assert_eq!(is_failing_to_pull(&operation("Running", &nodes)), expected);
         }
     }
 
@@ -208,8 +210,8 @@ mod tests {
             {"name": "Workers", "nodes": 1, "first": ["worker-1"]},
         ]);
         let found = preflight(&planned, Some(owner.clone()), &preview(groups));
-        let (mut written, seconds) = found.unwrap();
-        let spec: NodeOpSpec = serde_json::from_value(written["spec"].take()).unwrap();
+        let (mut manifest, seconds) = found.unwrap();
+        let spec: NodeOpSpec = serde_json::from_value(manifest["spec"].take()).unwrap();
         assert!(!spec.disrupts());
         assert_eq!(spec.command, ["true"]);
         assert_eq!(spec.image.as_deref(), Some("kairos:v2"));
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_preflight_of_control_plane_nodes_knows_the_version_that_workers_will_not_meet() {
+    fn workers_ignore_the_api_server_version_if_the_control_plane_is_upgraded_first() {
         let version = |has_control_plane, role| {
             let output = Command::new("sh")
                 .args(["-c", &script(has_control_plane, false), "preview"])

@@ -3,7 +3,7 @@
 use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::operation::{Operation, node_message, node_word};
+use crate::operation::{Operation, node_message, node_state};
 
 /// Time that a controller may take to write the first status. Another replica may have to take over
 /// first.
@@ -11,7 +11,7 @@ const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
 
 /// Returns a line for each change: of a node, of the totals, and of what the operation waits for.
 /// `only_problems` leaves only failures and what nodes wait for.
-pub fn changes(
+pub(crate) fn changes(
     before: Option<&Operation>,
     after: &Operation,
     only_problems: bool,
@@ -38,10 +38,10 @@ pub fn changes(
         let totals = [after.totals(), after.progress(now)].concat();
         lines.push(totals.join(", "));
     }
-    let wait = after.wait();
+    let wait = after.wait_message();
     // Before the first node begins, neither a node nor the output shows this.
     let is_shown = !only_problems || after.status.node_statuses.is_empty();
-    if is_shown && before.and_then(Operation::wait) != wait {
+    if is_shown && before.and_then(Operation::wait_message) != wait {
         lines.extend(wait.map(str::to_owned));
     }
     lines
@@ -49,7 +49,7 @@ pub fn changes(
 
 /// Returns the state of a node in one word, and its message for a log.
 fn words(node: &NodeStatus) -> (String, &str) {
-    let (_, word) = node_word(node);
+    let (_, word) = node_state(node);
     // Each Pod that ends would make a line.
     let drains = node.step == Some(NodeStep::Draining) && node.reason == Some(NodeReason::Draining);
     let message = if drains { "" } else { node_message(node) };
@@ -73,7 +73,7 @@ fn results(operation: &Operation) -> i64 {
 
 /// Returns a message if no controller has written a status `seconds` after the operation was
 /// created.
-pub fn missing_status(operation: &Operation, seconds: u64) -> Option<String> {
+pub(crate) fn missing_status(operation: &Operation, seconds: u64) -> Option<String> {
     let is_missing = operation.status.phase.is_none() && seconds >= MAX_SECONDS_WITHOUT_STATUS;
     is_missing.then(|| {
         format!("{operation} has had no status for {seconds} s; check that the controllers run")

@@ -1,5 +1,5 @@
-//! Lists the tags of an image, by the API that all registries have (the distribution specification of
-//! the Open Container Initiative).
+//! Lists the tags of an image, by the API that all registries have (the distribution specification
+//! of the Open Container Initiative).
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const MAX_PAGES: usize = 1000;
 
 /// Returns the tags of an image, such as `quay.io/kairos/hadron`. A registry without TLS has
 /// `http://` before its name.
-pub async fn tags(image: &str) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn tags(image: &str) -> anyhow::Result<Vec<String>> {
     let failed = || format!("failed to list the tags of {image}");
     let url = if image.starts_with("http://") {
         image.to_owned()
@@ -81,8 +81,8 @@ async fn anonymous_token(headers: &HeaderMap, image: &Uri) -> anyhow::Result<Str
     Ok(token.context(login)?.to_owned())
 }
 
-/// Sends a request for the path of `page` to `server`. This is the client of kube, because it has TLS
-/// with the certificates of this machine.
+/// Sends a request for the path of `page` to `server`. This is the client of kube, because it has
+/// TLS with the certificates of this machine.
 async fn get(server: &Uri, page: &Uri, token: Option<&str>) -> anyhow::Result<Response<Vec<u8>>> {
     let path = page.path_and_query().context("the address has no path")?;
     let mut parts = server.clone().into_parts();
@@ -121,8 +121,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing;
 
-    /// Starts a registry that wants a token and has one tag on each page. Returns its address and the
-    /// log of the requests.
+    /// Starts a registry that wants a token and has one tag on each page. Returns its address and
+    /// the log of the requests.
     pub(crate) async fn registry(tags: &'static [&str]) -> (String, Arc<Mutex<Vec<String>>>) {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&requests);

@@ -1,11 +1,11 @@
-//! Makes the selectors of objects. Pure.
+//! Builds label selectors. Pure.
 
 use anyhow::Context as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Expression, Selector};
 
 /// Returns a selector that selects no node, for operations that name their nodes.
-pub fn no_node() -> LabelSelector {
+pub(crate) fn no_node() -> LabelSelector {
     let label = || "kubernetes.io/hostname".to_owned();
     let both = [
         Expression::Exists(label()),
@@ -14,13 +14,13 @@ pub fn no_node() -> LabelSelector {
     Selector::from_iter(both).into()
 }
 
-/// Parses a selector such as `role=worker,disk!=slow,!old`. An empty text, for example from an unset
-/// variable, is an error, because its selector would match every node.
-pub fn parse(text: &str) -> anyhow::Result<LabelSelector> {
+/// Parses a selector such as `role=worker,disk!=slow,!old`. An empty string, for example from an
+/// unset variable, is an error, because its selector would match every node.
+pub(crate) fn parse(text: &str) -> anyhow::Result<LabelSelector> {
     let expressions = text.split(',').map(|part| {
         expression(part.trim()).with_context(|| {
             format!(
-                "\"{part}\" does not select nodes; write LABEL=VALUE, LABEL!=VALUE, LABEL or !LABEL"
+                "\"{part}\" is not a valid label selector; use LABEL=VALUE, LABEL!=VALUE, LABEL or !LABEL"
             )
         })
     });
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_selected_as_by_kubectl() {
+    fn selectors_use_the_syntax_of_kubectl() {
         let text = "role=worker, disk!=slow,!old,example.com/new,tier=";
         insta::assert_yaml_snapshot!(parse(text).unwrap(), @r#"
         matchExpressions:
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_selector_is_refused_with_the_forms() {
+    fn an_invalid_selector_is_rejected_with_the_supported_forms() {
         for text in [
             "a b",
             "=x",
@@ -99,7 +99,7 @@ mod tests {
             "a=b,",
         ] {
             let error = format!("{:#}", parse(text).unwrap_err());
-            assert!(error.contains("; write "), "{text}: {error}");
+            assert!(error.contains("; use "), "{text}: {error}");
         }
     }
 }

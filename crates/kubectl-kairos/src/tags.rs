@@ -1,4 +1,4 @@
-//! The images that Kairos publishes for a node, by their tags. Pure.
+//! Matches the tags of published Kairos images to nodes. Pure.
 //!
 //! A tag has these parts: the release of the Linux distribution, variant, architecture, model, the
 //! version of Kairos, and distribution and version of Kubernetes, as in
@@ -12,9 +12,9 @@ use kube::ResourceExt as _;
 /// keep their release, such as 24.04 of Ubuntu.
 const HADRON: &str = "hadron";
 
-/// What a node runs, in the words of its labels and of tags.
+/// What a node runs, as its labels describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct System {
+pub(crate) struct System {
     /// Linux distribution, which is also the name of the image.
     pub flavor: String,
     flavor_release: String,
@@ -23,22 +23,22 @@ pub struct System {
     kairos: String,
     /// Distribution of Kubernetes, such as `k3s`.
     pub distribution: String,
-    kubernetes: Numbers,
+    kubernetes: Version,
 }
 
-/// The numbers of a version, for comparison.
-type Numbers = Vec<u64>;
+/// The numeric components of a version, for comparison.
+type Version = Vec<u64>;
 
 impl System {
     /// Returns what the node runs. Fails if a label of the node-labeller is missing.
-    pub fn new(node: &Node) -> anyhow::Result<Self> {
+    pub(crate) fn new(node: &Node) -> anyhow::Result<Self> {
         let label = |name: &str| {
             let name = format!("kairos.io/{name}");
             let value = node.labels().get(&name).cloned();
             value.with_context(|| {
                 format!(
-                    "there is no label {name}, which the node-labeller sets on Kairos nodes \
-                     within some minutes"
+                    "label {name} is missing; check that the node runs Kairos and that the \
+                     node-labeller is running"
                 )
             })
         };
@@ -46,7 +46,7 @@ impl System {
             label("software-version-prefix")?,
             label("software-version")?,
         );
-        let kubernetes = kubernetes(&version, &distribution).with_context(|| {
+        let kubernetes = parse_kubernetes_version(&version, &distribution).with_context(|| {
             format!(
                 "the label kairos.io/software-version={version} is not a version of {distribution}"
             )
@@ -62,49 +62,54 @@ impl System {
     }
 
     /// Returns the minor version of Kubernetes, such as 36.
-    pub fn minor(&self) -> u64 {
+    pub(crate) fn minor(&self) -> u64 {
         self.kubernetes[1]
     }
 
     /// Returns the tag of the newest image for this system with this minor version of Kubernetes,
     /// unless the system is newer.
-    pub fn newest<'a>(&self, tags: &'a [String], minor: u64) -> Option<&'a str> {
+    pub(crate) fn newest<'a>(&self, tags: &'a [String], minor: u64) -> Option<&'a str> {
         let versions = tags
             .iter()
             .filter_map(|tag| Some((self.versions(tag)?, tag)));
-        let own = numbers(&self.kairos);
+        let current = parse_version(&self.kairos);
         let suitable = versions.filter(|((kairos, kubernetes), _)| {
-            kubernetes[1] == minor && Some(kairos) >= own.as_ref() && *kubernetes >= self.kubernetes
+            kubernetes[1] == minor
+                && Some(kairos) >= current.as_ref()
+                && *kubernetes >= self.kubernetes
         });
         suitable.max().map(|(_, tag)| tag.as_str())
     }
 
-    /// Returns the versions of Kairos and Kubernetes in a tag. Returns none if the image is not for
-    /// this system, is not a release, or contains a disk or a system for Trusted Boot.
-    fn versions(&self, tag: &str) -> Option<(Numbers, Numbers)> {
+    /// Returns the versions of Kairos and Kubernetes in a tag. Returns `None` if the image is not
+    /// for this system, is not a release, or contains a disk or a system for Trusted Boot.
+    fn versions(&self, tag: &str) -> Option<(Version, Version)> {
         let (release, versions) = tag.split_once(&format!("-{}-", self.build))?;
         if self.flavor != HADRON && release != self.flavor_release {
             return None;
         }
         let (kairos, version) = versions.split_once(&format!("-{}-", self.distribution))?;
-        Some((numbers(kairos)?, kubernetes(version, &self.distribution)?))
+        Some((
+            parse_version(kairos)?,
+            parse_kubernetes_version(version, &self.distribution)?,
+        ))
     }
 }
 
-/// Returns the numbers of a version such as `v4.7.0`.
-fn numbers(version: &str) -> Option<Numbers> {
+/// Parses a version such as `v4.7.0`.
+fn parse_version(version: &str) -> Option<Version> {
     let numbers = version.strip_prefix('v')?.split('.');
-    let numbers: Numbers = numbers
+    let numbers: Version = numbers
         .map(|number| number.parse().ok())
         .collect::<Option<_>>()?;
     (numbers.len() == 3).then_some(numbers)
 }
 
-/// Returns the numbers of a version such as `v1.37.2-k3s1`, `v1.36.4-k0s.0` or `v1.36.4-rke2r1`.
-fn kubernetes(version: &str, distribution: &str) -> Option<Numbers> {
+/// Parses a version such as `v1.37.2-k3s1`, `v1.36.4-k0s.0` or `v1.36.4-rke2r1`.
+fn parse_kubernetes_version(version: &str, distribution: &str) -> Option<Version> {
     let (version, build) = version.split_once('-')?;
     let build = build.strip_prefix(distribution)?;
-    let mut numbers = numbers(version)?;
+    let mut numbers = parse_version(version)?;
     numbers.push(build.trim_start_matches(['.', 'r']).parse().ok()?);
     Some(numbers)
 }
@@ -160,7 +165,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn images_for_other_systems_and_other_purposes_are_left_out() {
+    fn images_for_other_systems_and_other_purposes_are_ignored() {
         let node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.4-k0s.0");
         let tags = [
             "latest",
@@ -199,7 +204,7 @@ pub(crate) mod tests {
     #[test]
     fn a_missing_label_is_named() {
         let error = System::new(&Node::default()).unwrap_err().to_string();
-        let expected = "there is no label kairos.io/software-version-prefix, which";
+        let expected = "label kairos.io/software-version-prefix is missing;";
         assert!(error.starts_with(expected), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Operations and an API server for tests.
+//! Fixtures and a stub HTTP server for tests.
 
 use api_types::nodeop::NodeStatus;
 use k8s_openapi::jiff::Timestamp;
@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
 use crate::operation::{Kind, Operation};
-use crate::rights::Rights;
+use crate::rbac::Permissions;
 
 /// Returns a time, in seconds after a fixed start.
 pub(crate) fn at(seconds: i64) -> Timestamp {
@@ -18,12 +18,12 @@ pub(crate) fn at(seconds: i64) -> Timestamp {
 }
 
 /// Returns a node with a result or a step, and with a reason if there is a message.
-pub(crate) fn node(word: &str, message: &str) -> NodeStatus {
-    let (phase, step) = match word {
-        "Completed" | "Failed" => (word, None),
-        "Waiting" => ("Pending", Some(word)),
-        "Preflight" => ("Preflight", Some(word)),
-        _ => ("Running", Some(word)),
+pub(crate) fn node(state: &str, message: &str) -> NodeStatus {
+    let (phase, step) = match state {
+        "Completed" | "Failed" => (state, None),
+        "Waiting" => ("Pending", Some(state)),
+        "Preflight" => ("Preflight", Some(state)),
+        _ => ("Running", Some(state)),
     };
     let mut node = json!({"phase": phase, "since": at(60).to_string()});
     if let Some(step) = step {
@@ -53,13 +53,13 @@ pub(crate) fn operation(phase: &str, nodes: &[(String, NodeStatus)]) -> Operatio
         "completed": count("Completed"),
         "failed": count("Failed"),
     });
-    let has_ended = ["Completed", "Failed"].contains(&phase);
+    let is_finished = ["Completed", "Failed"].contains(&phase);
     let statuses = nodes.iter().map(|(name, node)| (name.clone(), json!(node)));
     let status = json!({
         "phase": phase,
         "summary": summary,
         "nodeStatuses": statuses.collect::<Value>(),
-        "completionTime": has_ended.then(|| at(0).to_string()),
+        "completionTime": is_finished.then(|| at(0).to_string()),
     });
     let object = json!({
         "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOp",
@@ -75,17 +75,21 @@ pub(crate) fn plain(lines: &[String]) -> String {
     console::strip_ansi_codes(&lines.join("\n")).into_owned()
 }
 
-/// Returns a connection to a server that gives the same answer to each request.
-pub(crate) async fn connection(rights: Rights, code: u16, answer: &'static str) -> Connection {
-    let address = serve(move |_, _| (code.to_string() + " -", answer.to_owned())).await;
+/// Returns a connection to a server that sends the same response to every request.
+pub(crate) async fn connection(
+    permissions: Permissions,
+    code: u16,
+    response: &'static str,
+) -> Connection {
+    let address = serve(move |_, _| (code.to_string() + " -", response.to_owned())).await;
     let config = Config::new(format!("http://{address}").parse().unwrap());
-    Connection::new(config, &ConnectionFlags::default(), rights).unwrap()
+    Connection::new(config, &ConnectionFlags::default(), permissions).unwrap()
 }
 
-/// Starts a server, and returns its address. `answer` gets this address and a request, and returns the
-/// status with further headers, and the body.
+/// Starts a server, and returns its address. `respond` gets this address and a request, and returns
+/// the status with further headers, and the body.
 pub(crate) async fn serve(
-    answer: impl Fn(&str, &str) -> (String, String) + Send + 'static,
+    respond: impl Fn(&str, &str) -> (String, String) + Send + 'static,
 ) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -97,11 +101,11 @@ pub(crate) async fn serve(
             let Ok(length @ 1..) = stream.read(&mut buffer).await else {
                 continue;
             };
-            let (head, body) = answer(&own, &String::from_utf8_lossy(&buffer[..length]));
+            let (head, body) = respond(&own, &String::from_utf8_lossy(&buffer[..length]));
             let length = body.len();
             let head = format!("HTTP/1.1 {head}\r\ncontent-length: {length}");
-            let answer = format!("{head}\r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let response = format!("{head}\r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
     address

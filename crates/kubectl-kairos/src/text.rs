@@ -1,14 +1,14 @@
-//! Formats text: colors, tables, durations. Pure. Texts always have their colors, and
-//! [`crate::screen`] removes them where nobody would see them.
+//! Formats text: colors, tables, durations. Pure. Strings always contain color codes;
+//! [`crate::terminal`] strips them if the output does not support colors.
 
 use console::{Alignment, Style, measure_text_width, pad_str, strip_ansi_codes};
 
 /// Severity of a state. Determines its color and rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub(crate) enum Severity {
     /// Something has failed.
     Error,
-    /// Somebody may want to look.
+    /// Something may need attention.
     Warning,
     /// Everything is normal.
     Normal,
@@ -18,7 +18,7 @@ pub enum Severity {
 
 impl Severity {
     /// Returns the text in the color of the state.
-    pub fn paint(self, text: &str) -> String {
+    pub(crate) fn paint(self, text: &str) -> String {
         let style = match self {
             Self::Error => Style::new().red(),
             Self::Warning => Style::new().yellow(),
@@ -29,25 +29,25 @@ impl Severity {
     }
 }
 
-/// Returns a message as one line without colors, because it may have the output of a program.
-pub fn one_line(message: &str) -> String {
+/// Returns a message as one line without colors, because it may contain command output.
+pub(crate) fn one_line(message: &str) -> String {
     strip_ansi_codes(message).replace(char::is_control, " ")
 }
 
 /// Text between two columns of a table.
 const GAP: &str = "   ";
 /// Text of an empty cell.
-const NOTHING: &str = "-";
+const EMPTY_CELL: &str = "-";
 
 /// Returns a table as lines.
-pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
+pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
     let mut table = vec![headings.iter().map(|&heading| heading.to_owned()).collect()];
     table.extend(rows);
     let mut widths = vec![0; headings.len()];
     for row in &mut table {
         for (width, cell) in widths.iter_mut().zip(row) {
             if cell.is_empty() {
-                NOTHING.clone_into(cell);
+                EMPTY_CELL.clone_into(cell);
             }
             *width = measure_text_width(cell).max(*width);
         }
@@ -64,7 +64,7 @@ pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> 
 }
 
 /// Returns a duration like kubectl, in its two largest units.
-pub fn duration(seconds: i64) -> String {
+pub(crate) fn duration(seconds: i64) -> String {
     let seconds = seconds.max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     match seconds {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_two_units_at_most() {
+    fn durations_have_at_most_two_units() {
         let texts = [5, 65, 3700, 90_000, -3].map(duration);
         assert_eq!(texts, ["5s", "1m5s", "1h1m", "1d1h", "0s"]);
     }

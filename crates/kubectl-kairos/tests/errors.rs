@@ -1,4 +1,4 @@
-//! Tests the errors of the program.
+//! Tests how the binary reports errors.
 
 use std::io;
 use std::process::Command;
@@ -12,7 +12,7 @@ fn the_exit_code_is_1_even_if_the_error_cannot_be_written() {
         .stderr(writer)
         .status()
         .unwrap();
-    // A panic has another code.
+    // A panic would exit with 101.
     assert_eq!(status.code(), Some(1));
 }
 
@@ -26,7 +26,7 @@ fn a_missing_kubeconfig_is_named_first() {
         .output()
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
-    let beginning =
+    let prefix =
         "error: failed to find a cluster: failed to read kubeconfig from '\"/does/not/exist\"'";
-    assert!(error.starts_with(beginning), "{error}");
+    assert!(error.starts_with(prefix), "{error}");
 }

@@ -9,27 +9,28 @@ use kube::ResourceExt as _;
 
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
-use crate::outcome::name_some;
+use crate::rbac::Permissions;
 use crate::registry;
-use crate::rights::Rights;
-use crate::screen::{note, print};
+use crate::summary::abbreviate_names;
 use crate::tags::System;
+use crate::terminal::{note, print};
 use crate::text::table;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "images",
     rules: &[("nodes", "list")],
 };
 
 /// Arguments of `images`.
 #[derive(Debug, clap::Args)]
-pub struct ImagesArguments {
+pub(crate) struct ImagesArguments {
     /// The registry, with the path before the names of the images. A registry without TLS needs
     /// http:// before its name.
     #[arg(long, value_name = "REGISTRY", default_value = "quay.io/kairos")]
     registry: String,
-    /// Show only images with the same minor version of Kubernetes as the nodes, or with the next one.
+    /// Show only images with the same minor version of Kubernetes as the nodes, or with the next
+    /// one.
     #[arg(long, value_name = "MINOR")]
     kubernetes: Option<Minor>,
     /// Print only the names of the images, for scripts.
@@ -57,11 +58,11 @@ async fn find(nodes: &[Node], arguments: &ImagesArguments) -> (Vec<[String; 3]>,
         nodes.push(node.name_any());
     }
     for (why, nodes) in unknown {
-        missing.push(format!("{}: {why}", name_some(&nodes, nodes.len())));
+        missing.push(format!("{}: {why}", abbreviate_names(&nodes, nodes.len())));
     }
     let mut known: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (system, nodes) in systems {
-        let nodes = name_some(&nodes, nodes.len());
+        let nodes = abbreviate_names(&nodes, nodes.len());
         let registry = arguments.registry.trim_end_matches('/');
         let image = format!("{registry}/{}", system.flavor);
         if !known.contains_key(&image) {
@@ -100,8 +101,11 @@ async fn find(nodes: &[Node], arguments: &ImagesArguments) -> (Vec<[String; 3]>,
 }
 
 /// Prints the newest images. Fails if there is none.
-pub async fn run(flags: &ConnectionFlags, arguments: &ImagesArguments) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, RIGHTS).await?;
+pub(crate) async fn run(
+    flags: &ConnectionFlags,
+    arguments: &ImagesArguments,
+) -> anyhow::Result<ExitCode> {
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let nodes = connection.nodes().await?;
     let (found, missing) = find(&nodes, arguments).await;
     for line in missing {
@@ -123,7 +127,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Cli, Command};
     use crate::registry::tests::registry;
     use crate::tags::tests::node;
 
@@ -144,7 +148,7 @@ mod tests {
         ];
         let registry = format!("--registry={address}/kairos");
         let words = ["kubectl-kairos", "images", &registry];
-        let Command::Images(arguments) = Arguments::parse_from(words).command else {
+        let Command::Images(arguments) = Cli::parse_from(words).command else {
             panic!("not the command images")
         };
         let (found, missing) = find(&nodes, &arguments).await;
@@ -158,8 +162,8 @@ mod tests {
         .map(|(nodes, end)| format!("{nodes} {image}:v0.6.3-standard-amd64-generic-v4.7.0-{end}"));
         assert_eq!(found, expected);
         let expected = [
-            ": there is no label kairos.io/software-version-prefix, which the node-labeller sets \
-             on Kairos nodes within some minutes"
+            ": label kairos.io/software-version-prefix is missing; check that the node runs Kairos \
+             and that the node-labeller is running"
                 .to_owned(),
             format!(
                 "worker-3: none of the 3 tags of {image} is for standard-amd64-generic with k3s 1.38, and as new as the node"

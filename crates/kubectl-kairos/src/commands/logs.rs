@@ -7,11 +7,11 @@ use anyhow::ensure;
 use crate::connection::Connection;
 use crate::find;
 use crate::flags::ConnectionFlags;
-use crate::output::print_output;
-use crate::rights::Rights;
+use crate::pod_logs::print_output;
+use crate::rbac::Permissions;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "logs",
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
@@ -23,7 +23,7 @@ pub const RIGHTS: Rights = Rights {
 
 /// Arguments of `logs`.
 #[derive(Debug, clap::Args)]
-pub struct LogsArguments {
+pub(crate) struct LogsArguments {
     /// Name of the operation.
     operation: String,
     /// Show only the output of this node.
@@ -31,8 +31,11 @@ pub struct LogsArguments {
 }
 
 /// Prints the output of the operation's commands.
-pub async fn run(flags: &ConnectionFlags, arguments: &LogsArguments) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, RIGHTS).await?;
+pub(crate) async fn run(
+    flags: &ConnectionFlags,
+    arguments: &LogsArguments,
+) -> anyhow::Result<ExitCode> {
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let operation = find::operation(&connection, &arguments.operation).await?;
     let is_wanted = |node: &str| {
         arguments

@@ -1,4 +1,4 @@
-//! `kubectl kairos retry OPERATION`: tries an ended operation again on the nodes that did not
+//! `kubectl kairos retry OPERATION`: retries a finished operation on the nodes that did not
 //! succeed.
 
 use std::process::ExitCode;
@@ -15,11 +15,11 @@ use crate::find;
 use crate::flags::ConnectionFlags;
 use crate::manifest::manifest;
 use crate::operation::{Kind, Operation};
-use crate::rights::Rights;
-use crate::screen;
+use crate::rbac::Permissions;
+use crate::terminal;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "retry",
     rules: &[
         ("nodeops.operator.kairos.io", "get create"),
@@ -27,13 +27,12 @@ pub const RIGHTS: Rights = Rights {
     ],
 };
 
-/// Field manager of the annotation. Flux removes what managers have written whose name begins with
-/// `kubectl`.
+/// Field manager of the annotation. Flux reverts fields whose manager starts with `kubectl`.
 const MANAGER: &str = "kairos-plugin";
 
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
-pub struct RetryArguments {
+pub(crate) struct RetryArguments {
     /// Name of the operation.
     operation: String,
 }
@@ -43,7 +42,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
     let counts = operation.counts();
     ensure!(
         operation.is_finished(),
-        "{operation} has not ended yet, so it cannot be retried"
+        "{operation} is not finished yet, so it cannot be retried"
     );
     ensure!(
         counts.completed < counts.total || counts.failed > 0,
@@ -56,20 +55,20 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the annotation that lets the upgrade-controller retry an upgrade. Each new value gives one
-/// retry, so a repeated request must have the same.
+/// Returns the annotation that lets the upgrade-controller retry an upgrade. Each new value
+/// triggers one retry, so a repeated request must send the same value.
 fn annotation(upgrade: &Operation) -> Value {
-    let ended = upgrade.status.completion_time.as_ref();
-    let value = ended.map_or_else(String::new, |ended| ended.0.to_string());
+    let finished = upgrade.status.completion_time.as_ref();
+    let value = finished.map_or_else(String::new, |finished| finished.0.to_string());
     json!({"metadata": {"annotations": {ANNOTATION_RETRY_NODES: value}}})
 }
 
-/// Returns a NodeOp for the nodes on which the former one did not succeed: those that failed,
+/// Returns a NodeOp for the nodes on which the previous one did not succeed: those that failed,
 /// whatever their labels are now, and those that it did not start.
-fn node_op(former: &Operation) -> anyhow::Result<Value> {
-    let mut spec: NodeOpSpec = serde_json::from_value(former.spec.clone())?;
+fn node_op(previous: &Operation) -> anyhow::Result<Value> {
+    let mut spec: NodeOpSpec = serde_json::from_value(previous.spec.clone())?;
     spec.paused = false;
-    for (name, node) in &former.status.node_statuses {
+    for (name, node) in &previous.status.node_statuses {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
             spec.exclude_nodes.push(name.clone());
@@ -77,14 +76,17 @@ fn node_op(former: &Operation) -> anyhow::Result<Value> {
             spec.include_nodes.push(name.clone());
         }
     }
-    let metadata = json!({"generateName": format!("{}-", former.name())});
+    let metadata = json!({"generateName": format!("{}-", previous.name())});
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
 }
 
 /// Retries the operation.
-pub async fn run(flags: &ConnectionFlags, arguments: &RetryArguments) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, RIGHTS).await?;
+pub(crate) async fn run(
+    flags: &ConnectionFlags,
+    arguments: &RetryArguments,
+) -> anyhow::Result<ExitCode> {
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let operation = find::operation(&connection, &arguments.operation).await?;
     check(&operation)?;
     let name = match operation.kind {
@@ -105,10 +107,8 @@ pub async fn run(flags: &ConnectionFlags, arguments: &RetryArguments) -> anyhow:
     };
     let started = format!("{}/{name}", operation.kind.resource());
     let follow = connection.command(&format!("kubectl kairos status {started} --watch"));
-    screen::print(&[format!(
-        "{started} tries again on the nodes that did not succeed"
-    )])?;
-    screen::note(&format!("{follow} follows it"));
+    terminal::print(&[format!("{started} retries the nodes that did not succeed")])?;
+    terminal::note(&format!("{follow} follows it"));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -120,13 +120,13 @@ mod tests {
     use crate::testing::{at, node, operation};
 
     #[test]
-    fn only_an_ended_operation_with_nodes_left_is_tried_again() {
-        let retried = |phase, word| {
-            let nodes = [("worker-1".to_owned(), node(word, ""))];
+    fn only_a_finished_operation_with_unsuccessful_nodes_is_retried() {
+        let retried = |phase, state| {
+            let nodes = [("worker-1".to_owned(), node(state, ""))];
             check(&operation(phase, &nodes)).map_err(|error| error.to_string())
         };
         let running = retried("Running", "Running").unwrap_err();
-        assert!(running.contains("has not ended yet"), "{running}");
+        assert!(running.contains("is not finished yet"), "{running}");
         let completed = retried("Completed", "Completed").unwrap_err();
         assert!(completed.contains("nothing to retry"), "{completed}");
         assert_eq!(retried("Failed", "Failed"), Ok(()));
@@ -137,8 +137,8 @@ mod tests {
         let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
         let label = (LABEL_NODEOPUPGRADE.to_owned(), "to-v2".to_owned());
         failed.metadata.labels = Some([label].into());
-        let refusal = check(&failed).unwrap_err().to_string();
-        assert!(refusal.contains("retry nodeopupgrade/to-v2"), "{refusal}");
+        let error = check(&failed).unwrap_err().to_string();
+        assert!(error.contains("retry nodeopupgrade/to-v2"), "{error}");
     }
 
     #[test]
@@ -146,26 +146,26 @@ mod tests {
         let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
         let first = annotation(&failed);
         assert_eq!(annotation(&failed), first);
-        // The retry has begun, and failed too.
+        // The retry has started, and failed too.
         failed.status.completion_time = Some(Time(at(60)));
         assert_ne!(annotation(&failed), first);
     }
 
     #[test]
-    fn a_retried_node_op_runs_where_the_former_one_did_not_succeed() {
+    fn a_retried_node_op_runs_where_the_previous_one_did_not_succeed() {
         let nodes = [
             ("worker-1".to_owned(), node("Completed", "")),
             ("worker-2".to_owned(), node("Failed", "")),
         ];
-        let mut former = operation("Failed", &nodes);
-        former.spec = json!({
+        let mut previous = operation("Failed", &nodes);
+        previous.spec = json!({
             "command": ["run"], "nodeSelector": {"matchLabels": {"site": "a"}}, "paused": true,
             "includeNodes": ["worker-1", "worker-3"], "excludeNodes": ["worker-4"],
         });
-        let retried = node_op(&former).unwrap();
+        let retried = node_op(&previous).unwrap();
         assert_eq!(retried["metadata"], json!({"generateName": "op-"}));
         let spec: NodeOpSpec = serde_json::from_value(retried["spec"].clone()).unwrap();
-        let selector = serde_json::from_value(former.spec["nodeSelector"].take()).unwrap();
+        let selector = serde_json::from_value(previous.spec["nodeSelector"].take()).unwrap();
         assert_eq!((spec.node_selector, spec.paused), (selector, false));
         assert_eq!(spec.include_nodes, ["worker-3", "worker-2"]);
         assert_eq!(spec.exclude_nodes, ["worker-4", "worker-1"]);

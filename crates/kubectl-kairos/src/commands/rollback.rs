@@ -15,12 +15,12 @@ use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
 use crate::manifest::{DryRunFlags, manifest};
 use crate::operation::Kind;
-use crate::rights::Rights;
-use crate::screen;
+use crate::rbac::Permissions;
 use crate::selector;
+use crate::terminal;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "rollback",
     rules: &[
         ("nodes", "list"),
@@ -36,7 +36,7 @@ const SCRIPT: &str = include_str!("rollback.sh");
 
 /// Arguments of `rollback`.
 #[derive(Debug, clap::Args)]
-pub struct RollbackArguments {
+pub(crate) struct RollbackArguments {
     /// Names of the nodes.
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
@@ -77,7 +77,7 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &str) -> Value 
 }
 
 /// Rolls the nodes back.
-pub async fn run(
+pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &RollbackArguments,
 ) -> anyhow::Result<ExitCode> {
@@ -86,7 +86,7 @@ pub async fn run(
         .iter()
         .map(|node| node.strip_prefix("node/").unwrap_or(node))
         .collect();
-    let connection = Connection::open(flags, RIGHTS).await?;
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let known = connection.nodes().await?;
     let image = match &arguments.agent_image {
         Some(image) => image.clone(),
@@ -98,7 +98,7 @@ pub async fn run(
     }
     check(&known, &names)?;
     let name = connection.create::<NodeOp>(&manifest).await?.name_any();
-    screen::print(&[format!("nodeop/{name} created")])?;
+    terminal::print(&[format!("nodeop/{name} created")])?;
     super::upgrade::follow(&connection, Kind::NodeOp, &name).await
 }
 

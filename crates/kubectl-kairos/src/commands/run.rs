@@ -10,17 +10,17 @@ use serde_json::{Value, json};
 
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
-use crate::follow::{Follower, Shown};
+use crate::follow::{Follower, Verbosity};
 use crate::manifest::{DryRunFlags, manifest};
 use crate::operation::Kind;
-use crate::outcome::groups;
-use crate::output::print_output;
-use crate::rights::Rights;
-use crate::screen::note;
+use crate::pod_logs::print_output;
+use crate::rbac::Permissions;
 use crate::selector;
+use crate::summary::groups;
+use crate::terminal::note;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "run",
     rules: &[
         ("nodeops.operator.kairos.io", "create get delete"),
@@ -31,20 +31,19 @@ pub const RIGHTS: Rights = Rights {
 
 /// Path of the node's root file system in the container.
 const HOST: &str = "/host";
-/// Time to wait for nodes that are not Ready. Short, because somebody waits at a terminal.
+/// Time to wait for nodes that are not Ready. Short, because the command is interactive.
 const READY_SECONDS: i32 = 60;
 
 /// Arguments of `run`.
 #[derive(Debug, clap::Args)]
-pub struct RunArguments {
-    /// Run only on nodes with these labels, for example `kairos.io/managed=true`. If not set: on
-    /// all nodes.
+pub(crate) struct RunArguments {
+    /// Label selector of the nodes, such as `kairos.io/managed=true`. Defaults to all nodes.
     #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<String>,
-    /// Run the node's own programs: its root file system is / instead of /host.
+    /// Run the node's own binaries, with its root file system at / instead of /host.
     #[arg(long)]
     chroot: bool,
-    /// Image of the container. If not set: the operator's default image, usually busybox.
+    /// Container image. Defaults to the operator's default image, usually busybox.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
     /// Number of nodes at once: a number, or a percentage such as 25%. If not set or 0: all nodes.
@@ -56,22 +55,21 @@ pub struct RunArguments {
     /// Number of times to retry a failed command on the same node.
     #[arg(long, value_name = "TIMES", default_value_t = 0)]
     retries: u16,
-    /// Keep the NodeOp and the logs of its Pods instead of deleting them at the end. Then the command
-    /// continues after Ctrl-C.
+    /// Keep the NodeOp and its Pod logs afterwards. The command then keeps running after Ctrl-C.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
     dry_run: DryRunFlags,
-    /// The program and its arguments. A single argument with spaces is run by the shell.
+    /// The command and its arguments. A single argument with spaces is run by the shell.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
-/// Returns the NodeOp for these arguments, in the form in which users write it.
-pub fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyhow::Result<Value> {
+/// Returns the NodeOp for these arguments, as users would write it.
+pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyhow::Result<Value> {
     let mut command = match arguments.command.as_slice() {
         [line] if line.contains(char::is_whitespace) => vec!["sh", "-c", line],
-        words => words.iter().map(String::as_str).collect(),
+        args => args.iter().map(String::as_str).collect(),
     };
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
@@ -90,19 +88,22 @@ pub fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyhow::Res
     Ok(manifest::<NodeOp>(fields))
 }
 
-/// Returns a number, or else the text, which the API server checks.
-pub fn concurrency(text: &str) -> Value {
+/// Returns an `IntOrString`. The API server validates it.
+pub(crate) fn concurrency(text: &str) -> Value {
     text.parse::<i32>()
         .map_or_else(|_| json!(text), |number| json!(number))
 }
 
 /// Runs the command on the nodes.
-pub async fn run(flags: &ConnectionFlags, arguments: &RunArguments) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    flags: &ConnectionFlags,
+    arguments: &RunArguments,
+) -> anyhow::Result<ExitCode> {
     let manifest = node_op(arguments, flags.namespace.as_deref())?;
     if arguments.dry_run.print(&manifest)? {
         return Ok(ExitCode::SUCCESS);
     }
-    let connection = Connection::open(flags, RIGHTS).await?;
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     if arguments.keep {
         let created = connection.create::<NodeOp>(&manifest).await?;
         return follow(&connection, &created.name_any()).await;
@@ -111,22 +112,22 @@ pub async fn run(flags: &ConnectionFlags, arguments: &RunArguments) -> anyhow::R
     connection.with_temporary::<NodeOp>(&manifest, work).await
 }
 
-/// Prints the output of each node when its command has ended, and at last the results.
+/// Prints the output of each node when its command finishes, followed by a summary.
 async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode> {
     note(&format!("nodeop/{name} created"));
-    let mut follower = Follower::new(connection, Kind::NodeOp, name, Shown::Problems);
+    let mut follower = Follower::new(connection, Kind::NodeOp, name, Verbosity::Problems);
     let mut shown = BTreeSet::new();
     loop {
         let operation = follower.next().await?;
         let nodes = operation.status.node_statuses.iter();
-        let ended: BTreeSet<String> = nodes
+        let finished: BTreeSet<String> = nodes
             .filter(|(_, node)| node.phase.is_terminal())
             .map(|(name, _)| name.clone())
             .collect();
-        if ended.len() > shown.len() {
-            let is_new = |node: &str| ended.contains(node) && !shown.contains(node);
+        if finished.len() > shown.len() {
+            let is_new = |node: &str| finished.contains(node) && !shown.contains(node);
             print_output(connection, &operation, is_new).await?;
-            shown = ended;
+            shown = finished;
         }
         if operation.is_finished() {
             for line in groups(&operation) {
@@ -142,15 +143,15 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Cli, Command};
 
-    fn written(words: &str, command: &[&str]) -> String {
-        let words = ["kubectl-kairos", "run"]
+    fn render(args: &str, command: &[&str]) -> String {
+        let args = ["kubectl-kairos", "run"]
             .into_iter()
-            .chain(words.split_whitespace())
+            .chain(args.split_whitespace())
             .chain(["--"])
             .chain(command.iter().copied());
-        let Command::Run(arguments) = Arguments::parse_from(words).command else {
+        let Command::Run(arguments) = Cli::parse_from(args).command else {
             panic!("not the command run")
         };
         let manifest = node_op(&arguments, None).unwrap();
@@ -159,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn a_program_runs_as_it_is_given() {
-        insta::assert_snapshot!(written("", &["cat", "/host/etc/os-release"]));
+    fn a_command_is_passed_unchanged() {
+        insta::assert_snapshot!(render("", &["cat", "/host/etc/os-release"]));
     }
 
     #[test]
-    fn a_line_is_for_the_shell_and_flags_become_fields() {
-        let words = "-l role=worker --chroot --concurrency 25% --stop-on-failure --retries 2 --image tools:1";
-        insta::assert_snapshot!(written(words, &["systemctl is-active k3s || true"]));
+    fn a_single_string_runs_in_a_shell_and_flags_map_to_fields() {
+        let args = "-l role=worker --chroot --concurrency 25% --stop-on-failure --retries 2 --image tools:1";
+        insta::assert_snapshot!(render(args, &["systemctl is-active k3s || true"]));
     }
 }

@@ -7,15 +7,15 @@ use k8s_openapi::jiff::Timestamp;
 use crate::connection::Connection;
 use crate::find;
 use crate::flags::ConnectionFlags;
-use crate::operation::{Operation, age, node_message, node_word};
+use crate::operation::{Operation, age, node_message, node_state};
 use crate::preview;
 use crate::progress::missing_status;
-use crate::rights::Rights;
-use crate::screen;
+use crate::rbac::Permissions;
+use crate::terminal;
 use crate::text::table;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "status",
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
@@ -25,7 +25,7 @@ pub const RIGHTS: Rights = Rights {
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
-pub struct StatusArguments {
+pub(crate) struct StatusArguments {
     /// Name of the operation.
     operation: String,
     /// Follow the operation until it ends. The exit code shows whether it succeeded.
@@ -36,9 +36,9 @@ pub struct StatusArguments {
 /// Returns one operation with each of its nodes: failed nodes first, then nodes being worked on.
 /// `retry` is the command for another attempt.
 fn details(operation: &Operation, retry: &str, now: Timestamp) -> Vec<String> {
-    let mut head = vec![format!("{operation}: {}", operation.phase_word())];
+    let mut head = vec![format!("{operation}: {}", operation.phase_label())];
     head.extend(operation.totals());
-    let left = operation.without_result();
+    let left = operation.unfinished_nodes();
     if operation.is_finished() && left > 0 {
         head.push(format!("{left} not started"));
     }
@@ -57,9 +57,9 @@ fn details(operation: &Operation, retry: &str, now: Timestamp) -> Vec<String> {
     }
     let mut nodes: Vec<_> = operation.status.node_statuses.iter().collect();
     if !nodes.is_empty() {
-        nodes.sort_by_key(|(_, node)| node_word(node).0);
+        nodes.sort_by_key(|(_, node)| node_state(node).0);
         let rows = nodes.into_iter().map(|(name, node)| {
-            let (severity, word) = node_word(node);
+            let (severity, word) = node_state(node);
             let since = node.since.as_ref().or(node.last_updated.as_ref());
             let message = node_message(node).to_owned();
             vec![
@@ -79,14 +79,17 @@ fn details(operation: &Operation, retry: &str, now: Timestamp) -> Vec<String> {
 }
 
 /// Prints the state of an operation.
-pub async fn run(flags: &ConnectionFlags, arguments: &StatusArguments) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, RIGHTS).await?;
+pub(crate) async fn run(
+    flags: &ConnectionFlags,
+    arguments: &StatusArguments,
+) -> anyhow::Result<ExitCode> {
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let operation = find::operation(&connection, &arguments.operation).await?;
     if arguments.watch {
         return super::upgrade::follow(&connection, operation.kind, operation.name()).await;
     }
     let retry = connection.command(&format!("kubectl kairos retry {}", operation.name()));
-    screen::print(&details(&operation, &retry, Timestamp::now()))?;
+    terminal::print(&details(&operation, &retry, Timestamp::now()))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -135,7 +138,7 @@ mod tests {
         worker-1    Failed      9m10s   it did not boot
         control-1   Completed   9m10s   -
 
-        to try again on the nodes that did not succeed: kubectl kairos retry op
+        to retry the nodes that did not succeed: kubectl kairos retry op
         ");
 
         // Without a failed node, only the message says why.

@@ -14,23 +14,23 @@ use tokio::time::timeout;
 use crate::commands::run::concurrency;
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
-use crate::follow::{Follower, Shown};
+use crate::follow::{Follower, Verbosity};
 use crate::manifest::{DryRunFlags, manifest};
 use crate::operation::Kind;
-use crate::outcome::groups;
 use crate::preview;
-use crate::rights::Rights;
-use crate::screen;
+use crate::rbac::Permissions;
 use crate::selector;
+use crate::summary::groups;
+use crate::terminal;
 
-/// Rights of the command.
-pub const RIGHTS: Rights = Rights {
+/// RBAC permissions of the command.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "upgrade",
     rules: &[("nodeopupgrades.operator.kairos.io", "create get")],
 };
 
-/// Rights of the command with `--preview`.
-pub const PREVIEW_RIGHTS: Rights = Rights {
+/// RBAC permissions of the command with `--preview`.
+pub(crate) const PREVIEW_PERMISSIONS: Permissions = Permissions {
     command: "upgrade-preview",
     rules: &[
         ("nodeopupgrades.operator.kairos.io", "create delete get"),
@@ -41,20 +41,20 @@ pub const PREVIEW_RIGHTS: Rights = Rights {
 /// Time to wait for the preview, for which the controller reads all Pods of the cluster.
 const MAX_PREVIEW_TIME: Duration = Duration::from_mins(5);
 
-/// Time for the preflight to begin on its nodes, and for its result to arrive.
+/// Time for the preflight to start on its nodes, and for its result to arrive.
 const MAX_PREFLIGHT_DELAY: Duration = Duration::from_mins(1);
 
-/// Time for which no node can pull its image before the preflight ends.
+/// How long all image pulls may keep failing before the preview gives up.
 const MAX_PULL_FAILURE: Duration = Duration::from_mins(1);
 
 /// Arguments of `upgrade`.
 #[derive(Debug, clap::Args)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a switch")]
-pub struct UpgradeArguments {
+pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
     /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1.
     image: String,
-    /// Upgrade only nodes with these labels. If not set: all nodes that run Kairos.
+    /// Label selector of the nodes. Defaults to all nodes that run Kairos.
     #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<String>,
     /// Number of nodes at once: a number, or a percentage such as 25%. 0 means all workers at once.
@@ -70,25 +70,25 @@ pub struct UpgradeArguments {
     /// Also upgrade nodes that already have the version of the image.
     #[arg(long)]
     force: bool,
-    /// Show the nodes in their order and what stands in the way, and upgrade nothing. Then one node
-    /// of each group pulls the image and checks whether it could be upgraded.
+    /// Show the node order and any blockers without upgrading. One node of each group then pulls
+    /// the image and runs the preflight check.
     #[arg(long, conflicts_with = "detach")]
     preview: bool,
-    /// With --preview: pull the image to no node. This takes seconds instead of minutes.
+    /// With --preview, skip the preflight check, so that no node pulls the image.
     #[arg(long, requires = "preview")]
     no_preflight: bool,
     /// Name of the NodeOpUpgrade.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Return at once. `kubectl kairos status NAME --watch` follows the upgrade later.
+    /// Return immediately. `kubectl kairos status NAME --watch` follows the upgrade later.
     #[arg(long)]
     detach: bool,
     #[command(flatten)]
     dry_run: DryRunFlags,
 }
 
-/// Returns the NodeOpUpgrade for these arguments, in the form in which users write it.
-pub fn node_op_upgrade(
+/// Returns the NodeOpUpgrade for these arguments, as users would write it.
+pub(crate) fn node_op_upgrade(
     arguments: &UpgradeArguments,
     namespace: Option<&str>,
 ) -> anyhow::Result<Value> {
@@ -101,7 +101,8 @@ pub fn node_op_upgrade(
         "force": arguments.force.then_some(true),
         "paused": arguments.preview.then_some(true),
     });
-    // If the plugin is killed, a preview stays. Nobody should take it for an upgrade that waits.
+    // If the plugin is killed, the preview is left behind and must not be mistaken for a paused
+    // upgrade.
     let prefix = if arguments.preview {
         "preview-"
     } else {
@@ -116,8 +117,8 @@ pub fn node_op_upgrade(
     Ok(manifest::<NodeOpUpgrade>(fields))
 }
 
-/// Creates the upgrade and follows it to its end.
-pub async fn run(
+/// Creates the upgrade and follows it until it finishes.
+pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
@@ -128,52 +129,56 @@ pub async fn run(
     if arguments.preview {
         return show_preview(flags, &manifest, !arguments.no_preflight).await;
     }
-    let connection = Connection::open(flags, RIGHTS).await?;
+    let connection = Connection::open(flags, PERMISSIONS).await?;
     let created = connection.create::<NodeOpUpgrade>(&manifest).await?;
     let name = created.name_any();
-    screen::print(&[format!("nodeopupgrade/{name} created")])?;
+    terminal::print(&[format!("nodeopupgrade/{name} created")])?;
     if arguments.detach {
         return Ok(ExitCode::SUCCESS);
     }
     follow(&connection, Kind::Upgrade, &name).await
 }
 
-/// Follows an operation to its end. The exit code shows whether it succeeded.
-pub async fn follow(connection: &Connection, kind: Kind, name: &str) -> anyhow::Result<ExitCode> {
+/// Follows an operation until it finishes. The exit code shows whether it succeeded.
+pub(crate) async fn follow(
+    connection: &Connection,
+    kind: Kind,
+    name: &str,
+) -> anyhow::Result<ExitCode> {
     let pause = format!(
         "kubectl patch {} {name} --field-manager=kairos-plugin --type=merge -p '{{\"spec\": {{\"paused\": true}}}}'",
         kind.resource()
     );
     let pause = connection.command(&pause);
-    screen::note(&format!(
+    terminal::note(&format!(
         "Ctrl-C ends only this output; {pause} keeps further nodes from starting"
     ));
-    let operation = Follower::new(connection, kind, name, Shown::Steps)
+    let operation = Follower::new(connection, kind, name, Verbosity::Steps)
         .end()
         .await?;
-    screen::print(&groups(&operation))?;
+    terminal::print(&groups(&operation))?;
     let retry = connection.command(&format!("kubectl kairos retry {name}"));
     if let Some(advice) = operation.advice(&retry) {
-        screen::note(&advice);
+        terminal::note(&advice);
     }
     Ok(operation.exit_code())
 }
 
-/// Creates a paused upgrade, prints its preview, and deletes it. Kubernetes deletes its NodeOps with
-/// it.
+/// Creates a paused upgrade, prints its preview, and deletes it. Kubernetes deletes its NodeOps
+/// with it.
 async fn show_preview(
     flags: &ConnectionFlags,
     manifest: &Value,
     with_preflight: bool,
 ) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, PREVIEW_RIGHTS).await?;
+    let connection = Connection::open(flags, PREVIEW_PERMISSIONS).await?;
     let work = async |upgrade: &DynamicObject| {
         let preview = timeout(MAX_PREVIEW_TIME, read_preview(&connection, upgrade))
             .await
-            .map_err(|_| anyhow!("the nodeop-controller has written none in time; see its log"))
+            .map_err(|_| anyhow!("timed out waiting for the nodeop-controller; check its log"))
             .flatten()
             .context("failed to get a preview")?;
-        screen::print(&preview::lines(&preview))?;
+        terminal::print(&preview::lines(&preview))?;
         if with_preflight {
             return run_preflight(&connection, upgrade, &preview).await;
         }
@@ -187,7 +192,7 @@ async fn show_preview(
 /// Waits for the preview of the paused upgrade.
 async fn read_preview(connection: &Connection, upgrade: &DynamicObject) -> anyhow::Result<Preview> {
     let name = upgrade.name_any();
-    let mut follower = Follower::new(connection, Kind::Upgrade, &name, Shown::Nothing);
+    let mut follower = Follower::new(connection, Kind::Upgrade, &name, Verbosity::Silent);
     loop {
         let operation = follower.next().await?;
         if let Some(preview) = operation.status.preview {
@@ -198,7 +203,7 @@ async fn read_preview(connection: &Connection, upgrade: &DynamicObject) -> anyho
 }
 
 /// Runs the preflight of the paused upgrade on one node of each group, and prints the results. The
-/// exit code shows whether a node was refused.
+/// exit code shows whether a node failed the check.
 async fn run_preflight(
     connection: &Connection,
     upgrade: &DynamicObject,
@@ -212,29 +217,30 @@ async fn run_preflight(
     let Some((node_op, seconds)) = preview::preflight(&planned, owner, preview) else {
         return Ok(ExitCode::SUCCESS);
     };
-    let limit = Duration::from_secs(seconds) + MAX_PREFLIGHT_DELAY;
-    screen::note(&format!(
+    let check_timeout = Duration::from_secs(seconds) + MAX_PREFLIGHT_DELAY;
+    terminal::note(&format!(
         "\none node of each group pulls the image and checks it, which takes {} min at most; Ctrl-C ends this",
-        limit.as_secs() / 60
+        check_timeout.as_secs() / 60
     ));
     let check = connection.create::<NodeOp>(&node_op).await?.name_any();
-    let mut follower = Follower::new(connection, Kind::NodeOp, &check, Shown::Problems);
-    let begun = Instant::now();
-    let mut last_progress = begun;
+    let mut follower = Follower::new(connection, Kind::NodeOp, &check, Verbosity::Problems);
+    let started = Instant::now();
+    let mut last_progress = started;
     let checked = loop {
         let checked = follower.next().await?;
-        // An image that does not exist looks like a registry that does not answer for a moment.
-        if !preview::lacks_image(&checked) {
+        // An image that does not exist looks like a registry that is briefly unavailable.
+        if !preview::is_failing_to_pull(&checked) {
             last_progress = Instant::now();
         }
-        let is_over = begun.elapsed() >= limit || last_progress.elapsed() >= MAX_PULL_FAILURE;
-        if checked.is_finished() || is_over {
+        let timed_out =
+            started.elapsed() >= check_timeout || last_progress.elapsed() >= MAX_PULL_FAILURE;
+        if checked.is_finished() || timed_out {
             break checked;
         }
     };
-    screen::print(&preview::results(&checked))?;
+    terminal::print(&preview::results(&checked))?;
     if !checked.is_finished() {
-        screen::note("the preview no longer waits for the nodes without a result");
+        terminal::note("the preview no longer waits for the nodes without a result");
     }
     Ok(checked.exit_code())
 }
@@ -244,13 +250,13 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Cli, Command};
 
-    fn written(words: &str) -> String {
-        let words = ["kubectl-kairos", "upgrade"]
+    fn render(args: &str) -> String {
+        let args = ["kubectl-kairos", "upgrade"]
             .into_iter()
-            .chain(words.split_whitespace());
-        let Command::Upgrade(arguments) = Arguments::parse_from(words).command else {
+            .chain(args.split_whitespace());
+        let Command::Upgrade(arguments) = Cli::parse_from(args).command else {
             panic!("not the command upgrade")
         };
         let manifest = node_op_upgrade(&arguments, None).unwrap();
@@ -260,20 +266,20 @@ mod tests {
 
     #[test]
     fn by_default_nodes_are_upgraded_one_by_one_until_one_fails() {
-        insta::assert_snapshot!(written("quay.io/kairos/opensuse:v3.6.0"));
+        insta::assert_snapshot!(render("quay.io/kairos/opensuse:v3.6.0"));
     }
 
     #[test]
-    fn a_preview_is_a_paused_upgrade_that_nobody_takes_for_one_that_waits() {
-        let written = written("image:1 --preview");
-        let upgrade: Value = serde_saphyr::from_str(&written).unwrap();
+    fn a_preview_is_a_paused_upgrade_with_a_distinct_name() {
+        let yaml = render("image:1 --preview");
+        let upgrade: Value = serde_saphyr::from_str(&yaml).unwrap();
         assert_eq!(upgrade["spec"]["paused"], true);
         assert_eq!(upgrade["metadata"]["generateName"], "preview-");
     }
 
     #[test]
-    fn flags_become_fields() {
-        insta::assert_snapshot!(written(
+    fn flags_map_to_fields() {
+        insta::assert_snapshot!(render(
             "image:1 --name to-1 -l site=a --concurrency 3 --stop-on-failure=false --recovery --force"
         ));
     }

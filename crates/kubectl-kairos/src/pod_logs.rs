@@ -1,4 +1,4 @@
-//! Prints what the commands of an operation have written.
+//! Prints the logs of an operation's Pods.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use operator_runtime::names::cut_with_hash;
 
 use crate::connection::Connection;
 use crate::operation::Operation;
-use crate::screen::{note, print};
+use crate::terminal::{note, print};
 
-/// Longest value of a label.
-pub const MAX_LABEL_BYTES: usize = 63;
+/// Maximum length of a label value.
+pub(crate) const MAX_LABEL_BYTES: usize = 63;
 /// Label that Kubernetes sets on the Pods of a Job.
 const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
 
-/// Prints the output of the commands on the nodes that `is_wanted` selects, each line after the name
-/// of its node. Returns the number of logs.
-pub async fn print_output(
+/// Prints the output of the commands on the nodes that `is_wanted` selects, each line after the
+/// name of its node. Returns the number of logs.
+pub(crate) async fn print_output(
     connection: &Connection,
     operation: &Operation,
     is_wanted: impl Fn(&str) -> bool,
@@ -49,9 +49,9 @@ pub async fn print_output(
     Ok(count)
 }
 
-/// Returns node and Pod of each command that has started, the oldest first. A node has several if its
-/// command was retried. The status names the Job of each node, because an earlier operation of the
-/// same name may have left Pods.
+/// Returns node and Pod of each command that has started, the oldest first. A node has several if
+/// its command was retried. The status names the Job of each node, because an earlier operation of
+/// the same name may have left Pods.
 fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)> {
     let nodes = operation.status.node_statuses.iter();
     let jobs: BTreeMap<&str, &str> = nodes

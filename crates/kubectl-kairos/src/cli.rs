@@ -1,32 +1,32 @@
-//! The command line.
+//! The command-line interface.
 
 use crate::commands::{images, logs, retry, rollback, run, status, upgrade};
 use crate::flags::ConnectionFlags;
 
-/// Upgrades Kairos nodes, runs commands on them, and shows the state of both.
+/// Upgrades Kairos nodes, runs commands on them, and shows the status of both.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kubectl-kairos", bin_name = "kubectl kairos", version)]
-pub struct Arguments {
+pub(crate) struct Cli {
     /// Flags for the connection to the cluster.
     #[command(flatten)]
     pub connection: ConnectionFlags,
-    /// The command.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// The commands.
+/// The subcommands.
 #[derive(Debug, clap::Subcommand)]
-pub enum Command {
-    /// Show the newest images for the nodes, with their minor version of Kubernetes and the next one.
+pub(crate) enum Command {
+    /// List the newest Kairos images for the nodes' Kubernetes minor version and the next one.
     Images(images::ImagesArguments),
     /// Upgrade nodes to a Kairos image, and follow the upgrade.
     Upgrade(upgrade::UpgradeArguments),
     /// Show each node of an operation. `kubectl get nodeopupgrades,nodeops` lists the operations.
     Status(status::StatusArguments),
-    /// Try an ended operation again on the nodes that did not succeed.
+    /// Retry a finished operation on the nodes that did not succeed.
     Retry(retry::RetryArguments),
-    /// Make nodes boot the system from before their last upgrade, now and until the next upgrade.
+    /// Roll nodes back to the image that they ran before their last upgrade.
     Rollback(rollback::RollbackArguments),
     /// Run a command on nodes, and print the output of each node.
     Run(run::RunArguments),
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent_and_every_flag_has_help() {
-        let mut command = Arguments::command();
+        let mut command = Cli::command();
         command.build();
         command.clone().debug_assert();
         for subcommand in command.get_subcommands() {
@@ -59,11 +59,11 @@ mod tests {
     }
 
     #[test]
-    fn no_command_has_another_flag_with_the_name_of_a_connection_flag() {
-        let root = Arguments::command();
+    fn no_subcommand_shadows_a_connection_flag() {
+        let root = Cli::command();
         for subcommand in root.get_subcommands() {
             for argument in subcommand.get_arguments() {
-                // clap would take the value of one for the other, and panic.
+                // clap would confuse the two values and panic.
                 let is_taken = root
                     .get_arguments()
                     .any(|flag| flag.get_id() == argument.get_id());

@@ -1,20 +1,20 @@
-//! Shows how an operation ended, with one line for all nodes with the same result. Pure.
+//! Summarizes a finished operation, grouping nodes by result. Pure.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-use crate::operation::{Operation, node_message, node_word};
+use crate::operation::{Operation, node_message, node_state};
 use crate::text::Severity;
 
-/// Nodes that a line names. If there are more, the line has only their number.
+/// Maximum number of node names in a line. The rest are counted.
 const MAX_NAMES: usize = 8;
 
-/// Returns one line per result of an ended operation, failures first: number of nodes, result,
+/// Returns one line per result of a finished operation, failures first: number of nodes, result,
 /// reason and names. Names every failed node, because `kubectl kairos run` deletes the NodeOp.
-pub fn groups(operation: &Operation) -> Vec<String> {
+pub(crate) fn groups(operation: &Operation) -> Vec<String> {
     let mut groups: BTreeMap<(Severity, String, &str), Vec<&str>> = BTreeMap::new();
     for (name, node) in &operation.status.node_statuses {
-        let (severity, word) = node_word(node);
+        let (severity, word) = node_state(node);
         let message = node_message(node);
         groups
             .entry((severity, word, message))
@@ -32,17 +32,17 @@ pub fn groups(operation: &Operation) -> Vec<String> {
         let shown = if *severity == Severity::Error {
             names.join(", ")
         } else {
-            name_some(names, names.len())
+            abbreviate_names(names, names.len())
         };
         format!("{} {nodes} {word} ({shown}){why}", names.len())
     });
-    let left = operation.without_result();
+    let left = operation.unfinished_nodes();
     let not_started = (left > 0).then(|| format!("{left} not started"));
     lines.chain(not_started).collect()
 }
 
-/// Returns the first names, and how many of `total` are left.
-pub fn name_some<T: Borrow<str>>(names: &[T], total: usize) -> String {
+/// Joins the first few names, followed by how many of `total` are omitted.
+pub(crate) fn abbreviate_names<T: Borrow<str>>(names: &[T], total: usize) -> String {
     let shown = names[..names.len().min(MAX_NAMES)].join(", ");
     match total.checked_sub(MAX_NAMES) {
         None | Some(0) => shown,

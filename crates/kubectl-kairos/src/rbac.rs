@@ -1,25 +1,25 @@
-//! The rights that each command needs, as a Role. Pure.
+//! The RBAC permissions that each subcommand needs, rendered as a Role. Pure.
 
 use k8s_openapi::api::rbac::v1::{ClusterRole, Role};
 use serde_json::{Value, json};
 
 use crate::manifest::manifest;
 
-/// The rights that a command needs.
+/// The RBAC permissions that a subcommand needs.
 #[derive(Clone, Copy, Debug)]
-pub struct Rights {
-    /// Name of the command.
+pub(crate) struct Permissions {
+    /// Name of the subcommand.
     pub command: &'static str,
     /// Resources, such as `nodeops.operator.kairos.io`, and the verbs on each.
     pub rules: &'static [(&'static str, &'static str)],
 }
 
-impl Rights {
-    /// Returns the remedy for an error that missing rights may have caused: a role with these rights.
-    pub fn remedy(&self, namespace: &str) -> String {
+impl Permissions {
+    /// Returns the remedy for a Forbidden error: a role that grants these permissions.
+    pub(crate) fn remedy(&self, namespace: &str) -> String {
         let name = format!("kubectl-kairos-{}", self.command);
         let rules: Vec<Value> = self.rules.iter().map(rule).collect();
-        // Nodes belong to no namespace.
+        // Nodes are cluster-scoped.
         let role = if self.rules.iter().any(|(resource, _)| *resource == "nodes") {
             manifest::<ClusterRole>(json!({"metadata": {"name": name}, "rules": rules}))
         } else {
@@ -28,7 +28,7 @@ impl Rights {
         };
         let role = serde_saphyr::to_string(&role).unwrap_or_default();
         format!(
-            "if you lack rights, ask an admin of the cluster to apply this role and to bind it to you:\n\n{}",
+            "if you lack permissions, ask a cluster administrator to bind this role to you:\n\n{}",
             role.trim_end()
         )
     }
@@ -52,36 +52,36 @@ mod tests {
         include_str!("../../../charts/kairos-operator/templates/user-role.yaml");
 
     #[test]
-    fn the_chart_s_role_for_people_has_all_that_the_commands_need() {
+    fn the_user_role_of_the_chart_covers_every_subcommand() {
         let all = [
-            images::RIGHTS,
-            logs::RIGHTS,
-            retry::RIGHTS,
-            rollback::RIGHTS,
-            run::RIGHTS,
-            status::RIGHTS,
-            upgrade::RIGHTS,
-            upgrade::PREVIEW_RIGHTS,
+            images::PERMISSIONS,
+            logs::PERMISSIONS,
+            retry::PERMISSIONS,
+            rollback::PERMISSIONS,
+            run::PERMISSIONS,
+            status::PERMISSIONS,
+            upgrade::PERMISSIONS,
+            upgrade::PREVIEW_PERMISSIONS,
         ];
-        let rules = all.iter().flat_map(|rights| rights.rules);
-        let needed: BTreeSet<String> = rules.flat_map(|found| single(&rule(found))).collect();
+        let rules = all.iter().flat_map(|permissions| permissions.rules);
+        let needed: BTreeSet<String> = rules.flat_map(|found| expand(&rule(found))).collect();
         let plain: Vec<&str> = USER_ROLE
             .lines()
             .filter(|line| !line.starts_with("{{"))
             .collect();
         let role: Value = serde_saphyr::from_str(&plain.join("\n")).unwrap();
-        let given: BTreeSet<String> = role["rules"]
+        let granted: BTreeSet<String> = role["rules"]
             .as_array()
             .unwrap()
             .iter()
-            .flat_map(single)
+            .flat_map(expand)
             .collect();
-        let missing: Vec<&String> = needed.difference(&given).collect();
+        let missing: Vec<&String> = needed.difference(&granted).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
 
     /// Returns every pair of verb and resource of a rule.
-    fn single(rule: &Value) -> Vec<String> {
+    fn expand(rule: &Value) -> Vec<String> {
         let list = |key: &str| rule[key].as_array().unwrap().clone();
         let resources = list("resources").into_iter();
         let pairs = resources.flat_map(|resource| {
@@ -96,8 +96,8 @@ mod tests {
 
     #[test]
     fn a_role_names_the_group_of_each_resource() {
-        insta::assert_snapshot!(logs::RIGHTS.remedy("team"), @r#"
-        if you lack rights, ask an admin of the cluster to apply this role and to bind it to you:
+        insta::assert_snapshot!(logs::PERMISSIONS.remedy("team"), @r#"
+        if you lack permissions, ask a cluster administrator to bind this role to you:
 
         apiVersion: rbac.authorization.k8s.io/v1
         kind: Role
