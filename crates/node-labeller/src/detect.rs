@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use node_agent::host::HostRoot;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -46,12 +46,18 @@ const MAX_VALUE_CHARACTERS: usize = 150;
 
 /// Returns what the files of the host say about its system.
 pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
-    let release = match read(host, "etc/kairos-release")? {
-        Some(release) => release,
+    let kairos_release = read(host, "etc/kairos-release")?;
+    let mut values = release_values(kairos_release.as_deref().unwrap_or_default());
+    if values.is_empty() {
         // Before version 3.0, Kairos had its keys in this file.
-        None => read(host, "etc/os-release")?.unwrap_or_default(),
-    };
-    let mut values = release_values(&release);
+        values = release_values(&read(host, "etc/os-release")?.unwrap_or_default());
+    }
+    // Only Kairos has this file. Without labels, the node would silently drop out of upgrades.
+    ensure!(
+        !values.is_empty() || kairos_release.is_none(),
+        "failed to read /etc/kairos-release of the node: it has no KAIROS_ keys; restore the file, \
+         or remove it if the node does not run Kairos"
+    );
     if !values.is_empty() {
         let command_line = read(host, "proc/cmdline")?.unwrap_or_default();
         let boot_state = COMMAND_LINE
@@ -165,6 +171,15 @@ mod tests {
                 .contains("failed to read /etc/kairos-release"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn an_empty_release_file_is_a_failure_unless_os_release_has_the_keys() {
+        let empty = ("etc/kairos-release", "");
+        let error = detected(&[empty, ("etc/os-release", "ID=ubuntu")]).unwrap_err();
+        assert!(error.to_string().contains("no KAIROS_ keys"), "{error}");
+        let (values, _) = detected(&[empty, ("etc/os-release", "KAIROS_ID=x")]).unwrap();
+        assert_eq!(values["id"], "x");
     }
 
     #[test]

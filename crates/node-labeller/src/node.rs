@@ -85,7 +85,10 @@ pub fn next_detection(node: &Node) -> Option<Timestamp> {
     let is_linux = system(node)?.operating_system == "linux";
     let mut conditions = status.conditions.iter().flatten();
     let is_ready = conditions.any(|found| found.type_ == "Ready" && found.status == "True");
-    if is_switched_off(node) || !is_linux || !is_ready {
+    // A virtual kubelet reports Linux, but has no host whose files a Pod could read.
+    let node_type = node.labels().get("type");
+    let is_virtual = node_type.is_some_and(|value| value == "virtual-kubelet");
+    if is_switched_off(node) || !is_linux || is_virtual || !is_ready {
         return None;
     }
     let Some(record) = record(node) else {
@@ -244,6 +247,12 @@ mod tests {
         let system = other.status.as_mut().unwrap().node_info.as_mut().unwrap();
         "windows".clone_into(&mut system.operating_system);
         assert_eq!(next_detection(&other), None);
+    }
+
+    #[test]
+    fn virtual_kubelets_get_no_pod() {
+        let virtual_kubelet = node("first", &json!({"labels": {"type": "virtual-kubelet"}}));
+        assert_eq!(next_detection(&virtual_kubelet), None);
     }
 
     #[test]
