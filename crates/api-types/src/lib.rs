@@ -12,6 +12,7 @@
     reason = "KubeSchema copies each struct, with its pub, into a function of its own"
 )]
 
+pub mod agent;
 pub mod concurrency;
 pub mod conditions;
 pub mod crds;

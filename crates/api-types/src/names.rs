@@ -114,11 +114,11 @@ pub const ENV_HOST_DIR: &str = "HOST_DIR";
 /// Environment variable of the command's container: the name of the node.
 pub const ENV_NODE_NAME: &str = "NODE_NAME";
 
-/// Environment variable of checks: `control-plane` or `worker`.
+/// Environment variable of the preflight and the command: `control-plane` or `worker`.
 pub const ENV_NODE_ROLE: &str = "NODE_ROLE";
 
 /// Environment variable of checks: the minor versions of Kubernetes on control-plane nodes, the
-/// oldest first, such as `1.35 1.36`.
+/// oldest first, such as `1.35 1.36`. If the control plane has no Nodes: that of the API server.
 pub const ENV_API_SERVER_VERSIONS: &str = "API_SERVER_VERSIONS";
 
 /// Environment variable of checks: the same of workers that are Ready.

@@ -15,7 +15,7 @@ use operator_runtime::api::{Requests, Result};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use crate::cluster::controller;
+use crate::cluster::{controller, is_control_plane};
 use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
@@ -85,6 +85,22 @@ impl Context {
         });
         pods.sort_by_key(|pod| (Reverse(pod.creation_timestamp()), pod.name_any()));
         pods
+    }
+
+    /// Returns the version of the API server if the control plane has no Nodes that report theirs,
+    /// as with k0s and hosted control planes. `None` also if the API server does not disclose it.
+    pub async fn version_of_hosted_control_plane(&self) -> Result<Option<String>> {
+        let nodes = self.caches.nodes.state();
+        if nodes.iter().any(|node| is_control_plane(node)) {
+            return Ok(None);
+        }
+        let action = "get the version of the API server";
+        let request = self.requests.clients.api.apiserver_version();
+        match self.requests.read(action, request).await {
+            Ok(version) => Ok(Some(version.git_version)),
+            Err(error) if matches!(error.refusal(), Some((403 | 404, _))) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the UID of the cluster.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::agent::NodeRole;
 use api_types::names::{
     AGENT_CONTAINER, CONTAINER_NAME, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR, ENV_NODE_IS_DRAINED,
     ENV_NODE_NAME, ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_NODE, LABEL_NODEOP,
@@ -80,6 +81,15 @@ pub struct BuildSettings {
 /// Reports whether a NodeOpUpgrade created this NodeOp. Its script can be repeated.
 pub fn is_upgrade(node_op: &NodeOp) -> bool {
     node_op.labels().contains_key(LABEL_NODEOPUPGRADE)
+}
+
+/// Returns the role that the commands of an operation are told for this node.
+pub fn role_of(node: &Node) -> NodeRole {
+    if is_control_plane(node) {
+        NodeRole::ControlPlane
+    } else {
+        NodeRole::Worker
+    }
 }
 
 /// Returns the name of the Job for one node. It follows from the uid of the NodeOp and the name of
@@ -191,7 +201,13 @@ fn pull_secrets(node_op: &NodeOp, settings: &BuildSettings) -> Option<Vec<LocalO
 /// after its TTL. `boot` is the boot in which the command may run, if it may run in only one: before
 /// the command, the node agent looks whether the node is still in this boot, and fails the Job if it
 /// is not. So a command that reboots its own node runs once.
-pub fn job(node_op: &NodeOp, node: &str, settings: &BuildSettings, boot: Option<&str>) -> Job {
+pub fn job(
+    node_op: &NodeOp,
+    node: &str,
+    role: NodeRole,
+    settings: &BuildSettings,
+    boot: Option<&str>,
+) -> Job {
     let spec = &node_op.spec;
     let boot = boot.filter(|_| !settings.agent_image.is_empty());
     let guard = boot.map(|boot| Container {
@@ -203,12 +219,14 @@ pub fn job(node_op: &NodeOp, node: &str, settings: &BuildSettings, boot: Option<
             &["boot", "--host-root", &spec.host_mount_path, "--id", boot],
         )
     });
-    let command = Container {
+    let mut command = Container {
         security_context: Some(privileged()),
         volume_mounts: Some(vec![host_mount(spec)]),
         resources: Some(resources(spec.pod_resources.resources.as_ref())),
         ..user_container(spec, settings, None, &spec.command, node)
     };
+    let environment = command.env.get_or_insert_default();
+    environment.push(variable(ENV_NODE_ROLE, role.as_ref()));
     let metadata = metadata(node_op, node, job_name(node_op, node), None);
     let mut of_pod = ObjectMeta {
         labels: metadata.labels.clone(),
@@ -278,12 +296,13 @@ pub fn dry_run_pod(job: Job) -> Pod {
 
 /// Returns the Pod that comes before anything is changed on a node. It pulls each image of the
 /// operation, and then runs the preflight command. The kubelet keeps the images as long as the Pod
-/// exists.
+/// exists. `api_server_version` is needed if the control plane has no Nodes.
 pub fn preflight_pod(
     node_op: &NodeOp,
     node: &str,
     settings: &BuildSettings,
     nodes: &BTreeMap<String, Arc<Node>>,
+    api_server_version: Option<&str>,
 ) -> Pod {
     let spec = &node_op.spec;
     let check = spec.preflight.as_ref();
@@ -294,7 +313,7 @@ pub fn preflight_pod(
         let container = user_container(spec, settings, check.image.as_ref(), &check.command, node);
         let mut container = check_container(spec, check.privileged, container);
         let environment = container.env.get_or_insert_default();
-        environment.extend(about_cluster(node_op, node, nodes));
+        environment.extend(about_cluster(node_op, node, nodes, api_server_version));
         containers.push(container);
     }
     // The last one is the main container, and says what became of the Pod.
@@ -345,19 +364,26 @@ fn image_containers(spec: &NodeOpSpec, settings: &BuildSettings) -> Vec<Containe
 
 /// Returns what a preflight cannot find out without a token: the role of its node, the versions of
 /// Kubernetes in the cluster, and whether other nodes take the Pods of its node.
-fn about_cluster(node_op: &NodeOp, node: &str, nodes: &BTreeMap<String, Arc<Node>>) -> [EnvVar; 4] {
+fn about_cluster(
+    node_op: &NodeOp,
+    node: &str,
+    nodes: &BTreeMap<String, Arc<Node>>,
+    api_server_version: Option<&str>,
+) -> [EnvVar; 4] {
     let (servers, workers): (Vec<&Node>, Vec<&Node>) = nodes
         .values()
         .map(AsRef::as_ref)
         .partition(|node: &&Node| is_control_plane(node));
-    let is_server = nodes.get(node).is_some_and(|node| is_control_plane(node));
+    let role = nodes
+        .get(node)
+        .map_or(NodeRole::Worker, |node| role_of(node));
     let ready = workers.into_iter().filter(|node| readiness(node).is_ok());
-    let role = if is_server { "control-plane" } else { "worker" };
     let is_drained = node_op.spec.drains() && nodes.len() > 1;
-    let servers = minor_versions(servers.into_iter().map(kubelet_version));
+    let servers = servers.into_iter().map(kubelet_version);
+    let servers = minor_versions(servers.chain(api_server_version));
     let workers = minor_versions(ready.map(kubelet_version));
     [
-        variable(ENV_NODE_ROLE, role),
+        variable(ENV_NODE_ROLE, role.as_ref()),
         variable(ENV_API_SERVER_VERSIONS, &servers),
         variable(ENV_WORKER_VERSIONS, &workers),
         variable(ENV_NODE_IS_DRAINED, if is_drained { "yes" } else { "no" }),

@@ -444,7 +444,9 @@ async fn ask(
 /// anything is done: the Job controller does not say it to anybody.
 async fn dry_run(look: &Look<'_>, node: &str) -> Result<Option<String>> {
     let (node_op, requests) = (look.node_op, &look.context.requests);
-    let pod = dry_run_pod(job(node_op, node, &look.context.settings, None));
+    // The role is only the value of a variable, so it does not affect admission.
+    let role = api_types::agent::NodeRole::Worker;
+    let pod = dry_run_pod(job(node_op, node, role, &look.context.settings, None));
     let namespace = node_op.namespace().unwrap_or_default();
     let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), &namespace);
     let params = PostParams {

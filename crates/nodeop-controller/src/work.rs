@@ -154,7 +154,12 @@ async fn preflight(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<S
     if !has_preflight(&node_op.spec) {
         return Ok(Seen::Next(NodeStep::Waiting));
     }
-    let pod = preflight_pod(node_op, &node.name_any(), settings, &look.nodes);
+    let build = |version| preflight_pod(node_op, &node.name_any(), settings, &look.nodes, version);
+    let mut pod = build(None);
+    if node_op.spec.preflight.is_some() && known_pod(look, &pod).is_none() {
+        let version = look.context.version_of_hosted_control_plane().await?;
+        pod = build(version.as_deref());
+    }
     let pod = match create_pod(look, pod).await? {
         Ok(pod) => pod,
         Err(why) => return Ok(Seen::Waits(NodeReason::PodRefused, why)),
@@ -316,6 +321,7 @@ async fn starting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resul
     let job = objects::job(
         look.node_op,
         &node.name_any(),
+        objects::role_of(node),
         &look.context.settings,
         boot.as_deref().filter(|_| !is_upgrade(look.node_op)),
     );

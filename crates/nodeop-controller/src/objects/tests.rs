@@ -1,8 +1,9 @@
+use api_types::nodeop::NodeStep;
 use serde_json::{Value, json};
 use simulation::{hostile, places};
 
 use super::*;
-use crate::testing::{node, node_op, parse, settings};
+use crate::testing::{World, node, node_op, parse, settings};
 
 /// Returns an operation with every field that reaches a Pod.
 fn large() -> NodeOp {
@@ -28,7 +29,14 @@ fn flags() -> BuildSettings {
 
 #[test]
 fn a_job_runs_the_command_once_in_one_boot() {
-    insta::assert_yaml_snapshot!(job(&large(), "worker.example", &flags(), Some("boot-1")));
+    let role = NodeRole::Worker;
+    insta::assert_yaml_snapshot!(job(
+        &large(),
+        "worker.example",
+        role,
+        &flags(),
+        Some("boot-1")
+    ));
 }
 
 #[test]
@@ -49,7 +57,25 @@ fn a_preflight_pod_holds_all_images_and_runs_the_preflight_last() {
         version("a", "v1.35.0+k3s1"),
         version("b", "v1.9.0"),
     ];
-    insta::assert_yaml_snapshot!(preflight_pod(&large(), "a", &flags(), &nodes.into()));
+    insta::assert_yaml_snapshot!(preflight_pod(&large(), "a", &flags(), &nodes.into(), None));
+}
+
+/// As with k0s and hosted control planes.
+#[tokio::test(start_paused = true)]
+async fn without_control_plane_nodes_a_preflight_gets_the_version_of_the_api_server() {
+    let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
+    let mut world = World::new(&spec, &["a"]);
+    let version = k8s_openapi::apimachinery::pkg::version::Info {
+        git_version: "v1.36.4+k0s".to_owned(),
+        ..Default::default()
+    };
+    world.put("/version", json!(version));
+    world.reach("a", NodeStep::Preflight).await;
+    world.look_after(1).await;
+    let pod = world.get(&world.paths("-preflight")[0]);
+    let environment = pod["spec"]["containers"][0]["env"].as_array().unwrap();
+    let expected = json!({"name": "API_SERVER_VERSIONS", "value": "1.36"});
+    assert!(environment.contains(&expected), "{environment:?}");
 }
 
 #[test]
@@ -57,7 +83,7 @@ fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
     let node_op = node_op(
         &json!({"command": ["run"], "cordon": true, "verify": {"command": ["v"], "image": "v:1"}}),
     );
-    let pod = preflight_pod(&node_op, "a", &flags(), &BTreeMap::new())
+    let pod = preflight_pod(&node_op, "a", &flags(), &BTreeMap::new(), None)
         .spec
         .unwrap();
     let all = pod.init_containers.iter().flatten().chain(&pod.containers);
@@ -150,8 +176,8 @@ fn a_text_in_a_spec_reaches_only_the_fields_that_it_is_meant_for() {
     );
     let flags = flags();
     let all: [Value; 4] = [
-        json!(job(&node_op, "a", &flags, Some("boot-1"))),
-        json!(preflight_pod(&node_op, "a", &flags, &BTreeMap::new())),
+        json!(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
+        json!(preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None)),
         json!(verify_pod(&node_op, "a", &flags)),
         json!(reboot_pod(&node_op, "a", &flags, "boot-1")),
     ];
