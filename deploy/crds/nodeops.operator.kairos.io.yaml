@@ -383,7 +383,7 @@ spec:
          description: Reboot the node when the command has succeeded. The node counts as done only when it is Ready with a new boot ID. Defaults to false.
          type: boolean
         rebootResources:
-         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and prove that the command has succeeded. If not set, or {}: as for resources."
+         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and check the boot ID before the command. If not set, or {}: as for resources."
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.

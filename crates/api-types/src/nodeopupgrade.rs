@@ -45,6 +45,13 @@ pub use status::{AcceptedRequest, FormerImage, NodeOpUpgradeStatus, UpgradePhase
 #[x_kube(validation = Rule::new(
     "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
 ).message(crate::rollout::FAILURE_MESSAGE))]
+#[x_kube(validation = Rule::new(
+    "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || \
+     self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
+).message(
+    "the reboot would time out before the node can fall back; set rebootTimeoutSeconds to at least \
+     300 plus twice fallbackAfterSeconds (default 1800), lower fallbackAfterSeconds, or set it to 0"
+))]
 pub struct NodeOpUpgradeSpec {
     /// The Kairos image to upgrade to, with the Linux distribution and Kubernetes of the nodes, such
     /// as quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1. Its version
@@ -145,11 +152,18 @@ pub struct NodeOpUpgradeSpec {
     ))]
     pub fallback_after_seconds: i32,
 
-    /// Seconds that a node may take from the permission to reboot until it is Ready again, in
-    /// addition to the time in which it could go back by itself.
-    #[serde(default = "default_reboot_timeout_seconds")]
+    /// Seconds that a node may take from the permission to reboot until it is Ready again. This
+    /// includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds,
+    /// unless that is 0. If not set: 1800 plus twice fallbackAfterSeconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
-    pub reboot_timeout_seconds: i32,
+    pub reboot_timeout_seconds: Option<i32>,
+
+    /// Seconds that the verification may take after the node is Ready again. This includes the start
+    /// of the network plugin, and another pull of the image if the kubelet has deleted it.
+    #[serde(default = "default_verify_timeout_seconds")]
+    #[schemars(range(min = 180))]
+    pub verify_timeout_seconds: i32,
 
     /// Requests and limits of the containers.
     #[serde(flatten)]
@@ -158,6 +172,16 @@ pub struct NodeOpUpgradeSpec {
     /// Controls when nodes may start.
     #[serde(flatten)]
     pub rollout: Rollout,
+}
+
+impl NodeOpUpgradeSpec {
+    /// Returns `rebootTimeoutSeconds`, or its default. Without an answer from the API server, a node
+    /// waits twice `fallbackAfterSeconds` before it falls back.
+    pub fn reboot_timeout_seconds(&self) -> i32 {
+        let fallback = self.fallback_after_seconds.saturating_mul(2);
+        let default = default_reboot_timeout_seconds().saturating_add(fallback);
+        self.reboot_timeout_seconds.unwrap_or(default)
+    }
 }
 
 /// A reason to refuse an image for a node, before anything is changed there.
@@ -183,6 +207,10 @@ fn default_concurrency() -> Concurrency {
 
 fn default_fallback_after_seconds() -> i32 {
     1800
+}
+
+fn default_verify_timeout_seconds() -> i32 {
+    900
 }
 
 fn default_true() -> bool {

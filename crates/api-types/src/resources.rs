@@ -22,7 +22,7 @@ pub struct PodResources {
     pub preflight_resources: Option<ResourceRequirements>,
 
     /// Requests and limits of the container that reboots a node, and of the other containers with
-    /// the operator's own program, which pull images and prove that the command has succeeded. If
+    /// the operator's own program, which pull images and check the boot ID before the command. If
     /// not set, or {}: as for resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::embedded::<ResourceRequirements>")]

@@ -346,7 +346,7 @@ spec:
            type: object
          type: object
         rebootResources:
-         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and prove that the command has succeeded. If not set, or {}: as for resources."
+         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and check the boot ID before the command. If not set, or {}: as for resources."
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -372,8 +372,7 @@ spec:
            type: object
          type: object
         rebootTimeoutSeconds:
-         default: 1800
-         description: Seconds that a node may take from the permission to reboot until it is Ready again, in addition to the time in which it could go back by itself. Defaults to 1800.
+         description: "Seconds that a node may take from the permission to reboot until it is Ready again. This includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds, unless that is 0. If not set: 1800 plus twice fallbackAfterSeconds."
          format: int32
          minimum: 1.0
          type: integer
@@ -418,6 +417,12 @@ spec:
          default: false
          description: "Upgrade the recovery system, also on nodes whose active system has the version already. With upgradeActive: false, only the recovery system is upgraded, without cordon, drain and reboot. Defaults to false."
          type: boolean
+        verifyTimeoutSeconds:
+         default: 900
+         description: Seconds that the verification may take after the node is Ready again. This includes the start of the network plugin, and another pull of the image if the kubelet has deleted it. Defaults to 900.
+         format: int32
+         minimum: 180.0
+         type: integer
        required:
         - image
        type: object
@@ -425,6 +430,9 @@ spec:
         - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
          rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
+        - 
+         message: the reboot would time out before the node can fall back; set rebootTimeoutSeconds to at least 300 plus twice fallbackAfterSeconds (default 1800), lower fallbackAfterSeconds, or set it to 0
+         rule: "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
       status:
        default:
         observedGeneration: -1

@@ -20,8 +20,6 @@ const MAX_LABEL_VALUE_LENGTH: usize = 63;
 /// Retries of a failed upgrade on one node, for Pods that were killed. Fewer than the six of a
 /// NodeOp, because the node stays drained and an image that does not fit fails each time.
 const BACKOFF_LIMIT: i32 = 2;
-/// Short, because the node has already pulled the image when the verification begins.
-const VERIFY_DEADLINE_SECONDS: i32 = 300;
 
 /// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice. Nodes
 /// that the status of the upgrade knows are left out if they are done, and included if not.
@@ -77,11 +75,13 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
         uncordon_on_failure,
         drain_options,
         paused,
-        fallback_after_seconds,
-        reboot_timeout_seconds,
+        verify_timeout_seconds,
         pod_resources,
         rollout,
+        // Its default depends on another field.
+        reboot_timeout_seconds: _,
         // These are arguments of the commands.
+        fallback_after_seconds: _,
         force: _,
         allow: _,
         debug: _,
@@ -90,12 +90,6 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
     // If no system is selected, the active system is upgraded. Only this disturbs the running node.
     let active = *upgrade_active || !*upgrade_recovery;
     let (preflight, command) = commands(upgrade, active, keeps_newer);
-    // Without an answer of the API server, a node waits twice as long before it goes back.
-    let fallback_seconds = if active {
-        fallback_after_seconds.saturating_mul(2)
-    } else {
-        0
-    };
     NodeOpSpec {
         node_selector: node_selector.clone(),
         image: Some(image.clone()),
@@ -118,9 +112,9 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
         verify: active.then(|| VerifyCommand {
             command: script("verify", &[]),
             image: None,
-            active_deadline_seconds: VERIFY_DEADLINE_SECONDS,
+            active_deadline_seconds: *verify_timeout_seconds,
         }),
-        reboot_timeout_seconds: reboot_timeout_seconds.saturating_add(fallback_seconds),
+        reboot_timeout_seconds: upgrade.reboot_timeout_seconds(),
         active_deadline_seconds: Some(settings.upgrade_deadline_seconds),
         paused: *paused,
         pod_resources: pod_resources.clone(),

@@ -24,6 +24,7 @@
     paused: true
     fallbackAfterSeconds: 600
     rebootTimeoutSeconds: 900
+    verifyTimeoutSeconds: 600
     resources: {requests: {cpu: 1, memory: 64Mi}, limits: {memory: 1.5Gi}}
     preflightResources: {}
     rebootResources: {limits: {memory: 64Mi}}
@@ -108,8 +109,15 @@
 - case: less time to join than a healthy node needs
   spec: {image: "kairos:v1", fallbackAfterSeconds: 60}
   refused: set fallbackAfterSeconds to 300 or more, or to 0
+- case: a reboot that times out before the node can fall back
+  spec: {image: "kairos:v1", rebootTimeoutSeconds: 240}
+  refused: set rebootTimeoutSeconds to at least 300 plus twice fallbackAfterSeconds
+- case: a short reboot without a fallback
+  spec: {image: "kairos:v1", rebootTimeoutSeconds: 240, fallbackAfterSeconds: 0}
+- case: just enough time for a fallback
+  spec: {image: "kairos:v1", rebootTimeoutSeconds: 900, fallbackAfterSeconds: 300}
 - case: no time for a reboot
-  spec: {image: "kairos:v1", rebootTimeoutSeconds: 0}
+  spec: {image: "kairos:v1", rebootTimeoutSeconds: 0, fallbackAfterSeconds: 0}
   refused: spec.rebootTimeoutSeconds in body should be greater than or equal to 1
 
 - case: everything may change while nodes are at work

@@ -112,13 +112,15 @@ const FIELDS: &str = "
 - [/drainOptions/timeoutSeconds, 11, /drainOptions/timeoutSeconds, 11]
 - [/paused, true, /paused, true]
 - [/fallbackAfterSeconds, 0, /command/8, --]
-- [/rebootTimeoutSeconds, 13, /rebootTimeoutSeconds, 3613]
+- [/rebootTimeoutSeconds, 4000, /rebootTimeoutSeconds, 4000]
+- [/verifyTimeoutSeconds, 2000, /verify/activeDeadlineSeconds, 2000]
 ";
 
 /// Returns a spec in which each field has a value, so that its JSON contains all fields.
 fn upgrade_of_both_systems() -> Value {
     let spec = "{image: i, imagePullSecrets: [], nodeSelector: {matchLabels: {c: d}}, excludePaths: [], allow: [], \
-                stopOnFailure: true, upgradeRecovery: true, drainOptions: {gracePeriodSeconds: 0}}";
+                rebootTimeoutSeconds: 5000, stopOnFailure: true, upgradeRecovery: true, \
+                drainOptions: {gracePeriodSeconds: 0}}";
     serde_json::to_value(upgrade(spec).spec).unwrap()
 }
 
@@ -169,12 +171,14 @@ fn the_deadlines_of_the_controller_apply_to_preflight_and_upgrade() {
 fn a_node_has_time_to_go_back_by_itself_before_its_reboot_times_out() {
     for (said, expected) in [
         ("", 1800 + 2 * 1800),
-        (
-            "fallbackAfterSeconds: 600\nrebootTimeoutSeconds: 60",
-            60 + 2 * 600,
-        ),
+        ("fallbackAfterSeconds: 600", 1800 + 2 * 600),
         ("fallbackAfterSeconds: 0", 1800),
-        ("upgradeRecovery: true\nupgradeActive: false", 1800),
+        // An explicit value is never changed. The CRD rejects one that is too short.
+        (
+            "fallbackAfterSeconds: 600\nrebootTimeoutSeconds: 1500",
+            1500,
+        ),
+        ("fallbackAfterSeconds: 0\nrebootTimeoutSeconds: 240", 240),
     ] {
         let spec = built(&format!("image: i\n{said}"));
         assert_eq!(spec.reboot_timeout_seconds, expected, "{said}");
