@@ -15,8 +15,11 @@
 //! - [`wait`]: waits for an expected change.
 //! - [`world`]: a namespace for one test, and what tests do in it.
 
+mod binaries;
 pub mod chart;
 pub mod cluster;
+mod dumps;
+mod forwarder;
 pub mod guard;
 pub mod images;
 pub mod machine;

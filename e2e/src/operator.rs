@@ -11,6 +11,8 @@ use crate::assets::{
     self,
     root_file_system::{BUILD_TOOLS, WEB_TOOLS},
 };
+use crate::binaries;
+pub use crate::binaries::binary;
 use crate::cluster::Cluster;
 use crate::guard::{Process, ProcessHandle};
 use crate::images::{self, Image, ImageConfig};
@@ -18,9 +20,6 @@ use crate::nodes::RealNodes;
 
 /// The name under which [`agent_image`] serves the node agent.
 pub const AGENT_IMAGE: &str = "kairos-operator/node-agent:test";
-/// Environment variable with the folder of the controllers' binaries. Without it, they are expected
-/// next to the running test.
-const BINARIES: &str = "KAIROS_E2E_BIN_DIR";
 
 /// The namespace of the Pods with which the node labeller reads the release files of nodes.
 pub const DETECT_NAMESPACE: &str = "kairos-operator-detect";
@@ -240,7 +239,7 @@ pub fn web_tools() -> anyhow::Result<Image> {
 /// source, because `cargo build` does not update it.
 pub fn static_agent() -> anyhow::Result<PathBuf> {
     let remedy = "run `cargo xtask agent`, or the tests by `cargo xtask test`";
-    let path = binaries()?.join("static/node-agent");
+    let path = binaries::directory()?.join("static/node-agent");
     let built =
         modified(&path).with_context(|| format!("{} is missing: {remedy}", path.display()))?;
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
@@ -269,29 +268,4 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
 
 fn modified(path: &Path) -> std::io::Result<SystemTime> {
     std::fs::metadata(path)?.modified()
-}
-
-/// Returns the path of a controller's binary: in the folder that `cargo xtask test` sets, otherwise
-/// next to the running test.
-pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
-    let path = binaries()?.join(name);
-    if !path.exists() {
-        bail!(
-            "{} is missing: run `cargo build -p {name}`, or the tests by `cargo xtask test`",
-            path.display()
-        );
-    }
-    Ok(path)
-}
-
-/// Returns the folder of the controllers' binaries.
-fn binaries() -> anyhow::Result<PathBuf> {
-    if let Some(folder) = std::env::var_os(BINARIES) {
-        return Ok(PathBuf::from(folder));
-    }
-    let own = std::env::current_exe().context("failed to find the running program")?;
-    let folder = own.parent().context("the running program has no folder")?;
-    let is_test = folder.ends_with("deps");
-    let above = folder.parent().filter(|_| is_test);
-    Ok(above.unwrap_or(folder).to_owned())
 }

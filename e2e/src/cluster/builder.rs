@@ -12,6 +12,7 @@ use super::identities::Identities;
 use super::network;
 use super::simulated;
 use super::{Cluster, REQUEST};
+use crate::forwarder::forward;
 use crate::guard::Guard;
 use crate::nodes::{self, Authority, NodeSpec, RealNodes};
 use crate::progress;
@@ -159,7 +160,7 @@ impl Builder {
         let authority = Authority::new()?;
         let identities = Identities::create(guard.folder(), &authority, &addresses.url)?;
         if let Some(namespace) = &addresses.network_namespace {
-            network::forward(
+            forward(
                 &guard,
                 namespace,
                 addresses.host.address,

@@ -17,7 +17,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
 use super::Cluster;
-use super::network::{enter_network_namespace, server_program};
+use crate::binaries::server_program;
+use crate::forwarder::enter_network_namespace;
 use crate::guard::Process;
 use crate::nodes::GATEWAY;
 

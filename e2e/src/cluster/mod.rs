@@ -35,11 +35,11 @@ use tokio::time::timeout;
 pub use audit::{Audit, AuditEvent};
 pub use builder::{Builder, ControlPlane};
 pub use http_proxy::serve as serve_http_proxy;
-pub use network::serve_forwarder;
-pub(crate) use network::{forward, server_program};
 pub use simulated::{SIMULATED_ANNOTATION, simulated_node};
-pub use temp_namespace::{TempNamespace, dump_folder};
+pub use temp_namespace::TempNamespace;
 
+pub use crate::dumps::dump_folder;
+pub use crate::forwarder::serve_forwarder;
 use crate::guard::{Guard, Process, ProcessHandle};
 use crate::nodes::Authority;
 use control_plane::Addresses;

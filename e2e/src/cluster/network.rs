@@ -1,26 +1,11 @@
-//! The network namespace of a control plane that real nodes join, and the way into it from
-//! loopback.
+//! The network namespace of a control plane that real nodes join.
 
-use std::fs::File;
-use std::io;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::AsFd as _;
-use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::guard::{Guard, Process};
+use crate::guard::Guard;
 use crate::nodes::GATEWAY;
-use crate::operator;
-
-/// The program with the servers of a cluster.
-pub(crate) fn server_program() -> anyhow::Result<String> {
-    Ok(operator::binary("e2e-server")?.display().to_string())
-}
 
 /// Creates a network namespace with a bridge `nodes` that has the address of the control plane.
 /// Needs root and iproute2.
@@ -42,24 +27,6 @@ pub(super) fn create(guard: &Guard) -> anyhow::Result<String> {
     Ok(name)
 }
 
-/// Forwards connections from `listen` on loopback to `to` in the namespace.
-pub(crate) fn forward(
-    guard: &Guard,
-    namespace: &str,
-    listen: SocketAddr,
-    to: SocketAddr,
-) -> anyhow::Result<()> {
-    let argv = [
-        server_program()?,
-        "forward".to_owned(),
-        format!("--network-namespace={namespace}"),
-        format!("--listen={listen}"),
-        format!("--to={to}"),
-    ];
-    let log = guard.folder().join("forward.log");
-    guard.spawn(&Process::new("forward", argv, log)).map(drop)
-}
-
 fn ip(arguments: &[&str]) -> anyhow::Result<()> {
     let line = arguments.join(" ");
     let output = Command::new("ip")
@@ -73,67 +40,4 @@ fn ip(arguments: &[&str]) -> anyhow::Result<()> {
         );
     }
     Ok(())
-}
-
-/// Moves the calling thread into the network namespace `/run/netns/NAME`.
-pub(super) fn enter_network_namespace(name: &str) -> io::Result<()> {
-    let file = File::open(Path::new("/run/netns").join(name))?;
-    Ok(move_into_link_name_space(
-        file.as_fd(),
-        Some(LinkNameSpaceType::Network),
-    )?)
-}
-
-/// Listens on `listen` in the caller's network namespace and forwards each connection to `to`
-/// inside the other one. Returns only on failure.
-pub fn serve_forwarder(
-    listen: SocketAddr,
-    network_namespace: &str,
-    to: SocketAddr,
-) -> io::Result<()> {
-    // A socket stays in the namespace in which it was created. Threads that start later inherit the
-    // new one.
-    let listener = TcpListener::bind(listen)?;
-    enter_network_namespace(network_namespace)?;
-    for connection in listener.incoming() {
-        let inbound = match connection {
-            Ok(connection) => connection,
-            Err(error) => {
-                eprintln!("failed to accept on {listen}: {error}");
-                thread::sleep(Duration::from_millis(100));
-                continue;
-            }
-        };
-        thread::spawn(move || {
-            if let Err(error) = carry(&inbound, to) {
-                eprintln!("connection to {to} ended: {error}");
-            }
-        });
-    }
-    Ok(())
-}
-
-fn carry(inbound: &TcpStream, to: SocketAddr) -> io::Result<()> {
-    let outbound = TcpStream::connect_timeout(&to, Duration::from_secs(5))?;
-    inbound.set_nodelay(true)?;
-    outbound.set_nodelay(true)?;
-    thread::scope(|scope| {
-        scope.spawn(|| one_way(inbound, &outbound));
-        one_way(&outbound, inbound);
-    });
-    Ok(())
-}
-
-/// Copies until the source ends, then closes the sink for writing. An error closes both directions.
-fn one_way(mut source: &TcpStream, mut sink: &TcpStream) {
-    let copied = io::copy(&mut source, &mut sink);
-    let how = if copied.is_ok() {
-        Shutdown::Write
-    } else {
-        Shutdown::Both
-    };
-    sink.shutdown(how).ok();
-    if copied.is_err() {
-        source.shutdown(Shutdown::Both).ok();
-    }
 }

@@ -1,6 +1,6 @@
 //! A namespace for each test, written to a folder when the test fails.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::REQUEST;
 use super::identities::random_text;
 use crate::assets::{self, Tool};
+use crate::dumps::dump_folder;
 use crate::wait::TIMEOUT;
 
 /// Writes the objects, Events and logs of a namespace into a new folder.
@@ -132,11 +133,4 @@ impl TempNamespace {
         ));
         Ok(())
     }
-}
-
-/// Returns the folder for the objects and logs of a failed test's namespace.
-pub fn dump_folder(namespace: &str) -> PathBuf {
-    let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target");
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(beside, PathBuf::from);
-    target.join("e2e-dumps").join(namespace)
 }

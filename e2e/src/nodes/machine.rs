@@ -24,7 +24,8 @@ use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LI
 use super::node::has_condition_ready;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
 use crate::assets::{self, K3s, Tool, root_file_system};
-use crate::cluster::{dump_folder, forward};
+use crate::dumps::dump_folder;
+use crate::forwarder::forward;
 use crate::guard::{Process, ProcessHandle};
 use crate::images::{self, Image, PAUSE};
 use crate::port::Port;

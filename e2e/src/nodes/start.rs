@@ -22,7 +22,7 @@ use super::node::{FOLDER_VARIABLE, Node, write_marker};
 use super::spec::NodeSpec;
 use super::{disk, supported};
 use crate::assets::{self, Tool, control_groups, root_file_system};
-use crate::cluster::server_program;
+use crate::binaries::server_program;
 use crate::guard::{Guard, Process, ProcessHandle};
 use crate::images::{self, BUSYBOX, Image, PAUSE, Store};
 

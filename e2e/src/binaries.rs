@@ -1,0 +1,40 @@
+//! Locates the binaries of this workspace, which tests start as processes or put into images.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail};
+
+/// Environment variable with the directory of the binaries.
+const DIRECTORY_VARIABLE: &str = "KAIROS_E2E_BIN_DIR";
+
+/// Returns the path of a binary of this workspace. Fails if it has not been built.
+pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
+    let path = directory()?.join(name);
+    if !path.exists() {
+        bail!(
+            "{} is missing: run `cargo build --workspace --bin {name}`, or run the tests with \
+             `cargo xtask test`",
+            path.display()
+        );
+    }
+    Ok(path)
+}
+
+/// Returns the path of the binary with the helper servers of a cluster, such as its registry.
+pub(crate) fn server_program() -> anyhow::Result<String> {
+    Ok(binary("e2e-server")?.display().to_string())
+}
+
+/// Returns the directory that `cargo xtask test` sets, or else that of the running test's profile.
+pub(crate) fn directory() -> anyhow::Result<PathBuf> {
+    if let Some(directory) = std::env::var_os(DIRECTORY_VARIABLE) {
+        return Ok(PathBuf::from(directory));
+    }
+    let own = std::env::current_exe().context("failed to find the running binary")?;
+    let directory = own
+        .parent()
+        .context("the running binary has no directory")?;
+    let is_test = directory.ends_with("deps");
+    let above = directory.parent().filter(|_| is_test);
+    Ok(above.unwrap_or(directory).to_owned())
+}
