@@ -375,7 +375,7 @@ mod tests {
         }
     }
 
-    /// README pushes images with skopeo. Not every machine has it.
+    /// `cargo xtask image --push` uses skopeo. Not every machine has it.
     fn skopeo_reads(archive: &Path) {
         let copy = tempfile::tempdir().unwrap();
         let status = Command::new("skopeo")

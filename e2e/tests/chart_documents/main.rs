@@ -142,12 +142,7 @@ async fn every_command_and_manifest_of_the_documents_works() {
                     if elsewhere || !known.insert(commands.clone()) {
                         continue;
                     }
-                    let output = shell.run(page, &filled(&site, &commands).await).await;
-                    if commands.contains("oci-archive:") {
-                        // The chart pulls images of its own version.
-                        let tag = format!(":{}\n", env!("CARGO_PKG_VERSION"));
-                        assert_eq!(output.matches(&tag).count(), 4, "{output}");
-                    }
+                    shell.run(page, &filled(&site, &commands).await).await;
                     if commands.contains("delete node NODE") {
                         let api: Api<Node> = Api::all(site.client.clone());
                         let node = simulated_node("simulated-0");

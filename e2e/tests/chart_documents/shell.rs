@@ -93,12 +93,8 @@ impl Shell {
         )
         .unwrap();
         fs::write(here.join("cloud-config.yaml"), "#cloud-config\n").unwrap();
-        // What `cargo xtask image` would have made.
-        let images = here.join("target/images");
-        fs::create_dir_all(&images).unwrap();
-        for name in operator::CONTROLLERS {
-            fs::write(images.join(format!("{name}.tar")), name).unwrap();
-        }
+        // Where `cargo xtask image` writes.
+        fs::create_dir_all(here.join("target/images")).unwrap();
         let programs = here.join("programs");
         fs::create_dir(&programs).unwrap();
         for (name, text) in [

@@ -4,6 +4,7 @@
 mod contents;
 mod k3s;
 mod programs;
+mod push;
 mod sbom;
 
 use std::{
@@ -49,12 +50,22 @@ pub(crate) struct Arguments {
         value_parser = registry
     )]
     registry: String,
+    /// Name the images with this prefix instead of --registry, and push them there with skopeo.
+    #[arg(long, value_name = "REGISTRY", value_parser = registry)]
+    push: Option<String>,
     /// Also write kairos-operator-k3s.tar, which installs the operator on a machine with k3s.
     #[arg(long)]
     k3s: bool,
     /// URL of the source, for the label org.opencontainers.image.source.
     #[arg(long, value_name = "URL", env = "IMAGE_SOURCE")]
     source: Option<String>,
+}
+
+impl Arguments {
+    /// Returns the prefix of the image names.
+    fn prefix(&self) -> &str {
+        self.push.as_deref().unwrap_or(&self.registry)
+    }
 }
 
 /// Parses the prefix of image names. Makes it lower case, because registries refuse capitals and
@@ -64,12 +75,14 @@ pub(crate) struct Arguments {
     reason = "the signature is the argument parser's"
 )]
 pub(crate) fn registry(text: &str) -> anyhow::Result<String> {
-    Ok(text.to_lowercase())
+    Ok(text.trim_end_matches('/').to_lowercase())
 }
 
 /// A finished image.
 struct Made {
+    /// The full reference, `REGISTRY/NAME:TAG`.
     name: String,
+    archive: PathBuf,
     blobs: Blobs,
 }
 
@@ -78,23 +91,32 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         .output
         .clone()
         .unwrap_or_else(|| workspace.target_directory.join("images"));
+    if arguments.push.is_some() {
+        push::check_requirements()?;
+    }
     let made = make(workspace, &folder, arguments)?;
     if arguments.k3s {
         let archives = archives(workspace, &folder);
-        k3s::write(workspace, archives, &arguments.registry, &folder)?;
+        k3s::write(workspace, archives, arguments.prefix(), &folder)?;
     }
     println!("{}", table(&made));
     println!("in {}", folder.display());
     let too_large = too_large(&made);
-    if too_large.is_empty() {
-        return Ok(ExitCode::SUCCESS);
+    if !too_large.is_empty() {
+        println!(
+            "error: {} over {} MB compressed; `cargo tree` shows what was added",
+            too_large.join(", "),
+            MAX_IMAGE_BYTES / 1_000_000
+        );
+        return Ok(ExitCode::FAILURE);
     }
-    println!(
-        "error: {} over {} MB compressed; `cargo tree` shows what was added",
-        too_large.join(", "),
-        MAX_IMAGE_BYTES / 1_000_000
-    );
-    Ok(ExitCode::FAILURE)
+    if let Some(registry) = &arguments.push {
+        for image in &made {
+            push::push(&image.archive, &image.name)?;
+        }
+        println!("pushed; install the chart with --set image.registry={registry}");
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Makes the images for a release on this machine, and returns their folder.
@@ -103,6 +125,7 @@ pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Resu
     let arguments = Arguments {
         output: Some(folder.clone()),
         registry: registry.to_owned(),
+        push: None,
         k3s: false,
         source: None,
     };
@@ -153,12 +176,18 @@ fn make(workspace: &Workspace, folder: &Path, arguments: &Arguments) -> anyhow::
         let blobs = image(&contents, config, &binaries)?;
         let name = format!(
             "{}/{}:{}",
-            arguments.registry, contents.name, contents.version
+            arguments.prefix(),
+            contents.name,
+            contents.version
         );
         let path = folder.join(format!("{}.tar", contents.name));
         archive::write(&blobs, &name, &path)?;
         write_bill(&bills, &contents.name, folder)?;
-        all.push(Made { name, blobs });
+        all.push(Made {
+            name,
+            archive: path,
+            blobs,
+        });
     }
     if let Some(made) = all.first() {
         let architecture = made.blobs.architecture()?;
@@ -195,7 +224,7 @@ fn too_large(made: &[Made]) -> Vec<&str> {
 fn table(made: &[Made]) -> String {
     let width = made.iter().map(|made| made.name.len()).max().unwrap_or(0);
     let mut rows = vec![format!("{:width$}  {:>8}  DIGEST", "IMAGE", "SIZE")];
-    for Made { name, blobs } in made {
+    for Made { name, blobs, .. } in made {
         let tenths = blobs.layer.len() / 100_000;
         let size = format!("{}.{} MB", tenths / 10, tenths % 10);
         rows.push(format!(
@@ -254,9 +283,25 @@ mod tests {
             let mut blobs = image(&contents(), ImageConfig::default(), folder.path()).unwrap();
             blobs.layer.resize(MAX_IMAGE_BYTES + more, 0);
             let name = format!("{more} over");
-            Made { name, blobs }
+            Made {
+                name,
+                archive: PathBuf::new(),
+                blobs,
+            }
         });
         assert_eq!(too_large(&made), ["1 over"]);
+    }
+
+    #[test]
+    fn the_registry_to_push_to_names_the_images() {
+        #[derive(clap::Parser)]
+        struct Command {
+            #[command(flatten)]
+            arguments: Arguments,
+        }
+        let line = "image --registry other --push registry.example.com/Kairos/";
+        let command = <Command as clap::Parser>::parse_from(line.split(' '));
+        assert_eq!(command.arguments.prefix(), "registry.example.com/kairos");
     }
 
     #[test]
@@ -266,6 +311,7 @@ mod tests {
         let digest = digest(&blobs.manifest);
         let made = [Made {
             name: "localhost/carrot:1.2.3".into(),
+            archive: PathBuf::new(),
             blobs,
         }];
         let table = table(&made);
