@@ -1,13 +1,18 @@
 //! `cargo xtask demo`: builds the demo and the programs that it starts, and starts the demo.
 
-use std::{os::unix::process::CommandExt, path::PathBuf, process::ExitCode};
+use std::{
+    io::Write as _,
+    path::PathBuf,
+    process::{Command, ExitCode, ExitStatus, Stdio},
+};
 
-use anyhow::{anyhow, ensure};
-use assets::{Tool, root_file_system};
+use anyhow::{Context, ensure};
+use assets::Tool;
 
 use crate::{
     agent, inputs,
-    workspace::{PLUGIN, Workspace, compile},
+    root::{Preparation, Root},
+    workspace::{PLUGIN, Workspace},
 };
 
 /// The demo, and the programs of ours that it starts first.
@@ -20,7 +25,7 @@ const PROGRAMS: [&str; 7] = [
     "node-labeller",
     "node-labeller-detect",
 ];
-/// The programs of its last step, which it builds while it shows the others.
+/// The programs of its last step, which are compiled while the demo shows the others.
 const LAST_STEP: [&str; 3] = [
     "artifact-controller",
     "artifact-worker",
@@ -34,8 +39,8 @@ const PREVIEW_TOOLS: [Tool; 2] = [Tool::Etcd, Tool::KubeApiServer];
 /// The cluster has a real API server and four real kubelets, one control-plane node and three
 /// workers. The controllers run as Pods. An upgrade reboots the first nodes, and stops when the new
 /// system does not boot on one of them. Then the nodes run a command, and one builds an OSArtifact.
-/// The Kairos image and AuroraBoot are stand-ins. Without root, the demo shows only the preview of
-/// an upgrade.
+/// The Kairos image and AuroraBoot are stand-ins. Real nodes need root, for which this command
+/// asks. Without root, the demo shows only the preview of an upgrade.
 ///
 /// Ctrl-C ends everything that the demo has started.
 #[derive(Debug, clap::Args)]
@@ -62,57 +67,109 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let mut only_preview = arguments.preview;
-    if !only_preview && let Err(reason) = assets::real_nodes_possible() {
-        println!("{reason:#}\ncontinuing with the preview of an upgrade");
-        only_preview = true;
+    if arguments.preview {
+        return preview(workspace);
     }
-    let tools = if only_preview {
-        PREVIEW_TOOLS.to_vec()
-    } else {
-        [&assets::CONTROL_PLANE[..], &assets::NODE, &[Tool::Kubectl]].concat()
-    };
+    inputs::check_k3s_user(arguments.k3s.as_deref())?;
+    match Root::obtain() {
+        Ok(root) => with_real_nodes(workspace, arguments, &root),
+        Err(reason) if arguments.kairos_vm.is_some() => Err(reason),
+        Err(reason) => {
+            println!(
+                "\n{reason:#}.\nContinuing with only the preview of an upgrade. Left out: the node \
+                 labels, the upgrade itself, a command on all nodes, and the image build.\n"
+            );
+            preview(workspace)
+        }
+    }
+}
+
+fn preview(workspace: &Workspace) -> anyhow::Result<ExitCode> {
+    assets::check_requirements(&PREVIEW_TOOLS)?;
+    assets::meanwhile(|| assets::get(&PREVIEW_TOOLS), || compile_demo(workspace))?;
+    run_to_end(workspace.program("demo").arg("preview"))
+}
+
+fn with_real_nodes(
+    workspace: &Workspace,
+    arguments: &Arguments,
+    root: &Root,
+) -> anyhow::Result<ExitCode> {
+    let tools = [&assets::CONTROL_PLANE[..], &assets::NODE, &[Tool::Kubectl]].concat();
     assets::check_requirements(&tools)?;
     let get = || {
         assets::get(&tools)?;
-        if !only_preview {
-            root_file_system::folder(&assets::cache_folder()?)?;
-        }
-        Ok(())
+        root.prepare(Preparation::NodeFileSystem)
     };
     assets::meanwhile(get, || {
         compile_demo(workspace)?;
-        if !only_preview {
-            agent::build(workspace)?;
-        }
-        Ok(())
+        agent::build(workspace)
     })?;
-    let what = match arguments {
-        _ if only_preview => "preview",
-        Arguments {
-            kairos_vm: Some(_), ..
-        } => "machine",
-        Arguments { keep: true, .. } => "keep",
-        _ => "all",
-    };
-    // Replaces this process, so that Ctrl-C and the exit code belong to the demo.
-    let mut demo = workspace.program("demo");
-    if let Some(source) = &arguments.kairos_vm {
-        demo.envs([inputs::kairos_tools_variable(source)]);
-    }
+    let mut environment = vec![workspace.programs_variable()];
+    environment.extend(
+        arguments
+            .kairos_vm
+            .as_deref()
+            .map(inputs::kairos_tools_variable),
+    );
     if let Some(k3s) = &arguments.k3s {
-        demo.envs(inputs::prepare_k3s(workspace, k3s)?);
+        environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
-    let last_step = workspace.build_programs(LAST_STEP);
-    demo.arg(what).arg(last_step.get_program());
-    let error = demo.args(last_step.get_args()).arg("--quiet").exec();
-    Err(anyhow!(error).context("failed to start the demo"))
+    let mut demo = root.command(&workspace.programs().join("demo"), &environment);
+    if arguments.kairos_vm.is_some() {
+        return run_to_end(demo.arg("machine"));
+    }
+    demo.arg(if arguments.keep { "keep" } else { "all" });
+    let mut child = demo
+        .stdin(Stdio::piped())
+        .spawn()
+        .context("failed to start the demo")?;
+    // The demo starts its last step when it reads a line, and fails if the pipe closes first.
+    if let Some(mut pipe) = child.stdin.take()
+        && compile_last_step(workspace)?
+    {
+        // If the demo has exited, its exit code reports the failure.
+        writeln!(pipe, "compiled").ok();
+    }
+    let status = child.wait().context("failed to wait for the demo")?;
+    Ok(exit_code(status))
+}
+
+fn run_to_end(demo: &mut Command) -> anyhow::Result<ExitCode> {
+    demo.status()
+        .map(exit_code)
+        .context("failed to start the demo")
+}
+
+fn exit_code(status: ExitStatus) -> ExitCode {
+    if status.success() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Compiles at a low priority, so that the running demo goes first. Reports whether it succeeded.
+fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
+    let cargo = workspace.build_programs(LAST_STEP);
+    let mut nice = Command::new("nice");
+    nice.arg(cargo.get_program())
+        .args(cargo.get_args())
+        .arg("--quiet");
+    // With the variables of the outer cargo, build scripts would run again, and with them rustc.
+    for (name, _) in cargo.get_envs() {
+        nice.env_remove(name);
+    }
+    let status = nice.current_dir(&workspace.root).status();
+    Ok(status.context("failed to start nice")?.success())
 }
 
 fn compile_demo(workspace: &Workspace) -> anyhow::Result<()> {
-    let cargo = workspace.build_programs(PROGRAMS);
+    let mut cargo = workspace.build_programs(PROGRAMS);
+    // One progress line instead of a line for each crate. Errors are still shown.
+    let status = assets::alive("compiling the demo", 160, || cargo.arg("--quiet").status());
     ensure!(
-        compile("compiling the demo", 160, cargo)?,
+        status.context("failed to start cargo")?.success(),
         "failed to build the demo; rustc says why above"
     );
     Ok(())

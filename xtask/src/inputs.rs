@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use assets::{K3S_VARIABLE, K3s, KAIROS_TOOLS_VARIABLE};
 
 use crate::{image, workspace::Workspace};
@@ -27,6 +27,16 @@ pub(crate) fn parse_kairos_tools(source: &str) -> anyhow::Result<String> {
 pub(crate) fn parse_k3s(path: &str) -> anyhow::Result<PathBuf> {
     let binary = fs::canonicalize(path).context("no such file")?;
     Ok(K3s::inspect(binary)?.binary)
+}
+
+/// Fails if k3s is supplied by a user other than root. With k3s, the test installs the plugin with
+/// cargo as docs/one-node.md says, and under sudo that would leave files of root in the checkout.
+pub(crate) fn check_k3s_user(k3s: Option<&Path>) -> anyhow::Result<()> {
+    ensure!(
+        k3s.is_none() || assets::is_root(),
+        "--k3s compiles as root; run this command as root, in a clone that root owns"
+    );
+    Ok(())
 }
 
 /// Returns the environment variable by which tests find the Kairos binaries.

@@ -11,6 +11,7 @@ mod inputs;
 mod parts;
 mod plugin;
 mod release;
+mod root;
 mod test;
 mod tidy;
 mod workspace;
@@ -41,6 +42,11 @@ enum Command {
     Agent,
     Bench(bench::Arguments),
     Demo(demo::Arguments),
+    /// Prepare real nodes. `test` and `demo` run this under sudo.
+    #[command(hide = true)]
+    Prepare {
+        preparation: root::Preparation,
+    },
 }
 
 fn main() -> ExitCode {
@@ -54,16 +60,18 @@ fn main() -> ExitCode {
 }
 
 fn run(command: &Command) -> anyhow::Result<ExitCode> {
-    let workspace = Workspace::load()?;
+    // Not for `prepare`, because root must not run cargo in the checkout.
+    let workspace = Workspace::load;
     match command {
-        Command::Generate(arguments) => generate::run(&workspace, arguments),
-        Command::Tidy(arguments) => tidy::run(&workspace, arguments),
-        Command::Test(arguments) => test::run(&workspace, arguments),
-        Command::Deny(arguments) => deny::run(&workspace, arguments),
-        Command::Image(arguments) => image::run(&workspace, arguments),
-        Command::Release(arguments) => release::run(&workspace, arguments),
-        Command::Agent => agent::run(&workspace),
-        Command::Bench(arguments) => bench::run(&workspace, arguments),
-        Command::Demo(arguments) => demo::run(&workspace, arguments),
+        Command::Generate(arguments) => generate::run(&workspace()?, arguments),
+        Command::Tidy(arguments) => tidy::run(&workspace()?, arguments),
+        Command::Test(arguments) => test::run(&workspace()?, arguments),
+        Command::Deny(arguments) => deny::run(&workspace()?, arguments),
+        Command::Image(arguments) => image::run(&workspace()?, arguments),
+        Command::Release(arguments) => release::run(&workspace()?, arguments),
+        Command::Agent => agent::run(&workspace()?),
+        Command::Bench(arguments) => bench::run(&workspace()?, arguments),
+        Command::Demo(arguments) => demo::run(&workspace()?, arguments),
+        Command::Prepare { preparation } => preparation.run().map(|()| ExitCode::SUCCESS),
     }
 }

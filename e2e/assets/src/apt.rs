@@ -18,7 +18,7 @@ pub fn apt_install(packages: &[&str]) -> anyhow::Result<()> {
         return Ok(());
     }
     let list = missing.join(" ");
-    if !rustix::process::geteuid().is_root() {
+    if !crate::is_root() {
         bail!("Debian packages are missing: run sudo apt-get install {list}");
     }
     // The list would not fit in a line.

@@ -55,13 +55,12 @@ pub(super) fn ensure(tool: Tool, package: &GoPackage, module: &Module) -> anyhow
         (name, package.path)
     };
     let flags = flags(module.kubernetes.as_deref());
-    let folder = super::cache_folder()?
-        .join("programs")
-        .join(format!("{file}-{}", key(path, module, &flags)?));
-    let program = folder.join(name);
-    if program.exists() {
+    let entry = Path::new("programs").join(format!("{file}-{}", key(path, module, &flags)?));
+    if let Some(program) = super::find_cached(&entry.join(name))? {
         return Ok(program);
     }
+    let folder = super::cache_folder()?.join(entry);
+    let program = folder.join(name);
     fs::create_dir_all(&folder)
         .with_context(|| format!("failed to create {}", folder.display()))?;
     let lock = lock(&folder.join("lock"), name, package.seconds)?;

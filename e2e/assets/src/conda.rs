@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::{alive, build, cache_folder};
+use crate::{alive, build, cache_folder, find_cached};
 
 /// The commands that install packages of conda-forge, in the order of their speed.
 const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
@@ -36,13 +36,13 @@ pub(super) fn program(
     program: &str,
 ) -> anyhow::Result<PathBuf> {
     let version = version.trim_start_matches('v');
-    let cache = cache_folder()?.join("conda");
     let name = format!("{package}-{version}");
-    let folder = cache.join(&name);
-    let path = folder.join("bin").join(program);
-    if path.exists() {
+    if let Some(path) = find_cached(Path::new(&format!("conda/{name}/bin/{program}")))? {
         return Ok(path);
     }
+    let cache = cache_folder()?.join("conda");
+    let folder = cache.join(&name);
+    let path = folder.join("bin").join(program);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let _lock = build::lock(&cache.join(format!("{name}.lock")), package, 10)?;
     if !folder.exists() {

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::{alive, build, cache_folder};
+use crate::{alive, build, cache_folder, find_cached};
 
 /// The release whose programs run on this machine and on nodes, however old their C library is.
 const OLD_RELEASE: &str = "bookworm";
@@ -30,13 +30,13 @@ pub fn faketime() -> anyhow::Result<PathBuf> {
 
 /// Returns the path of a package's file, in the version of a release. `path` has no first slash.
 pub(super) fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf> {
+    if let Some(found) = find_cached(Path::new(&format!("debian/{release}/{package}/{path}")))? {
+        // It can be a link to another folder of the package.
+        return Ok(found.canonicalize()?);
+    }
     let cache = cache_folder()?.join("debian").join(release);
     let folder = cache.join(package);
     let found = folder.join(path);
-    // It can be a link to another folder of the package.
-    if let Ok(found) = found.canonicalize() {
-        return Ok(found);
-    }
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     // Locks the release, because only one apt can use its lists.
     let _lock = build::lock(&cache.join("lock"), package, 10)?;

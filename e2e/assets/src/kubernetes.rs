@@ -31,7 +31,9 @@ pub(super) fn module(version: &str) -> anyhow::Result<Module> {
         Version::Patch => version.to_owned(),
         Version::Newest(minor) => newest(&modules, &minor)?,
     };
-    let folder = modules.join(format!("kubernetes-{version}"));
+    let name = format!("kubernetes-{version}");
+    let cached = super::find_cached(&Path::new("modules").join(&name))?;
+    let folder = cached.unwrap_or_else(|| modules.join(name));
     if !folder.exists() {
         let what = format!("pinning the modules of Kubernetes {version}");
         // The only other version with nodes. Older ones do not compile with this file.

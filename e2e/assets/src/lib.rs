@@ -14,7 +14,7 @@ pub mod root_file_system;
 mod supported;
 mod tool;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use anyhow::{Context, bail};
@@ -25,14 +25,17 @@ pub use debian::{debian_program, faketime};
 pub use k3s::{K3S_VARIABLE, K3s};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_program, kairos_tools};
 pub use progress::{Progress, alive, leave_last_line, progress};
-pub use supported::{Reason, real_nodes_possible, supported};
+pub use supported::{Reason, is_root, real_nodes_possible, supported};
 pub use tool::{CONTROL_PLANE, KUBERNETES_VERSION, NEWEST_KUBERNETES, NODE, OTHERS, Tool};
 
 use build::Module;
 use tool::Package;
 
 /// Environment variable that changes the cache folder.
-const CACHE_VARIABLE: &str = "KAIROS_E2E_CACHE";
+pub const CACHE_VARIABLE: &str = "KAIROS_E2E_CACHE";
+/// Environment variable with a second cache, which is only read. Under sudo it is the cache of the
+/// invoking user, so that root neither downloads its binaries again nor leaves files in it.
+pub const READ_ONLY_CACHE_VARIABLE: &str = "KAIROS_E2E_READ_ONLY_CACHE";
 
 /// Returns the folder for what is made once per machine: programs, and root file systems of nodes.
 pub fn cache_folder() -> anyhow::Result<PathBuf> {
@@ -55,6 +58,15 @@ pub fn cache_folder() -> anyhow::Result<PathBuf> {
     std::fs::create_dir_all(&folder)
         .with_context(|| format!("failed to create the cache folder {}", folder.display()))?;
     Ok(folder)
+}
+
+/// Returns the absolute path of `entry` in the first cache that has it.
+fn find_cached(entry: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let read_only = std::env::var_os(READ_ONLY_CACHE_VARIABLE).map(PathBuf::from);
+    let caches = read_only.into_iter().chain([cache_folder()?]);
+    Ok(caches
+        .map(|cache| cache.join(entry))
+        .find(|path| path.exists()))
 }
 
 /// Returns the path of a tool's program. Downloads or builds the program if it is missing, which
@@ -121,33 +133,26 @@ pub fn get(tools: &[Tool]) -> anyhow::Result<()> {
     tools.iter().try_for_each(|known| tool(*known).map(drop))
 }
 
-/// Gets everything that the tests use, so that no test waits for it.
-pub fn get_all() -> anyhow::Result<()> {
-    let has_nodes = real_nodes_possible().is_ok();
-    let get_nodes = || {
-        if has_nodes {
-            get_root_file_systems()
-        } else {
-            Ok(())
-        }
-    };
-    meanwhile(get_nodes, || {
-        get(&CONTROL_PLANE)?;
-        get(&OTHERS)?;
-        debian_program("prometheus", "prometheus")?;
-        faketime()?;
-        if has_nodes {
-            get(&NODE)?;
-            get(&[Tool::Ctr])?;
-            for known in CONTROL_PLANE.into_iter().chain(NODE) {
-                tool_for(known, Some(NEWEST_KUBERNETES))?;
-            }
-        }
-        Ok(())
-    })
+/// Gets the binaries that tests without real nodes use, so that no test waits for them.
+pub fn get_cluster_binaries() -> anyhow::Result<()> {
+    get(&CONTROL_PLANE)?;
+    get(&OTHERS)?;
+    debian_program("prometheus", "prometheus")?;
+    faketime().map(drop)
 }
 
-fn get_root_file_systems() -> anyhow::Result<()> {
+/// Gets the additional binaries that tests with real nodes use. Needs no root.
+pub fn get_node_binaries() -> anyhow::Result<()> {
+    get(&NODE)?;
+    get(&[Tool::Ctr])?;
+    for known in CONTROL_PLANE.into_iter().chain(NODE) {
+        tool_for(known, Some(NEWEST_KUBERNETES))?;
+    }
+    Ok(())
+}
+
+/// Makes the root file systems and installs the packages that tests with real nodes use. Needs root.
+pub fn get_root_file_systems() -> anyhow::Result<()> {
     apt_install(&["strace"])?;
     let cache = cache_folder()?;
     root_file_system::folder(&cache)?;

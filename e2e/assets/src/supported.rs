@@ -79,10 +79,15 @@ fn raise_inotify_limit() {
     }
 }
 
+/// Reports whether this process runs as root.
+pub fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
 /// Checks whether real nodes can run on this machine. Takes some milliseconds and leaves nothing
 /// behind.
 pub fn supported() -> Result<(), Reason> {
-    if !rustix::process::geteuid().is_root() {
+    if !is_root() {
         return Err(Reason::NotRoot);
     }
     for (program, package) in PROGRAMS {

@@ -1,6 +1,7 @@
 //! `cargo xtask test`: runs the tests and prints their output, a table, and the line
 //! `N passed, N failed`.
 
+mod report;
 mod rights;
 mod runner;
 
@@ -12,17 +13,20 @@ use assets::KairosTools;
 use crate::{
     agent, deny, inputs,
     parts::{self, Part},
+    root::{Preparation, Root},
     tidy,
     workspace::Workspace,
 };
 
+use report::{Counts, Report, Row};
 use rights::Requests;
-use runner::{Counts, Row};
+use runner::Plan;
 
 /// Run all tests with tidy and deny, or only the selected parts.
 ///
 /// unit needs nothing. api and sim start an API server on loopback. nodes starts real kubelets in
-/// namespaces of their own and needs root. CONTRIBUTING.md describes the parts.
+/// namespaces of their own and needs root, for which this command asks.
+/// CONTRIBUTING.md describes the parts.
 #[derive(Debug, clap::Args)]
 // A switch for each part is what users expect of a command line.
 #[allow(clippy::struct_excessive_bools)]
@@ -61,6 +65,9 @@ pub(crate) struct Arguments {
     /// back by itself (root). Takes up to two hours, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm_guard: bool,
+    /// Fail if a default part cannot run on this machine, instead of reporting it as not run.
+    #[arg(long)]
+    strict: bool,
     /// Build and use this Kubernetes version instead of the pinned one, for example v1.33.5, or
     /// v1.33.x for the newest 1.33 (with --api or --sim).
     #[arg(long, value_name = "VERSION")]
@@ -127,97 +134,129 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         arguments.kubernetes.is_none() || !all && !named.iter().any(has_its_own_kubernetes),
         "--kubernetes works only with --api and --sim: add one of them"
     );
+    inputs::check_k3s_user(arguments.k3s.as_deref())?;
     let mut selected = if all { Part::DEFAULT.into() } else { named };
-    let mut rows = Vec::new();
+    let mut report = Report::default();
     // Unit tests alone need nothing else, and do not fail if another part does not compile.
-    if selected != [Part::Unit] {
+    let only_unit = selected == [Part::Unit];
+    if !only_unit {
         assets::check_requirements(&assets::OTHERS)?;
-        if all {
-            println!("all tests take about 11 minutes on two cores, and more if much is compiled");
+    }
+
+    let needs_root = selected.iter().any(|part| part.needs_real_nodes());
+    let root = match needs_root.then(Root::obtain).transpose() {
+        Ok(root) => root,
+        Err(reason) => {
+            let what = format!("the tests with real nodes: {reason:#}");
+            if !all || arguments.strict {
+                report.required_but_not_run.push(what);
+                return Ok(report.print());
+            }
+            println!("continuing without {what}");
+            report.not_run.push(what);
+            selected.retain(|part| !part.needs_real_nodes());
+            None
         }
+    };
+
+    if !only_unit {
         let get = || {
             if all {
-                go_on_without(assets::get_all());
+                go_on_without(get_assets(root.as_ref()));
             }
             Ok(())
         };
-        let prepare = || prepare(workspace, &selected, all, &mut rows);
-        let (compiles, start) = assets::meanwhile(get, prepare)?;
-        let counts = Counts::new(0, (!compiles).into());
-        rows.push(Row::ran("build", counts, start.elapsed()));
+        let compiles = assets::meanwhile(get, || {
+            if all {
+                report.checks.extend(lint(workspace)?);
+            }
+            let build = build(workspace, &selected)?;
+            let compiles = build.is_good();
+            report.checks.push(build);
+            Ok(compiles)
+        })?;
         if !compiles {
-            return Ok(runner::report(&rows));
+            return Ok(report.print());
         }
     }
-    if selected.iter().any(|part| part.needs_real_nodes())
-        && let Err(reason) = assets::real_nodes_possible()
-    {
-        selected.retain(|part| !part.needs_real_nodes());
-        rows.push(Row::not_run("real nodes", &format!("{reason:#}"), !all));
-    }
 
-    let requests = Requests::begin(workspace)?;
+    let requests = Requests::begin()?;
+    let mut plan = plan(workspace, arguments, &selected, root.as_ref())?;
+    plan.environment.push(requests.variable());
+    report.tests = runner::side_by_side(workspace, &plan)?;
+    let all_passed = all && root.is_some() && report.tests.iter().all(Row::is_good);
+    report.checks.extend(requests.row(workspace, all_passed)?);
+    report.not_run.extend(plan.skipped.iter().map(|opt_in| {
+        let parts::OptIn { binary, file, .. } = opt_in;
+        format!("opt-in tests in {file} with the real {binary}; supply it with --kairos-tools")
+    }));
+    Ok(report.print())
+}
+
+/// Decides which files and tests run.
+fn plan<'a>(
+    workspace: &'a Workspace,
+    arguments: &Arguments,
+    selected: &[Part],
+    root: Option<&'a Root>,
+) -> anyhow::Result<Plan<'a>> {
     let mut environment = arguments.environment(workspace);
-    environment.push(requests.variable());
     if let Some(k3s) = &arguments.k3s {
         environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
-    let mut files = parts::files(workspace, &selected);
+    let mut files = parts::files(workspace, selected);
     let tools = arguments.kairos_tools.as_deref().map(KairosTools::parse);
-    let is_supplied = |binary| tools.as_ref().is_some_and(|tools| tools.provides(binary));
-    let missing: Vec<&parts::OptIn> = parts::OPT_IN
+    let (supplied, skipped): (Vec<_>, Vec<_>) = parts::OPT_IN
         .iter()
-        .filter(|opt_in| files.contains(&opt_in.file) && !is_supplied(opt_in.binary))
-        .collect();
-    let left_out = missing.iter().map(|opt_in| {
-        let reason = format!(
-            "the tests with {}; supply it with --kairos-tools",
-            opt_in.binary
-        );
-        Row::not_run(opt_in.file, &reason, false)
-    });
-    if !parts::OPT_IN
-        .iter()
-        .any(|opt_in| is_supplied(opt_in.binary))
-    {
+        .filter(|opt_in| files.contains(&opt_in.file))
+        .partition(|opt_in| {
+            tools
+                .as_ref()
+                .is_some_and(|tools| tools.provides(opt_in.binary))
+        });
+    if supplied.is_empty() {
         files.retain(|file| *file != parts::KAIROS_NODE);
     }
-    rows.extend(runner::side_by_side(
-        workspace,
-        &files,
-        &missing,
-        &environment,
-    )?);
-    let all_ran = all && rows.iter().all(Row::has_passed);
-    rows.extend(left_out);
-    rows.extend(requests.row(workspace, all_ran)?);
-    Ok(runner::report(&rows))
+    Ok(Plan {
+        files,
+        skipped,
+        environment,
+        root,
+    })
 }
 
-/// Checks the code, and builds everything before the tests begin, because they have deadlines.
-/// Returns whether the tests compile, and when their build has begun.
-fn prepare(
-    workspace: &Workspace,
-    selected: &[Part],
-    all: bool,
-    rows: &mut Vec<Row>,
-) -> anyhow::Result<(bool, Instant)> {
-    if all {
-        let start = Instant::now();
-        let tidy = tidy::check(workspace, false)?;
-        let counts = Counts::new(tidy.passed, tidy.failed);
-        rows.push(Row::ran("tidy", counts, start.elapsed()));
-        let start = Instant::now();
-        let is_good = deny::check(workspace, false)?;
-        let counts = Counts::new(is_good.into(), (!is_good).into());
-        rows.push(Row::ran("deny", counts, start.elapsed()));
-    }
+/// Gets everything that the default parts use, so that no test waits for it.
+fn get_assets(root: Option<&Root>) -> anyhow::Result<()> {
+    let Some(root) = root else {
+        return assets::get_cluster_binaries();
+    };
+    assets::meanwhile(
+        || root.prepare(Preparation::AllFileSystems),
+        || {
+            assets::get_cluster_binaries()?;
+            assets::get_node_binaries()
+        },
+    )
+}
+
+fn lint(workspace: &Workspace) -> anyhow::Result<[Row; 2]> {
+    let start = Instant::now();
+    let tidy = tidy::check(workspace, false)?;
+    let counts = Counts::new(tidy.passed, tidy.failed);
+    let tidy = Row::ran("tidy", counts, start.elapsed());
+    let start = Instant::now();
+    let counts = Counts::single(deny::check(workspace, false)?);
+    Ok([tidy, Row::ran("deny", counts, start.elapsed())])
+}
+
+/// Builds everything before the tests start, because they have deadlines.
+fn build(workspace: &Workspace, selected: &[Part]) -> anyhow::Result<Row> {
     let start = Instant::now();
     let compiles = runner::build(workspace)?;
     if compiles && selected.iter().any(|part| part.reboots()) {
         go_on_without(agent::build(workspace));
     }
-    Ok((compiles, start))
+    Ok(Row::ran("build", Counts::single(compiles), start.elapsed()))
 }
 
 /// Prints an error that not all tests meet.

@@ -6,7 +6,7 @@ use std::{
     fmt,
     fs::{self, File},
     io::{BufRead as _, BufReader},
-    path::{Path, PathBuf},
+    path::Path,
     thread,
     time::{Duration, Instant},
 };
@@ -14,8 +14,9 @@ use std::{
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 use serde_json::Value;
+use tempfile::TempDir;
 
-use super::runner::{Counts, Row};
+use super::report::{Counts, Row};
 use crate::workspace::Workspace;
 
 /// Environment variable with the folder for the requests. `e2e/src/guard/run.sh` writes a file for each
@@ -95,25 +96,23 @@ impl fmt::Display for Right {
 
 /// The requests of the controllers in this run.
 pub(super) struct Requests {
-    folder: PathBuf,
+    /// Outside the checkout, because tests under sudo write to it.
+    folder: TempDir,
 }
 
 impl Requests {
-    /// Deletes the requests of earlier runs.
-    pub(super) fn begin(workspace: &Workspace) -> anyhow::Result<Self> {
-        let folder = workspace.target_directory.join("requests");
-        if folder.exists() {
-            fs::remove_dir_all(&folder)
-                .with_context(|| format!("failed to remove {}", folder.display()))?;
-        }
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("failed to create {}", folder.display()))?;
+    /// Creates an empty directory for the requests.
+    pub(super) fn begin() -> anyhow::Result<Self> {
+        let failed = "failed to create a directory for the requests of the tests";
+        let folder = tempfile::tempdir().context(failed)?;
+        // If a test under sudo created the lock, the other tests could not open it.
+        File::create(folder.path().join("lock")).context(failed)?;
         Ok(Self { folder })
     }
 
     /// Returns the environment variable that makes test clusters record their requests.
     pub(super) fn variable(&self) -> (&'static str, String) {
-        (FOLDER_VARIABLE, self.folder.display().to_string())
+        (FOLDER_VARIABLE, self.folder.path().display().to_string())
     }
 
     /// Prints the differences between requests and rights. Returns no row without requests. Unused
@@ -125,7 +124,7 @@ impl Requests {
             let counts = Counts::new(0, 1);
             return Ok(Some(Row::ran("rights", counts, start.elapsed())));
         }
-        let requests = requests(&self.folder)?;
+        let requests = requests(self.folder.path())?;
         if requests.is_empty() {
             return Ok(None);
         }
@@ -149,7 +148,7 @@ impl Requests {
 
     /// Waits until all clusters have written their files, which they do shortly after their tests.
     fn wait(&self) -> anyhow::Result<()> {
-        let path = self.folder.join("lock");
+        let path = self.folder.path().join("lock");
         let lock =
             File::create(&path).with_context(|| format!("failed to create {}", path.display()))?;
         let start = Instant::now();

@@ -1,9 +1,8 @@
-//! Runs `cargo test`, reads the summary lines, and prints the table at the end.
+//! Runs `cargo test` for each test file, and reads the summary lines.
 
 use std::{
     io::{BufRead, BufReader},
-    ops::AddAssign,
-    process::{ExitCode, Stdio},
+    process::Stdio,
     sync::mpsc::{self, RecvTimeoutError},
     sync::{Mutex, PoisonError},
     thread,
@@ -12,8 +11,10 @@ use std::{
 
 use anyhow::{Context, bail};
 
+use super::report::{Counts, Row};
 use crate::{
-    parts,
+    parts::{self, OptIn, Part},
+    root::Root,
     workspace::{Workspace, compile},
 };
 
@@ -23,84 +24,55 @@ const LINE_INTERVAL: Duration = Duration::from_secs(8);
 const AT_ONCE: usize = 4;
 /// Ends a test file that hangs. Its output then names the test, which has been running for over 60
 /// seconds. The longest file takes 10 minutes on a slow machine.
-const LIMIT: [&str; 2] = [
-    "--config",
-    "target.'cfg(all())'.runner = ['timeout', '--foreground', '25m']",
-];
+const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "25m"];
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counts {
-    passed: usize,
-    failed: usize,
+/// What to run, and how.
+pub(super) struct Plan<'a> {
+    /// The test files, in the order in which they start.
+    pub(super) files: Vec<&'a str>,
+    /// The tests whose Kairos binary was not supplied.
+    pub(super) skipped: Vec<&'a OptIn>,
+    pub(super) environment: Vec<(&'static str, String)>,
+    /// How to run the files with real nodes.
+    pub(super) root: Option<&'a Root>,
 }
 
-impl Counts {
-    pub(super) fn new(passed: usize, failed: usize) -> Self {
-        Self { passed, failed }
-    }
-}
-
-impl AddAssign for Counts {
-    fn add_assign(&mut self, other: Self) {
-        self.passed += other.passed;
-        self.failed += other.failed;
-    }
-}
-
-/// The result of a test file or a check.
-#[derive(Clone, Debug)]
-pub(super) struct Row {
-    name: String,
-    counts: Counts,
-    elapsed: Duration,
-    remark: String,
-}
-
-impl Row {
-    pub(super) fn ran(name: &str, counts: Counts, elapsed: Duration) -> Self {
-        Self {
-            name: name.to_owned(),
-            counts,
-            elapsed,
-            remark: String::new(),
+impl Plan<'_> {
+    /// Returns the arguments of `cargo test` for one file.
+    fn arguments(&self, file: &str) -> Vec<String> {
+        let part = Part::of("e2e", file).unwrap_or(Part::Unit);
+        let is_on_request = !Part::DEFAULT.contains(&part);
+        // Cargo itself runs as the user, and starts the test binary through this command line.
+        let mut runner = match self.root {
+            Some(root) if part.needs_real_nodes() => root.prefix(&self.environment),
+            _ => Vec::new(),
+        };
+        if !is_on_request {
+            runner.extend(TIMEOUT.map(str::to_owned));
         }
-    }
+        // An array of JSON strings is valid TOML.
+        let config = format!("target.'cfg(all())'.runner = {}", serde_json::json!(runner));
 
-    /// Returns the row of tests that cannot run on this machine. It is a failure only if the user
-    /// has selected them.
-    pub(super) fn not_run(name: &str, reason: &str, is_selected: bool) -> Self {
-        Self {
-            remark: format!("not run: {reason}"),
-            ..Self::ran(name, Counts::new(0, is_selected.into()), Duration::ZERO)
+        let mut arguments = Vec::new();
+        if !runner.is_empty() {
+            arguments.extend(["--config", &config]);
         }
-    }
-
-    pub(super) fn is_good(&self) -> bool {
-        self.counts.failed == 0
-    }
-
-    /// Reports whether all tests have run and passed.
-    pub(super) fn has_passed(&self) -> bool {
-        self.is_good() && self.remark.is_empty()
-    }
-}
-
-/// Prints the table. Its last line is the sum of all rows.
-pub(super) fn report(rows: &[Row]) -> ExitCode {
-    println!("\n{:<20}  passed  failed  seconds", "");
-    let mut sum = Counts::default();
-    for row in rows {
-        let Counts { passed, failed } = row.counts;
-        let (name, seconds) = (&row.name, row.elapsed.as_secs());
-        let line = format!("{name:<20}  {passed:>6}  {failed:>6}  {seconds:>7}  ");
-        println!("{}", (line + &row.remark).trim_end());
-        sum += row.counts;
-    }
-    println!("\n{} passed, {} failed", sum.passed, sum.failed);
-    if sum.failed == 0 {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
+        if file == parts::UNIT {
+            arguments.extend(["--lib", "--bins"]);
+        } else {
+            arguments.extend(["--test", file]);
+        }
+        // Most tests wait for Pods, so more of them run at once than there are CPUs.
+        let threads = if part.has_machine() { "1" } else { "6" };
+        arguments.extend(["--", "--test-threads", threads]);
+        if is_on_request {
+            // They print how long each step takes.
+            arguments.push("--nocapture");
+        }
+        let skipped = self.skipped.iter().filter(|opt_in| opt_in.file == file);
+        let names = skipped.flat_map(|opt_in| opt_in.tests);
+        arguments.extend(names.flat_map(|name| ["--skip", name]));
+        arguments.into_iter().map(str::to_owned).collect()
     }
 }
 
@@ -113,13 +85,8 @@ pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
 
 /// Starts these test files in their order, several at once. Prints the output of each when it ends,
 /// and returns their rows.
-pub(super) fn side_by_side(
-    workspace: &Workspace,
-    files: &[&str],
-    skipped: &[&parts::OptIn],
-    environment: &[(&str, String)],
-) -> anyhow::Result<Vec<Row>> {
-    let next = Mutex::new(files.iter());
+pub(super) fn side_by_side(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
+    let next = Mutex::new(plan.files.iter());
     let rows = Mutex::new(Vec::new());
     let worker = || -> anyhow::Result<()> {
         loop {
@@ -130,29 +97,15 @@ pub(super) fn side_by_side(
             println!("{file}: running");
             let start = Instant::now();
             let mut said = String::new();
-            let is_machine = file.starts_with("vm_");
-            // Most tests wait for Pods, so more of them run at once than there are processors.
-            let threads = if is_machine { "1" } else { "6" };
-            let mut selection = if *file == parts::UNIT {
-                vec!["--lib", "--bins"]
-            } else {
-                vec!["--test", file]
-            };
-            selection.extend(["--", "--test-threads", threads]);
-            let own = skipped.iter().filter(|opt_in| opt_in.file == *file);
-            let names = own.flat_map(|opt_in| opt_in.tests);
-            selection.extend(names.flat_map(|name| ["--skip", name]));
-            let is_on_request = file.starts_with("kairos_") || is_machine;
-            if is_on_request {
-                // They print how long each step takes.
-                selection.push("--nocapture");
-            } else {
-                selection.splice(..0, LIMIT);
-            }
-            let counts = run(workspace, &selection, environment, |line| {
-                said.push_str(line);
-                said.push('\n');
-            })?;
+            let counts = run(
+                workspace,
+                &plan.arguments(file),
+                &plan.environment,
+                |line| {
+                    said.push_str(line);
+                    said.push('\n');
+                },
+            )?;
             let row = Row::ran(file, counts, start.elapsed());
             println!("{file}: ended after {} s\n{said}", row.elapsed.as_secs());
             rows.lock()
@@ -162,7 +115,7 @@ pub(super) fn side_by_side(
     };
     let say = |seconds: u64| {
         let left = next.lock().unwrap_or_else(PoisonError::into_inner).len();
-        let all = files.len();
+        let all = plan.files.len();
         println!("running tests: {seconds} s, {left} of {all} files have not begun");
     };
     thread::scope(|scope| {
@@ -201,7 +154,7 @@ fn meanwhile<T>(interval: Duration, say: impl Fn(u64) + Send, work: impl FnOnce(
 /// test, or a test binary ends without a summary, this counts as one failure.
 fn run(
     workspace: &Workspace,
-    selection: &[&str],
+    selection: &[String],
     environment: &[(&str, String)],
     mut say: impl FnMut(&str),
 ) -> anyhow::Result<Counts> {
@@ -209,6 +162,7 @@ fn run(
         .cargo(["test", "--workspace", "--no-fail-fast"])
         .args(selection)
         .envs(environment.iter().map(|(name, value)| (name, value)))
+        .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
         .context("failed to start `cargo test`")?;
@@ -270,6 +224,7 @@ fn summary(line: &str) -> Option<Counts> {
     Some(Counts {
         passed: number("passed")?,
         failed: number("failed")?,
+        ignored: number("ignored")?,
     })
 }
 
@@ -279,14 +234,37 @@ mod tests {
 
     #[test]
     fn the_runners_summary_line_is_read() {
-        let line = "test result: FAILED. 12 passed; 3 failed; 0 ignored; 0 measured; 7 filtered out; finished in 0.01s";
+        let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; 7 filtered out; finished in 0.01s";
         assert_eq!(
             summary(line),
             Some(Counts {
                 passed: 12,
-                failed: 3
+                failed: 3,
+                ignored: 1
             })
         );
+    }
+
+    #[test]
+    fn only_files_with_real_nodes_run_under_sudo() {
+        let root = Root::Sudo(vec!["sudo".to_owned()]);
+        let plan = Plan {
+            files: Vec::new(),
+            skipped: Vec::new(),
+            environment: Vec::new(),
+            root: Some(&root),
+        };
+        for (file, expected) in [
+            ("node_reboot", true),
+            ("artifact_build", true),
+            ("vm_upgrade", true),
+            ("sim_nodeop", false),
+            ("process", false),
+            (parts::UNIT, false),
+        ] {
+            let line = plan.arguments(file).join(" ");
+            assert_eq!(line.contains(r#"runner = ["sudo""#), expected, "{line}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! has started.
 
 use std::env;
-use std::io::{IsTerminal as _, stdout};
+use std::io::{IsTerminal as _, stdin, stdout};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Instant;
@@ -214,7 +214,7 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
 /// Makes what only the build of an OSArtifact needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
     let debian = || root_file_system::with_packages(&assets::cache_folder()?, BUILD_TOOLS);
-    assets::meanwhile(|| debian().map(drop), compile_last_step)?;
+    assets::meanwhile(|| debian().map(drop), wait_for_compiler)?;
     store_controller(images, ARTIFACT_CONTROLLER)?;
     let tools = operator::build_tools()?.finish()?;
     for name in TOOLS {
@@ -223,13 +223,12 @@ fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compiles the programs of the last step, by the command that `cargo xtask demo` has put into the
-/// arguments of this process. Other processes go first.
-fn compile_last_step() -> anyhow::Result<()> {
-    let cargo = env::args_os().skip(2);
-    let status = std::process::Command::new("nice").args(cargo).status();
+/// Waits until `cargo xtask demo` has compiled the binaries of the last step, which it reports with
+/// a line on stdin. The demo cannot compile them itself, because it may run under sudo.
+fn wait_for_compiler() -> anyhow::Result<()> {
+    let length = stdin().read_line(&mut String::new())?;
     ensure!(
-        status.context("failed to start nice")?.success(),
+        length > 0,
         "failed to compile the {ARTIFACT_CONTROLLER}; rustc says why above"
     );
     Ok(())

@@ -1,0 +1,234 @@
+//! Root privileges for real nodes.
+//!
+//! Cargo and Go always run as the invoking user. Only binaries that are already built run under
+//! sudo, with a cache and a home directory of their own, so that root leaves no file in the checkout
+//! or in the user's caches.
+
+use std::{
+    env,
+    ffi::OsStr,
+    io::{self, BufRead, IsTerminal as _, Write as _},
+    path::Path,
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use assets::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, root_file_system};
+use clap::ValueEnum;
+
+/// Where processes under sudo keep root file systems and the dumps of failed tests.
+const SUDO_CACHE: &str = "/var/cache/kairos-operator-e2e";
+/// Well below the time for which sudo remembers a password, which is 5 or 15 minutes by default.
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// Inherited variables that processes under sudo need, in addition to `KAIROS_E2E_*`.
+const PRESERVED: [&str; 6] = [
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
+];
+
+const EXPLANATION: &str = "\
+Real nodes need root, because each runs a kubelet and containerd in namespaces of its own. Root will:
+  - install missing packages with apt-get, such as iproute2, mmdebstrap and strace
+  - raise fs.inotify.max_user_instances to 512, until the next reboot
+  - create namespaces, cgroups and loop devices, and remove them at the end";
+
+/// How to run a process as root.
+#[derive(Clone, Debug)]
+pub(crate) enum Root {
+    /// This process is root.
+    Current,
+    /// The command line that runs its further arguments as root.
+    Sudo(Vec<String>),
+}
+
+/// Work that needs root before real nodes can start.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Preparation {
+    /// Install packages, and check that the kernel allows real nodes.
+    Host,
+    /// Make the root file system of nodes.
+    NodeFileSystem,
+    /// Make all root file systems that the tests use.
+    AllFileSystems,
+}
+
+impl Preparation {
+    /// Does the work in this process, which must be root.
+    pub(crate) fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Host => assets::real_nodes_possible(),
+            Self::NodeFileSystem => root_file_system::folder(&assets::cache_folder()?).map(drop),
+            Self::AllFileSystems => assets::get_root_file_systems(),
+        }
+    }
+}
+
+impl Root {
+    /// Explains what root is for, asks before using sudo, and prepares the host for real nodes. The
+    /// error says why real nodes cannot run, and callers continue without them.
+    pub(crate) fn obtain() -> anyhow::Result<Self> {
+        println!("{EXPLANATION}");
+        let root = if assets::is_root() {
+            Self::Current
+        } else {
+            authorize_sudo()?;
+            Self::Sudo(sudo_prefix()?)
+        };
+        root.prepare(Preparation::Host)?;
+        Ok(root)
+    }
+
+    /// Runs a preparation as root.
+    pub(crate) fn prepare(&self, preparation: Preparation) -> anyhow::Result<()> {
+        if let Self::Current = self {
+            return preparation.run();
+        }
+        let xtask = env::current_exe().context("failed to find the running binary")?;
+        let value = preparation.to_possible_value();
+        let status = self
+            .command(&xtask, &[])
+            .arg("prepare")
+            .args(value.as_ref().map(clap::builder::PossibleValue::get_name))
+            .stdin(Stdio::null())
+            .status()
+            .context("failed to start sudo")?;
+        ensure!(status.success(), "failed to prepare real nodes, see above");
+        Ok(())
+    }
+
+    /// Returns the words that run a following command as root, with these variables.
+    pub(crate) fn prefix(&self, environment: &[(&str, String)]) -> Vec<String> {
+        match self {
+            Self::Current => Vec::new(),
+            Self::Sudo(prefix) => {
+                let variables = environment
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}"));
+                prefix.iter().cloned().chain(variables).collect()
+            }
+        }
+    }
+
+    /// Returns a command that runs `binary` as root, with these variables.
+    pub(crate) fn command(&self, binary: &Path, environment: &[(&str, String)]) -> Command {
+        let prefix = self.prefix(environment);
+        let mut words = prefix.iter().map(OsStr::new).chain([binary.as_os_str()]);
+        let mut command = Command::new(words.next().unwrap_or_default());
+        command.args(words);
+        command.envs(environment.iter().map(|(name, value)| (name, value)));
+        command
+    }
+}
+
+/// Asks the user, lets sudo authenticate them, and keeps its credentials fresh until xtask exits.
+fn authorize_sudo() -> anyhow::Result<()> {
+    let is_installed = Command::new("sudo").arg("--version").output().is_ok();
+    ensure!(
+        is_installed,
+        "real nodes need root, and sudo is not installed"
+    );
+    ensure!(
+        io::stdin().is_terminal(),
+        "real nodes need root, and there is no terminal on which to ask for sudo"
+    );
+    println!("  - keep the root file systems of nodes in {SUDO_CACHE}");
+    print!("Everything is compiled as your user. Run the built binaries with sudo? [y/N] ");
+    io::stdout().flush()?;
+    ensure!(
+        is_confirmed(io::stdin().lock())?,
+        "real nodes need root, and you declined sudo"
+    );
+    let validated = Command::new("sudo").arg("--validate").status()?;
+    ensure!(
+        validated.success(),
+        "real nodes need root, and sudo denied it"
+    );
+    ensure!(
+        refresh_sudo(),
+        "real nodes need root, and sudo is configured to ask for a password every time"
+    );
+    thread::spawn(|| {
+        while refresh_sudo() {
+            thread::sleep(REFRESH_INTERVAL);
+        }
+    });
+    Ok(())
+}
+
+fn is_confirmed(mut input: impl BufRead) -> io::Result<bool> {
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(matches!(&*answer.trim().to_lowercase(), "y" | "yes"))
+}
+
+fn refresh_sudo() -> bool {
+    let output = Command::new("sudo")
+        .args(["--non-interactive", "--validate"])
+        .output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+fn sudo_prefix() -> anyhow::Result<Vec<String>> {
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let inherited: Vec<String> = names
+        .filter(|name| name.starts_with("KAIROS_E2E_") || PRESERVED.contains(&&**name))
+        .collect();
+    let mut prefix = vec!["sudo".to_owned(), "--non-interactive".to_owned()];
+    if !inherited.is_empty() {
+        // By name, because the URL of a proxy may contain a password.
+        prefix.push(format!("--preserve-env={}", inherited.join(",")));
+    }
+    let path = env::var("PATH").context("failed to read PATH")?;
+    let user_cache = assets::cache_folder()?;
+    prefix.extend([
+        "env".to_owned(),
+        format!("PATH={path}:/usr/sbin:/sbin"),
+        format!("HOME={SUDO_CACHE}"),
+        // Tests write their dumps below this directory.
+        format!("CARGO_TARGET_DIR={SUDO_CACHE}"),
+        format!("{CACHE_VARIABLE}={SUDO_CACHE}"),
+        format!("{READ_ONLY_CACHE_VARIABLE}={}", user_cache.display()),
+    ]);
+    Ok(prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_explicit_yes_allows_sudo() {
+        for (answer, expected) in [
+            ("y\n", true),
+            ("Yes\n", true),
+            ("\n", false),
+            ("no\n", false),
+            ("", false),
+        ] {
+            assert_eq!(
+                is_confirmed(answer.as_bytes()).unwrap(),
+                expected,
+                "{answer:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn variables_are_set_after_sudo_has_reset_the_environment() {
+        let sudo = Root::Sudo(vec!["sudo".to_owned(), "env".to_owned()]);
+        let (binary, environment) = (Path::new("demo"), [("A", "b c".to_owned())]);
+        let command = sudo.command(binary, &environment);
+        assert_eq!(command.get_program(), "sudo");
+        assert!(command.get_args().eq(["env", "A=b c", "demo"]));
+        assert_eq!(
+            Root::Current.command(binary, &environment).get_program(),
+            "demo"
+        );
+    }
+}
