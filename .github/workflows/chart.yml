@@ -18,4 +18,6 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    # Some tools are taken from Debian packages, whose signatures Ubuntu cannot check without this.
+    - run: sudo apt-get install --yes debian-archive-keyring
     - run: cargo xtask test --chart

@@ -53,8 +53,8 @@ partition 6 persistent
 
 # UEFI starts this file. It finds the configuration and the modules on the state partition.
 printf 'search --label --set=root COS_STATE\nset prefix=($root)/grub2\nnormal\n' > "$root/tmp/first.cfg"
-search="part_gpt ext2 normal configfile search search_label search_fs_file"
-inside grub-mkimage -O x86_64-efi -o /tmp/efi -c /tmp/first.cfg -p /grub2 $search
+set -- part_gpt ext2 normal configfile search search_label search_fs_file
+inside grub-mkimage -O x86_64-efi -o /tmp/efi -c /tmp/first.cfg -p /grub2 "$@"
 efi="$disk@@$(($(sector 2 First) * 512))"
 mformat -i "$efi" -T $((16 * 2048)) -v COS_GRUB ::
 mmd -i "$efi" ::/EFI ::/EFI/BOOT
@@ -62,7 +62,7 @@ mcopy -i "$efi" "$root/tmp/efi" ::/EFI/BOOT/BOOTX64.EFI
 
 # A BIOS starts the first sector, which loads the rest from partition 1. Both need the number of the
 # sector that follows.
-inside grub-mkimage -O i386-pc -o /tmp/bios -c /tmp/first.cfg -p /grub2 biosdisk $search
+inside grub-mkimage -O i386-pc -o /tmp/bios -c /tmp/first.cfg -p /grub2 biosdisk "$@"
 cp "$root/usr/lib/grub/i386-pc/boot.img" "$root/tmp/boot"
 write() { dd of="$1" bs=1 seek="$2" conv=notrunc status=none; }
 printf '\000\010\000\000' | write "$root/tmp/boot" 92

@@ -16,6 +16,7 @@ stop_containers() {
     for process in /proc/[0-9]*; do
         [ "$(readlink "$process/ns/mnt")" = "$own" ] || left="$left ${process#/proc/}"
     done
+    # shellcheck disable=SC2086 # A list of process IDs.
     kill $left
     sleep 5
     for process in $left; do

@@ -11,6 +11,7 @@ clean() {
     for _ in $(seq 600); do
         left=$(grep -lszFx "KAIROS_E2E_RUN=$1" /proc/[0-9]*/environ | cut -d / -f 3)
         [ -n "$left" ] || break
+        # shellcheck disable=SC2086 # A list of process IDs.
         kill -KILL $left 2> /dev/null
         sleep 0.1
     done

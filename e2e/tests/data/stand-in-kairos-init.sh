@@ -17,12 +17,12 @@ is_version() {
 case ${1-} in
   validate|steps-info|version) [ $# -eq 1 ] || refuse "$1 takes nothing"; exit 0 ;;
 esac
-stage=all version= model=generic
+stage=all version='' model=generic
 while [ $# -gt 0 ]; do
   flag=${1%%=*}
   case $1 in
     *=*) inline=yes value=${1#*=} ;;
-    *) inline= value= ;;
+    *) inline='' value='' ;;
   esac
   shift
   case $flag in

@@ -6,7 +6,7 @@ mod purity;
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, ExitCode},
 };
 
@@ -18,10 +18,12 @@ use crate::{generate, parts, workspace::Workspace};
 /// Folder of the workflows.
 const WORKFLOWS: &str = ".github/workflows/";
 
-/// Check layers, pure modules, versions of images, generated files, format, lints and workflows.
+/// Check layers, pure modules, versions of images, generated files, format, lints, shell scripts and
+/// workflows.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Leave out clippy, which compiles the workspace, and actionlint, which must be downloaded.
+    /// Leave out clippy, which compiles the workspace, and shellcheck and actionlint, which must
+    /// be downloaded.
     #[arg(long)]
     quick: bool,
 }
@@ -67,6 +69,7 @@ pub(crate) fn check(workspace: &Workspace, quick: bool) -> anyhow::Result<Outcom
     report("format", passes(&mut format)?);
     if !quick {
         report("clippy", clippy(workspace)?);
+        report("shellcheck", shellcheck(workspace)?);
         report("actionlint", actionlint(workspace)?);
     }
     Ok(outcome)
@@ -96,13 +99,44 @@ fn clippy(workspace: &Workspace) -> anyhow::Result<bool> {
     })
 }
 
+/// Returns the shellcheck of a fixed Debian release, because other versions report other findings.
+fn shellcheck_binary() -> anyhow::Result<PathBuf> {
+    assets::debian_program("shellcheck", "shellcheck")
+}
+
+fn shellcheck(workspace: &Workspace) -> anyhow::Result<bool> {
+    let (mut posix, mut bash) = (Vec::new(), Vec::new());
+    for path in workspace.files()? {
+        let content = fs::read(workspace.root.join(&path))
+            .with_context(|| format!("failed to read {path}"))?;
+        // Scripts that Rust embeds have no shebang.
+        let has_extension = Path::new(&path).extension().is_some_and(|end| end == "sh");
+        if content.starts_with(b"#!/usr/bin/env bash") || content.starts_with(b"#!/bin/bash") {
+            bash.push(path);
+        } else if has_extension || content.starts_with(b"#!/bin/sh") {
+            posix.push(path);
+        }
+    }
+    let mut is_good = true;
+    for (shell, scripts) in [("sh", posix), ("bash", bash)] {
+        let mut shellcheck = Command::new(shellcheck_binary()?);
+        shellcheck
+            .current_dir(&workspace.root)
+            .args(["--format=gcc", "--shell", shell])
+            .args(&scripts);
+        is_good &= scripts.is_empty() || passes(&mut shellcheck)?;
+    }
+    Ok(is_good)
+}
+
 fn actionlint(workspace: &Workspace) -> anyhow::Result<bool> {
     let files = workspace.files()?.into_iter();
     let workflows = files.filter(|path| path.starts_with(WORKFLOWS));
     let mut actionlint = Command::new(assets::tool(Tool::Actionlint)?);
     actionlint
         .current_dir(&workspace.root)
-        .arg("-oneline")
+        .args(["-oneline", "-shellcheck"])
+        .arg(shellcheck_binary()?)
         .args(workflows);
     assets::alive("checking the workflows", 5, || passes(&mut actionlint))
 }

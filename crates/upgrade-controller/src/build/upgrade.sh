@@ -805,7 +805,7 @@ verify() {
 # Waits for the network of a control-plane node, which talks to its own API server and looks healthy
 # without a network. Its guard knows more.
 has_network() {
-    for attempt in 1 2 3 4 5 6 7 8 9 10 11 12; do
+    for _ in 1 2 3 4 5 6 7 8 9 10 11 12; do
         grep -qs ' control-plane reached ' "$guard_file" || return 0
         is=$(cat "$host/run/upgrade-guard/network" 2> /dev/null || true)
         [ "$is" != joined ] || return 0

@@ -1,0 +1,22 @@
+version: 2
+updates:
+- package-ecosystem: cargo
+  directory: /
+  schedule: {interval: weekly}
+  cooldown: {default-days: 7}
+  groups:
+    # Each of these must exist only once in the dependency tree, so they are updated together.
+    kubernetes:
+      patterns: [kube, kube-*, k8s-openapi, schemars]
+    compatible:
+      patterns: ["*"]
+      update-types: [minor, patch]
+- package-ecosystem: github-actions
+  directory: /
+  schedule: {interval: weekly}
+  cooldown: {default-days: 7}
+  groups:
+    actions:
+      patterns: ["*"]
+# The Go modules in e2e/tools are updated by hand: they pin test tools, whose versions must match
+# each other and the packages of conda-forge.
