@@ -46,7 +46,9 @@ kernel=$(ls "$root/lib/modules")
 inside depmod "$kernel"
 rm -f "$root"/boot/initrd*
 inside dracut --quiet --force /boot/initrd "$kernel"
+# Kairos would generate an RSA key at the first boot, which takes minutes without KVM.
+inside ssh-keygen -A
 umount -R "$root/dev" "$root/sys" "$root/proc"
-# Each machine makes its own.
-rm -rf "$root/kairos-init" "$root"/etc/ssh/ssh_host_* "$root"/var/lib/apt/lists/*
+rm -rf "$root/kairos-init" "$root"/var/lib/apt/lists/*
+# Each machine generates its own.
 : > "$root/etc/machine-id"
