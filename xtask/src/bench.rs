@@ -9,17 +9,23 @@ use crate::{image, workspace::Workspace};
 /// The packages to build and their programs. One build compiles shared dependencies once.
 const PROGRAMS: [(&str, &str); 2] = [("e2e", "bench"), ("nodeop-controller", "nodeop-controller")];
 
-/// Measure a NodeOp on simulated nodes: time, requests, CPU and memory.
+/// Measure the nodeop-controller on simulated nodes: time, API requests, CPU and memory.
 ///
-/// The control plane is real, and Pods succeed after about a second. The same Jobs by bare requests
-/// take the time that no controller can undercut. The seconds depend on the machine and its other
-/// load, so compare the two, and repeat the run.
+/// The control plane is real. Times are compared with the same steps by bare requests in the same
+/// run, so run it on an otherwise idle machine. Request counts include Events.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Number of nodes.
-    #[arg(long, default_value_t = 1000)]
+    /// The scenarios to run; all by default.
+    ///
+    /// command: a plain command on all nodes. rolling: 8 of 200 nodes drained and rebooted one by
+    /// one. blocked-drain: 20 drains that a PodDisruptionBudget blocks. min-ready: one node that
+    /// waits out its minimum time in the Ready state.
+    #[arg(value_parser = ["command", "rolling", "blocked-drain", "min-ready"])]
+    scenarios: Vec<String>,
+    /// Number of nodes in the scenario `command`.
+    #[arg(long, default_value_t = 500)]
     nodes: u32,
-    /// Maximum number of nodes at once; 0 means all.
+    /// Maximum number of its nodes in progress at once; 0 means all.
     #[arg(long, default_value_t = 0)]
     concurrency: u32,
 }
@@ -30,7 +36,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         .flat_map(|(package, program)| ["--package", *package, "--bin", *program]);
     let programs = image::released_programs(workspace, selection)?;
     let error = Command::new(programs.join("bench"))
-        .args([arguments.nodes, arguments.concurrency].map(|number| number.to_string()))
+        .args(&arguments.scenarios)
+        .arg(format!("--nodes={}", arguments.nodes))
+        .arg(format!("--concurrency={}", arguments.concurrency))
         .env("KAIROS_E2E_BIN_DIR", &programs)
         // Replaces this process, so that Ctrl-C and the exit code belong to the measurement.
         .exec();

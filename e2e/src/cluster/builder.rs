@@ -90,9 +90,9 @@ impl Builder {
         self
     }
 
-    /// Sets the stages (YAML of kwok) that decide how simulated Pods and Nodes behave. For a kind
-    /// without stages, Pods run at once, and Pods of Jobs succeed after about a second. Stages of
-    /// Nodes must also send heartbeats, or the cluster needs a long `--node-monitor-grace-period`.
+    /// Sets the stages (YAML of kwok) that decide how simulated Pods and Nodes behave. Simulated nodes
+    /// need them, because kwok has no defaults. Stages of Nodes must also send heartbeats, or the
+    /// cluster needs a long `--node-monitor-grace-period`.
     #[must_use]
     pub fn stages(mut self, yaml: impl Into<String>) -> Self {
         self.stages = Some(yaml.into());
@@ -189,7 +189,10 @@ impl Builder {
             launcher.scheduler()?;
         }
         if let Some((count, template)) = self.simulated {
-            launcher.kwok(self.stages.as_deref(), &self.simulator_arguments)?;
+            let stages = self
+                .stages
+                .context("simulated nodes need `Builder::stages`")?;
+            launcher.kwok(&stages, &self.simulator_arguments)?;
             simulated::create(&client, (0..count).map(template)).await?;
         }
         progress(format!(

@@ -196,22 +196,19 @@ impl Launcher<'_> {
             .map(|_| ())
     }
 
-    pub(super) fn kwok(&self, stages: Option<&str>, added: &[String]) -> anyhow::Result<()> {
+    pub(super) fn kwok(&self, stages: &str, added: &[String]) -> anyhow::Result<()> {
         let Some(program) = &self.programs.kwok else {
             return Ok(());
         };
         let annotation = super::SIMULATED_ANNOTATION;
         let mut arguments = vec![
             "--kubeconfig=kwok.kubeconfig".to_owned(),
+            "--config=stages.yaml".to_owned(),
             // Only nodes with the annotation, so that kwok leaves real nodes alone.
             format!("--manage-nodes-with-annotation-selector={annotation}=fake"),
         ];
-        if let Some(stages) = stages {
-            let path = self.guard.folder().join("stages.yaml");
-            fs::write(&path, stages)
-                .with_context(|| format!("failed to write {}", path.display()))?;
-            arguments.push("--config=stages.yaml".to_owned());
-        }
+        let path = self.guard.folder().join("stages.yaml");
+        fs::write(&path, stages).with_context(|| format!("failed to write {}", path.display()))?;
         arguments.extend_from_slice(added);
         // With another home folder, kwok does not read the user's settings.
         let process = self

@@ -1,0 +1,240 @@
+//! The baselines: what the controller did, repeated by bare requests without any checks.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use api_types::names::{LABEL_NODE, LABEL_REBOOT};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{DeleteParams, EvictParams, ObjectMeta, PostParams};
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::conditions::is_job_completed;
+use kube::runtime::wait::{Condition as _, await_condition};
+use kube::runtime::watcher::{self, watcher};
+use kube::{Api, Resource as _, ResourceExt as _};
+use serde_json::json;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::timeout;
+
+use crate::site::{SECOND_BOOT, Site, TIMEOUT, workload_pod};
+
+/// Bare requests in flight, as many as the controller sends.
+const IN_FLIGHT: usize = 16;
+
+/// An object that the controller created.
+pub(crate) enum Created {
+    Job(Box<Job>),
+    Pod(Box<Pod>),
+}
+
+impl Created {
+    pub(crate) fn job(self) -> Option<Job> {
+        match self {
+            Self::Job(job) => Some(*job),
+            Self::Pod(_) => None,
+        }
+    }
+
+    fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Job(job) => &job.metadata,
+            Self::Pod(pod) => &pod.metadata,
+        }
+    }
+
+    fn is_on(&self, node: &str) -> bool {
+        let labels = self.metadata().labels.as_ref();
+        labels
+            .and_then(|labels| labels.get(LABEL_NODE))
+            .is_some_and(|name| name == node)
+    }
+
+    /// Removes what the API server and the owner added, so that another cluster accepts the object.
+    fn without_origin(mut self) -> Self {
+        match &mut self {
+            Self::Job(job) => {
+                job.metadata = own_metadata(&job.metadata);
+                job.status = None;
+                if let Some(spec) = &mut job.spec {
+                    spec.selector = None;
+                    spec.template.metadata = spec.template.metadata.as_ref().map(own_metadata);
+                }
+            }
+            Self::Pod(pod) => {
+                pod.metadata = own_metadata(&pod.metadata);
+                pod.status = None;
+            }
+        }
+        self
+    }
+}
+
+fn own_metadata(metadata: &ObjectMeta) -> ObjectMeta {
+    let mut labels = metadata.labels.clone().unwrap_or_default();
+    labels.retain(|label, _| !label.ends_with("controller-uid") && !label.ends_with("job-name"));
+    ObjectMeta {
+        name: metadata.name.clone(),
+        labels: Some(labels),
+        annotations: metadata.annotations.clone(),
+        ..ObjectMeta::default()
+    }
+}
+
+/// Runs `operation`, and returns its result with the Jobs and Pods that a NodeOp got meanwhile.
+pub(crate) async fn record<T>(
+    site: &Site,
+    operation: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<(T, Vec<Created>)> {
+    let jobs: Api<Job> = Api::default_namespaced(site.client.clone());
+    let pods: Api<Pod> = Api::default_namespaced(site.client.clone());
+    // Leaves out the many Pods of Jobs, so that the baseline and this run watch the same.
+    let own_pods = watcher::Config::default().labels("!batch.kubernetes.io/job-name");
+    let jobs = watcher(jobs, watcher::Config::default())
+        .default_backoff()
+        .applied_objects();
+    let pods = watcher(pods, own_pods).default_backoff().applied_objects();
+    let objects = stream::select(
+        jobs.map_ok(|job| Created::Job(Box::new(job))),
+        pods.map_ok(|pod| Created::Pod(Box::new(pod))),
+    );
+    let mut seen = HashSet::new();
+    let mut created = Vec::new();
+    // An interrupted watch resumes by itself.
+    let watched = objects
+        .filter_map(|object| future::ready(object.ok()))
+        .for_each(|object| {
+            let metadata = object.metadata();
+            let mut owners = metadata.owner_references.iter().flatten();
+            if owners.any(|owner| owner.kind == "NodeOp") && seen.insert(metadata.uid.clone()) {
+                created.push(object.without_origin());
+            }
+            future::ready(())
+        });
+    let result = tokio::select! {
+        result = operation => result?,
+        () = watched => bail!("the watch of Jobs and Pods has ended"),
+    };
+    Ok((result, created))
+}
+
+/// Creates the Jobs, `concurrency` at a time, and returns the time until all have completed.
+pub(crate) async fn jobs(
+    site: &Site,
+    jobs: &[Job],
+    concurrency: usize,
+) -> anyhow::Result<Duration> {
+    let api: Api<Job> = Api::default_namespaced(site.client.clone());
+    let ends: HashMap<String, Notify> = jobs
+        .iter()
+        .map(|job| (job.name_any(), Notify::new()))
+        .collect();
+    let watched = watcher(api.clone(), watcher::Config::default())
+        .default_backoff()
+        .applied_objects()
+        // An interrupted watch resumes by itself.
+        .filter_map(|job| future::ready(job.ok()))
+        .for_each(|job| {
+            if is_job_completed().matches_object(Some(&job))
+                && let Some(end) = ends.get(&job.name_any())
+            {
+                end.notify_one();
+            }
+            future::ready(())
+        });
+    let in_flight = Semaphore::new(IN_FLIGHT);
+    let start = Instant::now();
+    let created = stream::iter(jobs)
+        .map(|job| async {
+            let permit = in_flight.acquire().await?;
+            api.create(&PostParams::default(), job).await?;
+            drop(permit);
+            if let Some(end) = ends.get(&job.name_any()) {
+                end.notified().await;
+            }
+            anyhow::Ok(())
+        })
+        .buffer_unordered(if concurrency == 0 {
+            jobs.len()
+        } else {
+            concurrency
+        })
+        .try_for_each(|()| future::ready(Ok(())));
+    tokio::select! {
+        created = timeout(TIMEOUT, created) => created??,
+        () = watched => bail!("the watch of Jobs has ended"),
+    }
+    Ok(start.elapsed())
+}
+
+/// Cordons, drains, runs, reboots, verifies and uncordons one node after the other, and returns the
+/// time that this takes.
+pub(crate) async fn rolling(site: &Site, created: &[Created]) -> anyhow::Result<Duration> {
+    // No controller runs here. The simulated kubelets only finish Pods that have such an owner.
+    let node_op = site.create_node_op(json!({})).await?;
+    let owner = node_op.owner_ref(&()).context("the NodeOp has no UID")?;
+    let start = Instant::now();
+    for node in &site.selected {
+        // The Pods before the Job pull images and check the node. The baseline does without them.
+        let steps: Vec<&Created> = created
+            .iter()
+            .filter(|object| object.is_on(node))
+            .skip_while(|object| matches!(object, Created::Pod(_)))
+            .collect();
+        ensure!(
+            steps.len() >= 3,
+            "expected a Job, a reboot Pod and a verify Pod on {node}, but recorded {} objects",
+            steps.len()
+        );
+        timeout(TIMEOUT, Box::pin(roll_node(site, node, &steps, &owner))).await??;
+    }
+    Ok(start.elapsed())
+}
+
+async fn roll_node(
+    site: &Site,
+    node: &str,
+    steps: &[&Created],
+    owner: &OwnerReference,
+) -> anyhow::Result<()> {
+    let nodes: Api<Node> = Api::all(site.client.clone());
+    let jobs: Api<Job> = Api::default_namespaced(site.client.clone());
+    let pods: Api<Pod> = Api::default_namespaced(site.client.clone());
+    nodes.cordon(node).await?;
+    let evicted = workload_pod(node);
+    pods.evict(&evicted, &EvictParams::default()).await?;
+    await_condition(pods.clone(), &evicted, |pod: Option<&Pod>| pod.is_none()).await?;
+    for step in steps {
+        match step {
+            Created::Job(job) => {
+                jobs.create(&PostParams::default(), job).await?;
+                await_condition(jobs.clone(), &job.name_any(), is_job_completed()).await?;
+            }
+            Created::Pod(pod) => {
+                let mut pod = pod.clone();
+                pod.owner_references_mut().push(owner.clone());
+                pods.create(&PostParams::default(), &pod).await?;
+                if pod.labels().contains_key(LABEL_REBOOT) {
+                    await_condition(nodes.clone(), node, has_rebooted).await?;
+                    pods.delete(&pod.name_any(), &DeleteParams::default())
+                        .await?;
+                } else {
+                    await_condition(pods.clone(), &pod.name_any(), has_succeeded).await?;
+                }
+            }
+        }
+    }
+    nodes.uncordon(node).await?;
+    Ok(())
+}
+
+fn has_rebooted(node: Option<&Node>) -> bool {
+    let info = node.and_then(|node| node.status.as_ref()?.node_info.as_ref());
+    info.is_some_and(|info| info.boot_id == SECOND_BOOT)
+}
+
+fn has_succeeded(pod: Option<&Pod>) -> bool {
+    pod.and_then(|pod| pod.status.as_ref()?.phase.as_deref()) == Some("Succeeded")
+}
