@@ -2,6 +2,8 @@
 //! In their upgrade, the new system does not boot on one node. Ctrl-C ends everything that the demo
 //! has started.
 
+mod readme;
+
 use std::env;
 use std::io::{IsTerminal as _, stdin, stdout};
 use std::path::{Path, PathBuf};
@@ -177,10 +179,14 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
 /// Shows an upgrade that stops at the node whose new system does not boot.
 async fn show_upgrade(shell: &Shell) -> anyhow::Result<()> {
     shell.run(PREVIEW, 20).await?;
+    println!(
+        "\nThe image of this upgrade is broken on {UNLUCKY} on purpose, so it must fail there."
+    );
     shell.run(UPGRADE, 1).await?;
     let has_succeeded = shell.show(&format!("{STATUS} --watch"), 50).await?;
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
     shell.run(STATUS, 1).await?;
+    shell.compare_with_readme(STATUS).await?;
     shell.run(LABELED_AGAIN, 5).await?;
     shell.run(NODES, 1).await
 }
@@ -280,28 +286,49 @@ impl Shell {
         // On a terminal, a bar would disturb the output of the command.
         let _shown =
             (!stdout().is_terminal()).then(|| Progress::show("waiting for the command", seconds));
-        // The plugin is the same without kubectl, which is built later than the first preview.
-        let command_line = command.replace("kubectl kairos", "kubectl-kairos");
-        let status = Command::new("sh")
-            .args(["-c", &command_line])
+        let status = self.command(command).status().await;
+        Ok(status.context("failed to start sh")?.success())
+    }
+
+    /// Runs a command again silently. Fails if the README shows output that it does not print.
+    async fn compare_with_readme(&self, command: &str) -> anyhow::Result<()> {
+        let output = self.command(command).output().await;
+        let output = output.context("failed to start sh")?.stdout;
+        let output = String::from_utf8_lossy(&output);
+        for shown in readme::output_of(command) {
+            ensure!(
+                readme::is_printed(shown, &output),
+                "README.md shows {shown:?}, but `{command}` printed no such line"
+            );
+        }
+        Ok(())
+    }
+
+    fn command(&self, line: &str) -> Command {
+        // The plugin is the same without kubectl, which the preview does not download.
+        let line = line.replace("kubectl kairos", "kubectl-kairos");
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", &line])
             .current_dir(chart::root())
             .env("KUBECONFIG", &self.kubeconfig)
             .env("PATH", &self.path)
             .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .status()
-            .await
-            .context("failed to start sh")?;
-        Ok(status.success())
+            .kill_on_drop(true);
+        command
     }
 }
 
 #[test]
 fn the_readme_has_the_commands_of_the_demo() {
-    let readme = include_str!("../../../../README.md");
-    let shown: Vec<&str> = readme
-        .lines()
-        .filter_map(|line| line.strip_prefix("$ "))
-        .collect();
-    assert_eq!(shown, [PREVIEW, UPGRADE, STATUS]);
+    assert_eq!(readme::commands(), [PREVIEW, UPGRADE, STATUS]);
+}
+
+#[test]
+fn the_readme_shows_only_output_that_the_demo_compares() {
+    let has_output = |command| readme::output_of(command).next().is_some();
+    assert_eq!(
+        [PREVIEW, UPGRADE, STATUS].map(has_output),
+        [false, false, true]
+    );
 }
