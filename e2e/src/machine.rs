@@ -150,8 +150,8 @@ impl Site {
         Ok(())
     }
 
-    /// Returns a line for the container of each controller: how often it was started again, its Pod, and
-    /// how it has ended the last time. Only for k3s.
+    /// Returns a line for the container of each controller: how often it was started again, its
+    /// Pod, and how it has ended the last time. Only for k3s.
     pub async fn restarts(&self) -> anyhow::Result<String> {
         let container = ".status.containerStatuses[0]";
         let script = format!(
@@ -231,7 +231,8 @@ impl Site {
         Ok(entry)
     }
 
-    /// Writes the image of this version into an upgrade, and reports whether the API server has answered.
+    /// Writes the image of this version into an upgrade, and reports whether the API server has
+    /// answered.
     async fn edit(&self, name: &str, version: &str) -> bool {
         let patch = Patch::Merge(json!({"spec": {"image": image(version)}}));
         let (api, params) = (self.upgrades(), PatchParams::default());
@@ -307,8 +308,8 @@ async fn start_controllers(
     Ok(running)
 }
 
-/// Stores an image of each version. They differ in a layer, so a node pulls most of it only once, or
-/// never if it has imported that of the installed version from a file.
+/// Stores an image of each version. They differ in a layer, so a node pulls most of it only once,
+/// or never if it has imported that of the installed version from a file.
 fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     let installed = system.image()?.finish()?;
     store.put_blobs(&image(INSTALLED), &installed)?;

@@ -225,14 +225,14 @@ pub fn controller_image(name: &str) -> anyhow::Result<Image> {
 /// Returns an image with the tools of image builds: Debian's, and the stand-in for AuroraBoot.
 /// Blocks for about a minute the first time.
 pub fn build_tools() -> anyhow::Result<Image> {
-    images::debian(&assets::cache_folder()?, BUILD_TOOLS)?
+    images::debian(&assets::cache_directory()?, BUILD_TOOLS)?
         .program("usr/local/bin/auroraboot", &binary("stand-in-auroraboot")?)
 }
 
 /// Returns an image with nginx, tinyproxy and curl from Debian. Blocks for about a minute the first
 /// time.
 pub fn web_tools() -> anyhow::Result<Image> {
-    images::debian(&assets::cache_folder()?, WEB_TOOLS)
+    images::debian(&assets::cache_directory()?, WEB_TOOLS)
 }
 
 /// Returns the path of the static binary of the node agent. Fails if the binary is older than its

@@ -6,17 +6,17 @@ use crate::{image, workspace::Workspace};
 
 /// The package of the binary, and its name.
 const PACKAGE: &str = "nodeop-controller";
-const PROGRAM: &str = "node-agent";
+const BINARY: &str = "node-agent";
 
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     build(workspace)?;
-    println!("{}", workspace.static_programs().join(PROGRAM).display());
+    println!("{}", workspace.static_binaries().join(BINARY).display());
     Ok(ExitCode::SUCCESS)
 }
 
-/// Builds the node agent into the folder of static programs.
+/// Builds the node agent into the directory of static binaries.
 pub(crate) fn build(workspace: &Workspace) -> anyhow::Result<()> {
-    assets::alive("building the node agent", 10, || {
-        image::static_program(workspace, PACKAGE, PROGRAM)
+    assets::with_progress("building the node agent", 10, || {
+        image::static_binary(workspace, PACKAGE, BINARY)
     })
 }

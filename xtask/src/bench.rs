@@ -6,8 +6,8 @@ use anyhow::anyhow;
 
 use crate::{image, workspace::Workspace};
 
-/// The packages to build and their programs. One build compiles shared dependencies once.
-const PROGRAMS: [(&str, &str); 2] = [("e2e", "bench"), ("nodeop-controller", "nodeop-controller")];
+/// The packages to build and their binaries. One build compiles shared dependencies once.
+const BINARIES: [(&str, &str); 2] = [("e2e", "bench"), ("nodeop-controller", "nodeop-controller")];
 
 /// Measure the nodeop-controller on simulated nodes: time, API requests, CPU and memory.
 ///
@@ -31,15 +31,15 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let selection = PROGRAMS
+    let selection = BINARIES
         .iter()
-        .flat_map(|(package, program)| ["--package", *package, "--bin", *program]);
-    let programs = image::released_programs(workspace, selection)?;
-    let error = Command::new(programs.join("bench"))
+        .flat_map(|(package, binary)| ["--package", *package, "--bin", *binary]);
+    let binaries = image::released_binaries(workspace, selection)?;
+    let error = Command::new(binaries.join("bench"))
         .args(&arguments.scenarios)
         .arg(format!("--nodes={}", arguments.nodes))
         .arg(format!("--concurrency={}", arguments.concurrency))
-        .env("KAIROS_E2E_BIN_DIR", &programs)
+        .env("KAIROS_E2E_BIN_DIR", &binaries)
         // Replaces this process, so that Ctrl-C and the exit code belong to the measurement.
         .exec();
     Err(anyhow!(error).context("failed to start the measurement"))

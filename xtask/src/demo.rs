@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: builds the demo and the programs that it starts, and starts the demo.
+//! `cargo xtask demo`: builds the demo and the binaries that it starts, and starts the demo.
 
 use std::{
     io::Write as _,
@@ -15,8 +15,8 @@ use crate::{
     workspace::{PLUGIN, Workspace},
 };
 
-/// The demo, and the programs of ours that it starts first.
-const PROGRAMS: [&str; 7] = [
+/// The demo, and the binaries of ours that it starts first.
+const BINARIES: [&str; 7] = [
     "demo",
     "e2e-server",
     PLUGIN,
@@ -25,13 +25,13 @@ const PROGRAMS: [&str; 7] = [
     "node-labeller",
     "node-labeller-detect",
 ];
-/// The programs of its last step, which are compiled while the demo shows the others.
+/// The binaries of its last step, which are compiled while the demo shows the others.
 const LAST_STEP: [&str; 3] = [
     "artifact-controller",
     "artifact-worker",
     "stand-in-auroraboot",
 ];
-/// The other programs that the preview needs.
+/// The other binaries that the preview needs.
 const PREVIEW_TOOLS: [Tool; 2] = [Tool::Etcd, Tool::KubeApiServer];
 
 /// Start a cluster on this machine, and run the commands of the README there.
@@ -42,7 +42,7 @@ const PREVIEW_TOOLS: [Tool; 2] = [Tool::Etcd, Tool::KubeApiServer];
 /// The Kairos image and AuroraBoot are stand-ins. Real nodes need root, for which this command
 /// asks. Without root, the demo shows only the preview of an upgrade.
 ///
-/// Ctrl-C ends everything that the demo has started.
+/// Ctrl-C stops everything that the demo has started.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Only show the preview of an upgrade, on nodes that are only objects.
@@ -52,7 +52,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "preview")]
     keep: bool,
     /// Start a virtual machine that boots Kairos as the only node instead, and leave it running
-    /// until Ctrl-C. Takes the real tools of Kairos from this folder or these images, like
+    /// until Ctrl-C. Takes the real tools of Kairos from this directory or these images, like
     /// `cargo xtask test --kairos-tools`.
     #[arg(
         long,
@@ -86,8 +86,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 
 fn preview(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     assets::check_requirements(&PREVIEW_TOOLS)?;
-    assets::meanwhile(|| assets::get(&PREVIEW_TOOLS), || compile_demo(workspace))?;
-    run_to_end(workspace.program("demo").arg("preview"))
+    assets::concurrently(|| assets::get(&PREVIEW_TOOLS), || compile_demo(workspace))?;
+    run_to_end(workspace.binary("demo").arg("preview"))
 }
 
 fn with_real_nodes(
@@ -101,11 +101,11 @@ fn with_real_nodes(
         assets::get(&tools)?;
         root.prepare(Preparation::NodeFileSystem)
     };
-    assets::meanwhile(get, || {
+    assets::concurrently(get, || {
         compile_demo(workspace)?;
         agent::build(workspace)
     })?;
-    let mut environment = vec![workspace.programs_variable()];
+    let mut environment = vec![workspace.binaries_variable()];
     environment.extend(
         arguments
             .kairos_vm
@@ -115,7 +115,7 @@ fn with_real_nodes(
     if let Some(k3s) = &arguments.k3s {
         environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
-    let mut demo = root.command(&workspace.programs().join("demo"), &environment);
+    let mut demo = root.command(&workspace.binaries().join("demo"), &environment);
     if arguments.kairos_vm.is_some() {
         return run_to_end(demo.arg("machine"));
     }
@@ -151,7 +151,7 @@ fn exit_code(status: ExitStatus) -> ExitCode {
 
 /// Compiles at a low priority, so that the running demo goes first. Reports whether it succeeded.
 fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
-    let cargo = workspace.build_programs(LAST_STEP);
+    let cargo = workspace.build_binaries(LAST_STEP);
     let mut nice = Command::new("nice");
     nice.arg(cargo.get_program())
         .args(cargo.get_args())
@@ -165,12 +165,12 @@ fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
 }
 
 fn compile_demo(workspace: &Workspace) -> anyhow::Result<()> {
-    let mut cargo = workspace.build_programs(PROGRAMS);
+    let mut cargo = workspace.build_binaries(BINARIES);
     // One progress line instead of a line for each crate. Errors are still shown.
-    let status = assets::alive("compiling the demo", 160, || cargo.arg("--quiet").status());
+    let status = assets::with_progress("compiling the demo", 160, || cargo.arg("--quiet").status());
     ensure!(
         status.context("failed to start cargo")?.success(),
-        "failed to build the demo; rustc says why above"
+        "failed to build the demo; see the compiler errors above"
     );
     Ok(())
 }

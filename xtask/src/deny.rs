@@ -35,8 +35,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 
 /// Runs cargo-deny, which prints its findings. Returns true if there are none.
 pub(crate) fn check(workspace: &Workspace, advisories: bool) -> anyhow::Result<bool> {
-    let program = program(workspace)?;
-    let mut command = Command::new(&program);
+    let binary = binary(workspace)?;
+    let mut command = Command::new(&binary);
     command
         .current_dir(&workspace.root)
         .args(["--workspace", "check", "--hide-inclusion-graph"]);
@@ -45,13 +45,13 @@ pub(crate) fn check(workspace: &Workspace, advisories: bool) -> anyhow::Result<b
         .args(advisories.then_some("advisories"));
     let status = command
         .status()
-        .with_context(|| format!("failed to start {}", program.display()))?;
+        .with_context(|| format!("failed to start {}", binary.display()))?;
     Ok(status.success())
 }
 
-/// Returns the path of cargo-deny: the machine's own, that of conda-forge, or one that is built once
-/// below cargo's folder, in about two minutes on two cores.
-fn program(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+/// Returns the path of cargo-deny: the machine's own, that of conda-forge, or one that is built
+/// once below cargo's directory, in about two minutes on two cores.
+fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     let on_path = Command::new("cargo-deny")
         .arg("--version")
         .stdout(Stdio::null())
@@ -60,12 +60,12 @@ fn program(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     if on_path.is_ok_and(|status| status.success()) {
         return Ok("cargo-deny".into());
     }
-    if let Some(program) = assets::conda_program("cargo-deny", BUILT, "cargo-deny")? {
-        return Ok(program);
+    if let Some(binary) = assets::conda_binary("cargo-deny", BUILT, "cargo-deny")? {
+        return Ok(binary);
     }
     let tools = cargo_home()?.join(format!("tools/cargo-deny-{VERSION}"));
-    let program = tools.join("bin/cargo-deny");
-    if !program.is_file() {
+    let binary = tools.join("bin/cargo-deny");
+    if !binary.is_file() {
         // A debug build takes half the time of a release build, and still checks this workspace in
         // a second or two.
         let mut install = workspace.cargo([
@@ -81,12 +81,12 @@ fn program(workspace: &Workspace) -> anyhow::Result<PathBuf> {
         install
             .arg(&tools)
             .env("CARGO_TARGET_DIR", workspace.target_directory.join("tools"));
-        let status = assets::alive("building cargo-deny, once", 120, || install.status())
+        let status = assets::with_progress("building cargo-deny, once", 120, || install.status())
             .context("failed to start `cargo install`")?;
         ensure!(
             status.success(),
             "failed to build cargo-deny: run `cargo install cargo-deny --locked` by hand"
         );
     }
-    Ok(program)
+    Ok(binary)
 }

@@ -22,14 +22,14 @@ mod values;
 /// The CRDs for kustomize.
 const CRDS: &str = "deploy/crds";
 const REFERENCE: &str = "docs/reference";
-/// Folders that contain only generated files. Any other file in them is stale.
-const GENERATED_FOLDERS: [&str; 2] = [chart::CRDS, REFERENCE];
-/// Maximum size of a custom resource definition, in bytes. Client-side `kubectl apply` stores it as
+/// Directories that contain only generated files. Any other file in them is stale.
+const GENERATED_DIRECTORIES: [&str; 2] = [chart::CRDS, REFERENCE];
+/// Maximum size of a CRD, in bytes. Client-side `kubectl apply` stores it as
 /// compact JSON, about half as large, in an annotation, and annotations have at most 256 KiB.
 const MAX_CRD_BYTES: usize = 240 * 1024;
 
-/// Write the generated files: CRDs, README of the chart, kustomize components rendered from the chart,
-/// and reference pages.
+/// Write the generated files: CRDs, README of the chart, kustomize components rendered from the
+/// chart, and reference pages.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Write nothing, and fail if a file is out of date.
@@ -62,9 +62,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     for path in &stale {
         let absolute = workspace.root.join(path);
         if let Some(file) = files.iter().find(|file| file.path == *path) {
-            if let Some(folder) = absolute.parent() {
-                fs::create_dir_all(folder)
-                    .with_context(|| format!("failed to create {}", folder.display()))?;
+            if let Some(directory) = absolute.parent() {
+                fs::create_dir_all(directory)
+                    .with_context(|| format!("failed to create {}", directory.display()))?;
             }
             fs::write(&absolute, &file.content)
                 .with_context(|| format!("failed to write {path}"))?;
@@ -81,7 +81,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 }
 
 /// Returns the paths that differ from the generated content: missing, changed, or left over in a
-/// generated folder. Leaves out files that need helm, which `cargo xtask test --chart` checks.
+/// generated directory. Leaves out files that need helm, which `cargo xtask test --chart` checks.
 pub(crate) fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
     differing(workspace, &files(workspace)?)
 }
@@ -97,18 +97,20 @@ fn differing(workspace: &Workspace, files: &[Generated]) -> anyhow::Result<Vec<S
         })
         .map(|file| file.path.clone())
         .collect();
-    // A folder with a generated file contains nothing else.
-    let folders: BTreeSet<&str> = files
+    // A directory with a generated file contains nothing else.
+    let directories: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| Some(file.path.rsplit_once('/')?.0))
-        .filter(|folder| folder.starts_with("deploy/") || GENERATED_FOLDERS.contains(folder))
+        .filter(|directory| {
+            directory.starts_with("deploy/") || GENERATED_DIRECTORIES.contains(directory)
+        })
         .collect();
-    for folder in folders {
-        let Ok(entries) = fs::read_dir(workspace.root.join(folder)) else {
+    for directory in directories {
+        let Ok(entries) = fs::read_dir(workspace.root.join(directory)) else {
             continue;
         };
         for entry in entries {
-            let path = format!("{folder}/{}", entry?.file_name().display());
+            let path = format!("{directory}/{}", entry?.file_name().display());
             if !files.iter().any(|file| file.path == path) {
                 stale.insert(path);
             }
@@ -117,16 +119,16 @@ fn differing(workspace: &Workspace, files: &[Generated]) -> anyhow::Result<Vec<S
     Ok(stale.into_iter().collect())
 }
 
-/// Returns every file that this program generates without helm.
+/// Returns every file that this binary generates without helm.
 fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
-    // Printed by a program, so that xtask itself needs no Kubernetes crate.
+    // Printed by a binary, so that xtask itself needs no Kubernetes crate.
     let (installed, described): (Vec<Value>, Vec<Value>) = printed_by(workspace, "crds")?;
     let mut files = crds(&installed)?;
     files.push(chart::readme(workspace)?);
     for crd in described {
         let name = crd["spec"]["names"]["singular"]
             .as_str()
-            .context("a custom resource definition has no singular name")?;
+            .context("a CRD has no singular name")?;
         files.push(Generated {
             path: format!("{REFERENCE}/{name}.md"),
             content: reference::page(&crd)?,
@@ -135,21 +137,21 @@ fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
     Ok(files)
 }
 
-/// Builds one of our programs, and returns what it prints as JSON.
-fn printed_by<T: DeserializeOwned>(workspace: &Workspace, program: &str) -> anyhow::Result<T> {
-    let cargo = workspace.build_programs([program]);
+/// Builds one of our binaries, and returns what it prints as JSON.
+fn printed_by<T: DeserializeOwned>(workspace: &Workspace, binary: &str) -> anyhow::Result<T> {
+    let cargo = workspace.build_binaries([binary]);
     ensure!(
-        compile(&format!("compiling {program}"), 100, cargo)?,
-        "failed to build {program}; rustc says why above"
+        compile(&format!("compiling {binary}"), 100, cargo)?,
+        "failed to build {binary}; see the compiler errors above"
     );
     let output = workspace
-        .program(program)
+        .binary(binary)
         .stderr(Stdio::inherit())
         .output()
-        .with_context(|| format!("failed to start {program}"))?;
-    ensure!(output.status.success(), "{program} failed, see above");
+        .with_context(|| format!("failed to start {binary}"))?;
+    ensure!(output.status.success(), "{binary} failed, see above");
     serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("failed to read what {program} prints"))
+        .with_context(|| format!("failed to read what {binary} prints"))
 }
 
 /// Returns the CRDs with their kustomization, and the chart's copies of them.
@@ -178,17 +180,17 @@ fn crds(definitions: &[Value]) -> anyhow::Result<Vec<Generated>> {
     Ok(files)
 }
 
-fn crd_file(folder: &str, crd: &Value) -> anyhow::Result<Generated> {
+fn crd_file(directory: &str, crd: &Value) -> anyhow::Result<Generated> {
     let name = crd["metadata"]["name"]
         .as_str()
-        .context("a custom resource definition has no name")?;
+        .context("a CRD has no name")?;
     let content = yaml(crd)?;
     let size = content.len();
     ensure!(
         size <= MAX_CRD_BYTES,
-        "the custom resource definition {name} has {size} bytes, more than {MAX_CRD_BYTES}: shorten its descriptions"
+        "the CRD {name} has {size} bytes, more than {MAX_CRD_BYTES}: shorten its descriptions"
     );
-    let path = format!("{folder}/{name}.yaml");
+    let path = format!("{directory}/{name}.yaml");
     Ok(Generated { path, content })
 }
 

@@ -1,5 +1,5 @@
 //! The developer commands of this repository: `cargo xtask COMMAND`. Each command has a file or
-//! folder. The other modules are shared by several commands.
+//! directory. The other modules are shared by several commands.
 
 mod agent;
 mod bench;

@@ -20,7 +20,7 @@ pub(crate) enum Part {
     Observe,
     /// The Helm chart and kustomize with helm, kubectl and an API server: `e2e/tests/chart_*`.
     Chart,
-    /// Builds with the real programs of Kairos, only on request: `e2e/tests/kairos_*`.
+    /// Builds with the real binaries of Kairos, only on request: `e2e/tests/kairos_*`.
     Kairos,
     /// Upgrades of a virtual machine that boots Kairos, only on request: `e2e/tests/vm_*`.
     KairosVm,
@@ -31,8 +31,8 @@ pub(crate) enum Part {
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
 
-/// The test files that take minutes, the longest first, so that none runs alone at the end. Those with
-/// real nodes mostly wait, and the others need the processors, so they alternate.
+/// The test files that take minutes, the longest first, so that none runs alone at the end. Those
+/// with real nodes mostly wait, and the others need the CPUs, so they alternate.
 const LONG_TESTS: [&str; 12] = [
     "sim_nodeop",
     "artifact_build",
@@ -147,8 +147,8 @@ pub(crate) fn files<'a>(workspace: &'a Workspace, parts: &[Part]) -> Vec<&'a str
     if parts.contains(&Part::Unit) {
         files.push(UNIT);
     }
-    let turn = |test: &&str| LONG_TESTS.iter().position(|long| long == test);
-    files.sort_by_key(|test| turn(test).unwrap_or(LONG_TESTS.len()));
+    let rank = |test: &&str| LONG_TESTS.iter().position(|long| long == test);
+    files.sort_by_key(|test| rank(test).unwrap_or(LONG_TESTS.len()));
     files
 }
 

@@ -11,24 +11,24 @@ use crate::workspace::{PLUGIN, Workspace};
 /// The manifest for krew. Its name is the name of the plugin, as users type it after `kubectl`.
 const KREW: &str = "kairos.yaml";
 
-/// Packs the program into the folder with the images for the same architecture.
+/// Packs the binary into the directory with the images for the same architecture.
 pub(crate) fn pack(
     workspace: &Workspace,
-    program: &Path,
+    binary: &Path,
     architecture: &str,
-    folder: &Path,
+    directory: &Path,
 ) -> anyhow::Result<()> {
     let read =
         |path: &Path| fs::read(path).with_context(|| format!("failed to read {}", path.display()));
     let files = [
-        (PLUGIN.to_owned(), 0o755, read(program)?),
+        (PLUGIN.to_owned(), 0o755, read(binary)?),
         (
             "LICENSE".to_owned(),
             0o644,
             read(&workspace.root.join("LICENSE"))?,
         ),
     ];
-    let path = folder.join(archive_name(architecture));
+    let path = directory.join(archive_name(architecture));
     fs::write(&path, tar_gzip(&files)?)
         .with_context(|| format!("failed to write {}", path.display()))
 }
@@ -37,7 +37,7 @@ fn archive_name(architecture: &str) -> String {
     format!("{PLUGIN}-linux-{architecture}.tar.gz")
 }
 
-/// An archive, and the machines that it is for.
+/// An archive and its platform.
 pub(crate) struct Archive {
     /// The operating system: linux or darwin.
     pub(crate) system: String,
@@ -52,7 +52,7 @@ impl Archive {
         format!("{PLUGIN}-{}-{}.cdx.json", self.system, self.architecture)
     }
 
-    /// Returns the name of Rust for the machines.
+    /// Returns the Rust target triple.
     pub(crate) fn target(&self) -> anyhow::Result<String> {
         let architecture = match &*self.architecture {
             "amd64" => "x86_64",
@@ -68,10 +68,11 @@ impl Archive {
     }
 }
 
-/// Reads the archive that [`pack`] has written into a folder of images, all for one architecture.
-pub(crate) fn archive(folder: &Path) -> anyhow::Result<Archive> {
-    let failed = || format!("failed to read {}", folder.display());
-    for entry in fs::read_dir(folder).with_context(failed)? {
+/// Reads the archive that [`pack`] has written into a directory of images, all for one
+/// architecture.
+pub(crate) fn archive(directory: &Path) -> anyhow::Result<Archive> {
+    let failed = || format!("failed to read {}", directory.display());
+    for entry in fs::read_dir(directory).with_context(failed)? {
         let path = entry.with_context(failed)?.path();
         if path.extension().is_some_and(|extension| extension == "gz") {
             return read(&path);
@@ -79,11 +80,11 @@ pub(crate) fn archive(folder: &Path) -> anyhow::Result<Archive> {
     }
     bail!(
         "{} has no archive of {PLUGIN}; run `cargo xtask image` first",
-        folder.display()
+        directory.display()
     )
 }
 
-/// Reads an archive. Its name says which machines it is for.
+/// Reads an archive. Its name identifies its platform.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Archive> {
     let name = path.file_name().unwrap_or_default().display().to_string();
     let machines = name
@@ -92,7 +93,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Archive> {
     let (system, architecture) = machines
         .and_then(|machines| machines.split_once('-'))
         .with_context(|| {
-            format!("the name {name} says no system; write {PLUGIN}-SYSTEM-ARCHITECTURE.tar.gz")
+            format!("the name {name} has no platform; expected {PLUGIN}-SYSTEM-ARCHITECTURE.tar.gz")
         })?;
     Ok(Archive {
         system: system.to_owned(),
@@ -145,12 +146,12 @@ mod tests {
     #[test]
     fn krew_finds_each_archive_by_its_system_architecture_and_checksum() {
         let workspace = Workspace::load().unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let program = workspace.root.join("LICENSE");
-        pack(&workspace, &program, "amd64", folder.path()).unwrap();
-        let linux = archive(folder.path()).unwrap();
-        let path = folder.path().join("kubectl-kairos-darwin-arm64.tar.gz");
-        fs::write(&path, "program").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let binary = workspace.root.join("LICENSE");
+        pack(&workspace, &binary, "amd64", directory.path()).unwrap();
+        let linux = archive(directory.path()).unwrap();
+        let path = directory.path().join("kubectl-kairos-darwin-arm64.tar.gz");
+        fs::write(&path, "binary").unwrap();
         let archives = [linux, read(&path).unwrap()];
         let targets = archives.each_ref().map(|archive| archive.target().unwrap());
         assert_eq!(

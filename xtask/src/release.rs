@@ -1,4 +1,4 @@
-//! `cargo xtask release`: writes the files of a release into one folder.
+//! `cargo xtask release`: writes the files of a release into one directory.
 
 use std::{
     fs,
@@ -15,20 +15,20 @@ use crate::{
     workspace::{PLUGIN, Workspace},
 };
 
-/// The folder of the generated CRDs, and the only file in it that is not a CRD.
+/// The directory of the generated CRDs, and the only file in it that is not a CRD.
 const CRDS: (&str, &str) = ("deploy/crds/", "kustomization.yaml");
 const CHARTS: &str = "charts/";
 
-/// Write the files of a release into one folder: images, kubectl plugin, chart, CRDs, the
+/// Write the files of a release into one directory: images, kubectl plugin, chart, CRDs, the
 /// installation for k3s, bills of materials, notes, checksums.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The tag of the release: v and the version of the workspace.
     #[arg(long, default_value = concat!("v", env!("CARGO_PKG_VERSION")))]
     tag: String,
-    /// A folder that `cargo xtask image` has filled. Repeat it for each architecture. Without it,
-    /// the images are made now, for the architecture of this machine.
-    #[arg(long, value_name = "FOLDER")]
+    /// A directory that `cargo xtask image` has filled. Repeat it for each architecture. Without
+    /// it, the images are made now, for the architecture of this machine.
+    #[arg(long, value_name = "DIRECTORY")]
     images: Vec<PathBuf>,
     /// An archive of the kubectl plugin for another system, such as
     /// kubectl-kairos-darwin-arm64.tar.gz. Repeat it for each system and architecture.
@@ -49,8 +49,8 @@ pub(crate) struct Arguments {
     /// URL prefix of the files of this release, from which krew downloads the plugin.
     #[arg(long, value_name = "URL", env = "DOWNLOADS_PREFIX", default_value = "")]
     downloads: String,
-    /// The folder for the files.
-    #[arg(long, value_name = "FOLDER", default_value = "target/release-files")]
+    /// The directory for the files.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/release-files")]
     output: PathBuf,
 }
 
@@ -65,12 +65,12 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     let mut complete = arguments.clone();
     if complete.images.is_empty() {
-        let folder = image::for_release(workspace, &arguments.registry)?;
-        complete.images.push(folder);
+        let directory = image::for_release(workspace, &arguments.registry)?;
+        complete.images.push(directory);
     }
     let arguments = &complete;
     let output = &arguments.output;
-    fs::create_dir_all(output).with_context(|| format!("failed to make {}", output.display()))?;
+    fs::create_dir_all(output).with_context(|| format!("failed to create {}", output.display()))?;
     remove_former(output)?;
     let mut digests = Vec::new();
     for (name, version) in &images {
@@ -106,12 +106,12 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// Removes the files of a former release, which its checksums name. Otherwise, the checksums of this
-/// release would have them too.
-fn remove_former(folder: &Path) -> anyhow::Result<()> {
-    let sums = fs::read_to_string(folder.join("SHA256SUMS")).unwrap_or_default();
+/// Removes the files of a previous release, which its checksums name. Otherwise, the checksums of
+/// this release would have them too.
+fn remove_former(directory: &Path) -> anyhow::Result<()> {
+    let sums = fs::read_to_string(directory.join("SHA256SUMS")).unwrap_or_default();
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
-        let path = folder.join(name);
+        let path = directory.join(name);
         if path.is_file() {
             fs::remove_file(&path)
                 .with_context(|| format!("failed to remove {}", path.display()))?;
@@ -124,9 +124,9 @@ fn remove_former(folder: &Path) -> anyhow::Result<()> {
 /// each, and the manifest for krew.
 fn add_plugin(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<()> {
     let mut archives = Vec::new();
-    for folder in &arguments.images {
-        let archive = plugin::archive(folder)?;
-        copy_bill(PLUGIN, folder, &archive.bill(), &arguments.output)?;
+    for directory in &arguments.images {
+        let archive = plugin::archive(directory)?;
+        copy_bill(PLUGIN, directory, &archive.bill(), &arguments.output)?;
         archives.push(archive);
     }
     for path in &arguments.plugin {
@@ -142,7 +142,7 @@ fn add_plugin(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<()
     write(&arguments.output, name, text.as_bytes())
 }
 
-/// Copies the bill of materials of a package from a folder of images, under another name.
+/// Copies the bill of materials of a package from a directory of images, under another name.
 fn copy_bill(package: &str, from: &Path, name: &str, to: &Path) -> anyhow::Result<()> {
     let from = from.join(format!("{package}.cdx.json"));
     let bill = fs::read(&from).with_context(|| format!("failed to read {}", from.display()))?;
@@ -155,13 +155,13 @@ fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<Stri
     let archives = arguments
         .images
         .iter()
-        .map(|folder| folder.join(format!("{name}.tar")));
+        .map(|directory| directory.join(format!("{name}.tar")));
     let blobs = archives
         .map(|path| archive::read(&path))
         .collect::<anyhow::Result<Vec<_>>>()?;
-    for (folder, blobs) in arguments.images.iter().zip(&blobs) {
+    for (directory, blobs) in arguments.images.iter().zip(&blobs) {
         let bill = format!("{name}.{}.cdx.json", blobs.architecture()?);
-        copy_bill(name, folder, &bill, &arguments.output)?;
+        copy_bill(name, directory, &bill, &arguments.output)?;
     }
     let path = arguments.output.join(format!("{name}.oci.tar"));
     let full_name = format!("{}/{name}:{version}", arguments.registry);
@@ -169,7 +169,7 @@ fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<Stri
 }
 
 /// Returns the newest section of the changelog, without its heading. Its links to documents begin
-/// with `prefix`, because a release has no folder docs.
+/// with `prefix`, because a release has no directory docs.
 fn notes(changelog: &str, prefix: &str) -> anyhow::Result<String> {
     let (_, text) = changelog
         .split("\n## ")
@@ -181,10 +181,10 @@ fn notes(changelog: &str, prefix: &str) -> anyhow::Result<String> {
 
 /// Returns all CRDs as one file for `kubectl apply -f`.
 fn crds(workspace: &Workspace, files: &[String]) -> anyhow::Result<String> {
-    let (folder, kustomization) = CRDS;
+    let (directory, kustomization) = CRDS;
     let documents = files
         .iter()
-        .filter(|path| path.starts_with(folder) && !path.ends_with(kustomization))
+        .filter(|path| path.starts_with(directory) && !path.ends_with(kustomization))
         .map(|path| {
             fs::read_to_string(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))
@@ -201,8 +201,8 @@ fn charts(files: &[String]) -> impl Iterator<Item = &str> {
         .filter(|name| !name.contains('/'))
 }
 
-/// Packs a chart as `helm package` does: its files below a folder with its name. Sets the registry
-/// of this release in its values.
+/// Packs a chart as `helm package` does: its files below a directory with its name. Sets the
+/// registry of this release in its values.
 fn package(
     workspace: &Workspace,
     chart: &str,
@@ -210,13 +210,13 @@ fn package(
     arguments: &Arguments,
 ) -> anyhow::Result<Vec<u8>> {
     let tag = &arguments.tag;
-    let folder = format!("{CHARTS}{chart}/");
-    let own = files.iter().filter(|path| path.starts_with(&folder));
+    let directory = format!("{CHARTS}{chart}/");
+    let own = files.iter().filter(|path| path.starts_with(&directory));
     let contents = own
         .map(|path| {
             let mut content = fs::read(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))?;
-            if *path == format!("{folder}values.yaml") {
+            if *path == format!("{directory}values.yaml") {
                 content = values(&String::from_utf8(content)?, arguments)
                     .with_context(|| format!("failed to fill in {path}"))?
                     .into_bytes();
@@ -235,7 +235,7 @@ fn package(
     });
     ensure!(
         fits,
-        "{folder}Chart.yaml does not say \"{version}\", which the tag {tag} needs"
+        "{directory}Chart.yaml does not contain \"{version}\", which the tag {tag} needs"
     );
     tar_gzip(&contents)
 }
@@ -257,11 +257,11 @@ fn values(text: &str, arguments: &Arguments) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Returns the checksums of all files in the folder, in the format of sha256sum.
-fn checksums(folder: &Path) -> anyhow::Result<String> {
-    let failed = || format!("failed to read {}", folder.display());
+/// Returns the checksums of all files in the directory, in the format of sha256sum.
+fn checksums(directory: &Path) -> anyhow::Result<String> {
+    let failed = || format!("failed to read {}", directory.display());
     let mut digests = Vec::new();
-    for entry in fs::read_dir(folder).with_context(failed)? {
+    for entry in fs::read_dir(directory).with_context(failed)? {
         let path = entry.with_context(failed)?.path();
         let name = path.file_name().unwrap_or_default().display().to_string();
         if name != "SHA256SUMS" {
@@ -276,8 +276,8 @@ fn checksums(folder: &Path) -> anyhow::Result<String> {
     Ok(lines.collect())
 }
 
-fn write(folder: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
-    let path = folder.join(name);
+fn write(directory: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
+    let path = directory.join(name);
     fs::write(&path, content).with_context(|| format!("failed to write {}", path.display()))
 }
 
@@ -293,19 +293,19 @@ mod tests {
         Workspace::load().unwrap()
     }
 
-    /// Makes a folder like that of `cargo xtask image`, without building anything.
+    /// Makes a directory like that of `cargo xtask image`, without building anything.
     fn images(workspace: &Workspace) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (name, _) in image::names(workspace) {
             let image = Image::new(ImageConfig::default()).file(&name, 0o755, name.as_bytes());
-            let path = folder.path().join(format!("{name}.tar"));
+            let path = directory.path().join(format!("{name}.tar"));
             archive::write(&image.unwrap().finish().unwrap(), "localhost/x:1", &path).unwrap();
-            fs::write(folder.path().join(format!("{name}.cdx.json")), "{}").unwrap();
+            fs::write(directory.path().join(format!("{name}.cdx.json")), "{}").unwrap();
         }
-        let program = workspace.root.join("LICENSE");
-        plugin::pack(workspace, &program, "amd64", folder.path()).unwrap();
-        fs::write(folder.path().join(format!("{PLUGIN}.cdx.json")), "{}").unwrap();
-        folder
+        let binary = workspace.root.join("LICENSE");
+        plugin::pack(workspace, &binary, "amd64", directory.path()).unwrap();
+        fs::write(directory.path().join(format!("{PLUGIN}.cdx.json")), "{}").unwrap();
+        directory
     }
 
     fn arguments(tag: &str, images: &Path, output: &Path) -> Arguments {
@@ -326,13 +326,13 @@ mod tests {
         let (images, output) = (images(&workspace), tempfile::tempdir().unwrap());
         let tag = format!("v{}", workspace.packages[0].version);
         let mut arguments = arguments(&tag, images.path(), output.path());
-        let folder = tempfile::tempdir().unwrap();
-        let foreign = folder.path().join("kubectl-kairos-linux-arm64.tar.gz");
-        fs::write(&foreign, "program").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let foreign = directory.path().join("kubectl-kairos-linux-arm64.tar.gz");
+        fs::write(&foreign, "binary").unwrap();
         arguments.plugin.push(foreign);
-        // What a former release has left.
-        fs::write(output.path().join("former.tgz"), "").unwrap();
-        fs::write(output.path().join("SHA256SUMS"), "0  former.tgz\n").unwrap();
+        // What a previous release has left.
+        fs::write(output.path().join("previous.tgz"), "").unwrap();
+        fs::write(output.path().join("SHA256SUMS"), "0  previous.tgz\n").unwrap();
         run(&workspace, &arguments).unwrap();
         let read = |name: &str| fs::read_to_string(output.path().join(name)).unwrap();
         let (sums, digests) = (read("SHA256SUMS"), read("IMAGES"));
@@ -349,7 +349,7 @@ mod tests {
             let bill = format!("  kubectl-kairos-linux-{architecture}.cdx.json\n");
             assert!(sums.contains(&bill), "{sums}");
         }
-        assert!(!sums.contains("former.tgz"), "{sums}");
+        assert!(!sums.contains("previous.tgz"), "{sums}");
         // The bills of materials of the images, and those of the plugin.
         assert_eq!(
             sums.matches(".cdx.json\n").count(),
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_of_another_version_is_refused() {
+    fn a_tag_of_another_version_is_rejected() {
         let workspace = workspace();
         let (images, output) = (images(&workspace), tempfile::tempdir().unwrap());
         let error = run(
@@ -427,9 +427,9 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_is_packed_below_a_folder_of_its_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path();
+    fn a_chart_is_packed_below_a_directory_of_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
         let workspace = Workspace {
             root: root.to_owned(),
             ..workspace()

@@ -1,8 +1,8 @@
 //! Root privileges for real nodes.
 //!
 //! Cargo and Go always run as the invoking user. Only binaries that are already built run under
-//! sudo, with a cache and a home directory of their own, so that root leaves no file in the checkout
-//! or in the user's caches.
+//! sudo, with a cache and a home directory of their own, so that root leaves no file in the
+//! checkout or in the user's caches.
 
 use std::{
     env,
@@ -63,7 +63,9 @@ impl Preparation {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Host => assets::real_nodes_possible(),
-            Self::NodeFileSystem => root_file_system::folder(&assets::cache_folder()?).map(drop),
+            Self::NodeFileSystem => {
+                root_file_system::directory(&assets::cache_directory()?).map(drop)
+            }
             Self::AllFileSystems => assets::get_root_file_systems(),
         }
     }
@@ -185,7 +187,7 @@ fn sudo_prefix() -> anyhow::Result<Vec<String>> {
         prefix.push(format!("--preserve-env={}", inherited.join(",")));
     }
     let path = env::var("PATH").context("failed to read PATH")?;
-    let user_cache = assets::cache_folder()?;
+    let user_cache = assets::cache_directory()?;
     prefix.extend([
         "env".to_owned(),
         format!("PATH={path}:/usr/sbin:/sbin"),

@@ -17,10 +17,10 @@ pub(crate) const PLUGIN: &str = "kubectl-kairos";
 /// The output of `cargo metadata --no-deps`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Workspace {
-    /// Absolute path of the folder of the root `Cargo.toml`.
+    /// Absolute path of the directory of the root `Cargo.toml`.
     #[serde(rename = "workspace_root")]
     pub(crate) root: PathBuf,
-    /// Absolute path of the build folder.
+    /// Absolute path of the build directory.
     pub(crate) target_directory: PathBuf,
     /// The packages of this workspace.
     pub(crate) packages: Vec<Package>,
@@ -111,38 +111,38 @@ impl Workspace {
         command
     }
 
-    /// Returns a command that builds some of our programs with the features that tests use. With
+    /// Returns a command that builds some of our binaries with the features that tests use. With
     /// other features, cargo would compile the dependencies again.
-    pub(crate) fn build_programs<'a>(
+    pub(crate) fn build_binaries<'a>(
         &self,
-        programs: impl IntoIterator<Item = &'a str>,
+        binaries: impl IntoIterator<Item = &'a str>,
     ) -> Command {
         let mut build = self.cargo(["build", "--workspace", "--features", "tokio/test-util"]);
-        build.args(programs.into_iter().flat_map(|program| ["--bin", program]));
+        build.args(binaries.into_iter().flat_map(|binary| ["--bin", binary]));
         build
     }
 
-    /// Returns the folder of our programs, built in the profile that tests use.
-    pub(crate) fn programs(&self) -> PathBuf {
+    /// Returns the directory of our binaries, built in the profile that tests use.
+    pub(crate) fn binaries(&self) -> PathBuf {
         self.target_directory.join("debug")
     }
 
-    /// Returns the folder of our static programs, for images without libraries.
-    pub(crate) fn static_programs(&self) -> PathBuf {
-        self.programs().join("static")
+    /// Returns the directory of our static binaries, for images without libraries.
+    pub(crate) fn static_binaries(&self) -> PathBuf {
+        self.binaries().join("static")
     }
 
-    /// Returns a command that runs one of our programs, with the variable by which it finds the
+    /// Returns a command that runs one of our binaries, with the variable by which it finds the
     /// others.
-    pub(crate) fn program(&self, name: &str) -> Command {
-        let mut command = Command::new(self.programs().join(name));
-        command.envs([self.programs_variable()]);
+    pub(crate) fn binary(&self, name: &str) -> Command {
+        let mut command = Command::new(self.binaries().join(name));
+        command.envs([self.binaries_variable()]);
         command
     }
 
-    /// Returns the environment variable by which tests and the demo find our programs.
-    pub(crate) fn programs_variable(&self) -> (&'static str, String) {
-        ("KAIROS_E2E_BIN_DIR", self.programs().display().to_string())
+    /// Returns the environment variable by which tests and the demo find our binaries.
+    pub(crate) fn binaries_variable(&self) -> (&'static str, String) {
+        ("KAIROS_E2E_BIN_DIR", self.binaries().display().to_string())
     }
 
     /// Returns the current commit, with `-dirty` if files differ from it.
@@ -225,15 +225,15 @@ fn cargo() -> Command {
 /// takes. Cargo draws its own progress on a terminal, and elsewhere is silent while it links.
 pub(crate) fn compile(what: &str, seconds: u64, mut cargo: Command) -> anyhow::Result<bool> {
     let last_line = assets::leave_last_line();
-    let status = assets::alive(what, seconds, || cargo.status());
+    let status = assets::with_progress(what, seconds, || cargo.status());
     drop(last_line);
     Ok(status.context("failed to start cargo")?.success())
 }
 
-/// Returns the folder in which cargo keeps files for all projects of this user.
+/// Returns the directory in which cargo keeps files for all projects of this user.
 pub(crate) fn cargo_home() -> anyhow::Result<PathBuf> {
     env::var_os("CARGO_HOME")
         .map(PathBuf::from)
         .or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(".cargo")))
-        .context("failed to find cargo's folder: set HOME or CARGO_HOME")
+        .context("failed to find cargo's directory: set HOME or CARGO_HOME")
 }

@@ -3,7 +3,7 @@
 # boots with BIOS and with UEFI. Mounts nothing.
 set -eu
 # usage: disk.sh ROOT CLOUD_CONFIG DISK
-# ROOT is a folder with the files of a Kairos system.
+# ROOT is a directory with the files of a Kairos system.
 root=$1 config=$2 disk=$3
 folders=$disk.folders
 mkdir -p "$folders/oem" "$folders/recovery/cOS" "$folders/state/cOS" "$folders/state/grub2" "$folders/persistent"
@@ -35,7 +35,7 @@ partition 3 oem
 
 images=$folders/state/cOS
 truncate --size 2G "$images/active.img"
-# The installer makes this folder, in which the system mounts a partition.
+# The installer makes this directory, in which the system mounts a partition.
 mkdir "$root/oem"
 mkfs.ext2 -q -F -L COS_ACTIVE -d "$root" "$images/active.img"
 rmdir "$root/oem"

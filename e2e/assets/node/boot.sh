@@ -1,6 +1,6 @@
 #!/bin/sh
 # The first process of a test node. Creates its root file system and starts its init system there.
-# Reads NODE_FOLDER, NODE_NAME, NODE_LOWER (the lower folders of the overlay) and NODE_CGROUPS.
+# Reads NODE_FOLDER, NODE_NAME, NODE_LOWER (the lower directories of the overlay) and NODE_CGROUPS.
 set -eu
 node=$NODE_FOLDER
 root=$node/root
@@ -45,7 +45,7 @@ if [ -e "$node/state/active" ]; then
     echo "BOOT_IMAGE=/boot/vmlinuz console=tty1 root=LABEL=$label" > "$node/cmdline"
 fi
 
-# An overlay cannot be part of another overlay, so containers and volumes need a plain folder.
+# An overlay cannot be part of another overlay, so containers and volumes need a plain directory.
 for folder in containerd kubelet; do
     mkdir -p "$node/$folder" "$root/var/lib/$folder"
     mount --bind "$node/$folder" "$root/var/lib/$folder"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Boots a test node, and boots it again after each reboot. After any other end, the node stays off
-# until the file power-on appears in its folder.
+# until the file power-on appears in its directory.
 set -eu
 node=$NODE_FOLDER
 here=${0%/*}

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::alive;
+use crate::with_progress;
 
 /// Installs the packages that are missing. Fails without root or apt, and says which command to
 /// run.
@@ -23,7 +23,7 @@ pub fn apt_install(packages: &[&str]) -> anyhow::Result<()> {
     }
     // The list would not fit in a line.
     let what = format!("installing Debian packages ({})", missing.len());
-    alive(&what, 30, || {
+    with_progress(&what, 30, || {
         apt_get(&["update"], &list)?;
         let mut arguments = vec!["install", "--yes", "--no-install-recommends"];
         arguments.extend(missing);
@@ -40,8 +40,8 @@ fn installed(package: &str) -> bool {
 
 pub(super) fn apt_get(arguments: &[&str], packages: &str) -> anyhow::Result<()> {
     // apt refuses to run while another apt runs.
-    let lock = super::cache_folder()?.join("apt.lock");
-    let _turn = super::build::lock(&lock, "Debian packages", 30)?;
+    let lock = super::cache_directory()?.join("apt.lock");
+    let _lock = super::build::lock(&lock, "Debian packages", 30)?;
     let output = Command::new("apt-get")
         .arg("--quiet")
         .args(arguments)

@@ -1,4 +1,4 @@
-//! Builds a Go program into the cache.
+//! Builds a Go binary into the cache.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,18 +10,18 @@ use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
 use super::tool::{GoPackage, NEWEST_KUBERNETES, Tool};
-use crate::{INSTALL_GO, alive, progress};
+use crate::{INSTALL_GO, progress, with_progress};
 
-/// Build tags of all programs. The released Kubernetes has the first two, so that the linker leaves
+/// Build tags of all binaries. The released Kubernetes has the first two, so that the linker leaves
 /// out more. The last four are for containerd. With other tags, Go would compile shared packages
 /// again.
 const TAGS: &str = "grpcnotrace,notest,netgo,osusergo,no_btrfs,no_zfs,no_devmapper,no_aufs";
 
-/// A Go module that pins tools: a folder with `go.mod` and `go.sum`.
+/// A Go module that pins tools: a directory with `go.mod` and `go.sum`.
 pub(super) struct Module {
-    /// The folder that contains `go.mod`.
-    pub(super) folder: PathBuf,
-    /// The Kubernetes release that the programs report. Only set for the programs of Kubernetes.
+    /// The directory that contains `go.mod`.
+    pub(super) directory: PathBuf,
+    /// The Kubernetes release that the binaries report. Only set for the binaries of Kubernetes.
     pub(super) kubernetes: Option<String>,
 }
 
@@ -29,61 +29,62 @@ impl Module {
     /// Returns the committed module of this name.
     pub(super) fn committed(name: &str) -> Self {
         Self {
-            folder: Path::new(env!("CARGO_MANIFEST_DIR"))
+            directory: Path::new(env!("CARGO_MANIFEST_DIR"))
                 .join("../tools")
                 .join(name),
             kubernetes: (name == "kubernetes").then(|| NEWEST_KUBERNETES.to_owned()),
         }
     }
 
-    /// Reports whether the tool is one of the programs in `main.go`, which does what its name says.
-    fn is_one_program(&self, tool: Tool) -> bool {
+    /// Reports whether the tool is one of the binaries in `main.go`, which dispatches on its file
+    /// name.
+    fn is_one_binary(&self, tool: Tool) -> bool {
         // kubectl starts often, so it stays small. The API server is needed first.
         self.kubernetes.is_some()
             && ![Tool::Kubectl, Tool::KubeApiServer].contains(&tool)
-            && self.folder.join("main.go").exists()
+            && self.directory.join("main.go").exists()
     }
 }
 
-/// Returns the path of a tool's program. Builds the program if the cache does not have it.
+/// Returns the path of a tool's binary. Builds the binary if the cache does not have it.
 pub(super) fn ensure(tool: Tool, package: &GoPackage, module: &Module) -> anyhow::Result<PathBuf> {
-    let name = tool.source().program;
+    let name = tool.source().binary;
     // The file that Go writes, and the Go package.
-    let (file, path) = if module.is_one_program(tool) {
+    let (file, path) = if module.is_one_binary(tool) {
         (package.module, ".")
     } else {
         (name, package.path)
     };
     let flags = flags(module.kubernetes.as_deref());
     let entry = Path::new("programs").join(format!("{file}-{}", key(path, module, &flags)?));
-    if let Some(program) = super::find_cached(&entry.join(name))? {
-        return Ok(program);
+    if let Some(binary) = super::find_cached(&entry.join(name))? {
+        return Ok(binary);
     }
-    let folder = super::cache_folder()?.join(entry);
-    let program = folder.join(name);
-    fs::create_dir_all(&folder)
-        .with_context(|| format!("failed to create {}", folder.display()))?;
-    let lock = lock(&folder.join("lock"), name, package.seconds)?;
-    let built = folder.join(file);
+    let directory = super::cache_directory()?.join(entry);
+    let binary = directory.join(name);
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("failed to create {}", directory.display()))?;
+    let lock = lock(&directory.join("lock"), name, package.seconds)?;
+    let built = directory.join(file);
     if !built.exists() {
         let shown = match &module.kubernetes {
             Some(version) => format!("{file} {version}"),
             None => file.to_owned(),
         };
-        let mut command = go(&module.folder);
+        let mut command = go(&module.directory);
         command.arg("build").args(&flags);
         build(&shown, package.seconds, command, path, &built)?;
     }
-    if !program.exists() {
-        fs::hard_link(&built, &program)
-            .with_context(|| format!("failed to put {} in place", program.display()))?;
+    if !binary.exists() {
+        fs::hard_link(&built, &binary)
+            .with_context(|| format!("failed to put {} in place", binary.display()))?;
     }
     drop(lock);
-    Ok(program)
+    Ok(binary)
 }
 
-/// Takes a lock in the cache folder. Dropping the file or the end of the process releases the lock.
-/// `seconds` is the time for which processes usually hold it.
+/// Takes a lock in the cache directory. Dropping the file or the end of the process releases the
+/// lock. `seconds` is the time for which processes usually hold it.
 pub(super) fn lock(path: &Path, name: &str, seconds: u64) -> anyhow::Result<File> {
     let failed = || format!("failed to lock {}", path.display());
     let file = File::create(path).with_context(failed)?;
@@ -91,7 +92,7 @@ pub(super) fn lock(path: &Path, name: &str, seconds: u64) -> anyhow::Result<File
         Ok(()) => Ok(file),
         Err(fs::TryLockError::WouldBlock) => {
             let what = format!("waiting for another process that works on {name}");
-            alive(&what, seconds, || file.lock()).with_context(failed)?;
+            with_progress(&what, seconds, || file.lock()).with_context(failed)?;
             Ok(file)
         }
         Err(fs::TryLockError::Error(error)) => Err(error).with_context(failed),
@@ -123,11 +124,11 @@ fn flags(kubernetes: Option<&str>) -> Vec<String> {
 fn key(path: &str, module: &Module, flags: &[String]) -> anyhow::Result<String> {
     let mut hash = Sha256::new();
     for file in ["go.mod", "go.sum"] {
-        let path = module.folder.join(file);
+        let path = module.directory.join(file);
         hash.update(fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?);
     }
-    // Modules of our own programs have a source file.
-    if let Ok(source) = fs::read(module.folder.join("main.go")) {
+    // Modules of our own binaries have a source file.
+    if let Ok(source) = fs::read(module.directory.join("main.go")) {
         hash.update(source);
     }
     hash.update(format!("{path}\n{}", flags.join("\n")));
@@ -139,31 +140,31 @@ fn build(
     seconds: u64,
     mut command: Command,
     path: &str,
-    program: &Path,
+    binary: &Path,
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     // Built under another name and renamed, so that a killed build never looks finished.
-    let unfinished = program.with_extension("unfinished");
+    let unfinished = binary.with_extension("unfinished");
     command.arg("-o").arg(&unfinished).arg(path);
-    alive(&format!("building {name}"), seconds, || {
+    with_progress(&format!("building {name}"), seconds, || {
         run(&mut command, &format!("build {name}"))
     })?;
-    fs::rename(&unfinished, program)
-        .with_context(|| format!("failed to put {} in place", program.display()))?;
+    fs::rename(&unfinished, binary)
+        .with_context(|| format!("failed to put {} in place", binary.display()))?;
     progress(format!("built {name} in {} s", start.elapsed().as_secs()));
     Ok(())
 }
 
-/// Returns the go command in a module's folder, without the caller's settings that change the
+/// Returns the go command in a module's directory, without the caller's settings that change the
 /// build.
-pub(super) fn go(folder: &Path) -> Command {
+pub(super) fn go(directory: &Path) -> Command {
     let mut command = Command::new("go");
     command
-        .current_dir(folder)
+        .current_dir(directory)
         .env("GOFLAGS", "")
         .env("CGO_ENABLED", "0")
         .env("GOWORK", "off")
-        // The compiler ends before it needs much memory, so it need not collect garbage.
+        // The compiler exits before it needs much memory, so it need not collect garbage.
         .env("GOGC", "off")
         .env("GOMEMLIMIT", "1GiB")
         .env_remove("GOOS")
@@ -200,14 +201,14 @@ mod tests {
     use crate::{CONTROL_PLANE, NODE};
 
     fn module(go_mod: &str) -> (tempfile::TempDir, Module) {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("go.mod"), go_mod).unwrap();
-        fs::write(folder.path().join("go.sum"), "").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("go.mod"), go_mod).unwrap();
+        fs::write(directory.path().join("go.sum"), "").unwrap();
         let module = Module {
-            folder: folder.path().to_owned(),
+            directory: directory.path().to_owned(),
             kubernetes: None,
         };
-        (folder, module)
+        (directory, module)
     }
 
     #[test]
@@ -220,7 +221,7 @@ mod tests {
         assert_ne!(plain, key("cmd/two", &one, &[]).unwrap());
         assert_ne!(plain, key("cmd/one", &two, &[]).unwrap());
         assert_ne!(plain, key("cmd/one", &one, &["-race".to_owned()]).unwrap());
-        fs::write(one.folder.join("main.go"), "package main").unwrap();
+        fs::write(one.directory.join("main.go"), "package main").unwrap();
         assert_ne!(plain, key("cmd/one", &one, &[]).unwrap());
     }
 
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_share_the_versions_of_kubernetes_so_that_go_compiles_packages_once() {
+    fn binaries_share_the_versions_of_kubernetes_so_that_go_compiles_packages_once() {
         let kubernetes = versions("kubernetes");
         for module in ["containerd", "coredns"] {
             for (name, version) in versions(module) {
@@ -268,13 +269,13 @@ mod tests {
     }
 
     #[test]
-    fn the_program_of_kubernetes_knows_each_name_that_it_is_given() {
+    fn the_binary_of_kubernetes_knows_each_name_that_it_is_given() {
         let module = Module::committed("kubernetes");
-        let source = fs::read_to_string(module.folder.join("main.go")).unwrap();
+        let source = fs::read_to_string(module.directory.join("main.go")).unwrap();
         for tool in CONTROL_PLANE.into_iter().chain(NODE) {
             let of_kubernetes = tool.source().go.is_some_and(|go| go.module == "kubernetes");
-            if of_kubernetes && module.is_one_program(tool) {
-                let name = tool.source().program;
+            if of_kubernetes && module.is_one_binary(tool) {
+                let name = tool.source().binary;
                 assert!(source.contains(&format!("case \"{name}\":")), "{name}");
             }
         }

@@ -1,5 +1,5 @@
-//! Programs from conda-forge, which has Kubernetes and others built. Each package gets a folder of
-//! its own in the cache.
+//! Binaries from conda-forge, which has Kubernetes and others built. Each package gets a directory
+//! of its own in the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::{alive, build, cache_folder, find_cached};
+use crate::{build, cache_directory, find_cached, with_progress};
 
 /// The commands that install packages of conda-forge, in the order of their speed.
 const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
@@ -16,69 +16,73 @@ const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
 pub(super) fn command() -> Option<PathBuf> {
     COMMANDS
         .iter()
-        .find_map(|name| crate::installed_program(name))
+        .find_map(|name| crate::installed_binary(name))
 }
 
-/// Returns the path of a program of conda-forge, such as `cargo-deny`. Downloads its package the
+/// Returns the path of a binary of conda-forge, such as `cargo-deny`. Downloads its package the
 /// first time. Returns none if the machine cannot install such packages.
-pub fn conda_program(package: &str, version: &str, name: &str) -> anyhow::Result<Option<PathBuf>> {
+pub fn conda_binary(package: &str, version: &str, name: &str) -> anyhow::Result<Option<PathBuf>> {
     let conda = command();
     conda
-        .map(|conda| program(&conda, package, version, name))
+        .map(|conda| binary(&conda, package, version, name))
         .transpose()
 }
 
-/// Returns the path of a package's program. Downloads the package the first time.
-pub(super) fn program(
+/// Returns the path of a package's binary. Downloads the package the first time.
+pub(super) fn binary(
     conda: &Path,
     package: &str,
     version: &str,
-    program: &str,
+    binary: &str,
 ) -> anyhow::Result<PathBuf> {
     let version = version.trim_start_matches('v');
     let name = format!("{package}-{version}");
-    if let Some(path) = find_cached(Path::new(&format!("conda/{name}/bin/{program}")))? {
+    if let Some(path) = find_cached(Path::new(&format!("conda/{name}/bin/{binary}")))? {
         return Ok(path);
     }
-    let cache = cache_folder()?.join("conda");
-    let folder = cache.join(&name);
-    let path = folder.join("bin").join(program);
+    let cache = cache_directory()?.join("conda");
+    let directory = cache.join(&name);
+    let path = directory.join("bin").join(binary);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let _lock = build::lock(&cache.join(format!("{name}.lock")), package, 10)?;
-    if !folder.exists() {
+    if !directory.exists() {
         let what = format!("downloading {package} {version}");
         let unfinished = cache.join(format!("{name}.unfinished"));
-        alive(&what, 10, || {
+        with_progress(&what, 10, || {
             install(conda, &format!("{package}={version}"), &cache, &unfinished)
         })?;
-        fs::rename(&unfinished, &folder)
-            .with_context(|| format!("failed to put {} in place", folder.display()))?;
+        fs::rename(&unfinished, &directory)
+            .with_context(|| format!("failed to put {} in place", directory.display()))?;
     }
     if !path.exists() {
-        bail!("the package {package} {version} of conda-forge has no program {program}");
+        bail!("the package {package} {version} of conda-forge has no binary {binary}");
     }
     Ok(path)
 }
 
-fn install(conda: &Path, package: &str, cache: &Path, folder: &Path) -> anyhow::Result<()> {
+fn install(conda: &Path, package: &str, cache: &Path, directory: &Path) -> anyhow::Result<()> {
     let failed = || format!("failed to install {package} from conda-forge");
-    if folder.exists() {
+    if directory.exists() {
         // Left by an installation that was killed.
-        fs::remove_dir_all(folder).with_context(failed)?;
+        fs::remove_dir_all(directory).with_context(failed)?;
     }
-    // The programs need only the C library of the machine.
+    // The binaries need only the C library of the machine.
     let output = Command::new(conda)
         .args(["create", "--yes", "--quiet", "--no-deps"])
         .args(["--override-channels", "--channel", "conda-forge"])
         .arg("--prefix")
-        .args([folder.as_os_str(), package.as_ref()])
-        // Otherwise root would own files in the user's folder of packages.
+        .args([directory.as_os_str(), package.as_ref()])
+        // Otherwise root would own files in the user's directory of packages.
         .env("CONDA_PKGS_DIRS", cache.join("packages"))
         .output()
         .with_context(failed)?;
     if !output.status.success() {
-        let said = [output.stdout, output.stderr].concat();
-        bail!("{}:\n{}", failed(), String::from_utf8_lossy(&said).trim());
+        let messages = [output.stdout, output.stderr].concat();
+        bail!(
+            "{}:\n{}",
+            failed(),
+            String::from_utf8_lossy(&messages).trim()
+        );
     }
     Ok(())
 }

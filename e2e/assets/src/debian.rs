@@ -1,4 +1,4 @@
-//! Programs and libraries from Debian packages. They are unpacked into the cache and not installed,
+//! Binaries and libraries from Debian packages. They are unpacked into the cache and not installed,
 //! because an installed package would start its service on the developer's machine, and because the
 //! machine can have another release.
 
@@ -8,40 +8,40 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::{alive, build, cache_folder, find_cached};
+use crate::{build, cache_directory, find_cached, with_progress};
 
-/// The release whose programs run on this machine and on nodes, however old their C library is.
+/// The release whose binaries run on this machine and on nodes, however old their C library is.
 const OLD_RELEASE: &str = "bookworm";
 /// The keys of Debian, which Ubuntu has in the package debian-archive-keyring.
 const KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/// Returns the path of a program of a Debian package, such as `promtool` of `prometheus`. Blocks
+/// Returns the path of a binary of a Debian package, such as `promtool` of `prometheus`. Blocks
 /// while it downloads the package the first time. Dependencies of the package are not downloaded.
-pub fn debian_program(package: &str, program: &str) -> anyhow::Result<PathBuf> {
-    file(OLD_RELEASE, package, &format!("usr/bin/{program}"))
+pub fn debian_binary(package: &str, binary: &str) -> anyhow::Result<PathBuf> {
+    file(OLD_RELEASE, package, &format!("usr/bin/{binary}"))
 }
 
-/// Returns the path of the library that gives a program another clock.
+/// Returns the path of the library that gives a binary another clock.
 pub fn faketime() -> anyhow::Result<PathBuf> {
-    let folder = format!("usr/lib/{}-linux-gnu/faketime", std::env::consts::ARCH);
-    let library = format!("{folder}/libfaketimeMT.so.1");
+    let directory = format!("usr/lib/{}-linux-gnu/faketime", std::env::consts::ARCH);
+    let library = format!("{directory}/libfaketimeMT.so.1");
     file(OLD_RELEASE, "libfaketime", &library)
 }
 
 /// Returns the path of a package's file, in the version of a release. `path` has no first slash.
 pub(super) fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf> {
     if let Some(found) = find_cached(Path::new(&format!("debian/{release}/{package}/{path}")))? {
-        // It can be a link to another folder of the package.
+        // It can be a link to another directory of the package.
         return Ok(found.canonicalize()?);
     }
-    let cache = cache_folder()?.join("debian").join(release);
-    let folder = cache.join(package);
-    let found = folder.join(path);
+    let cache = cache_directory()?.join("debian").join(release);
+    let directory = cache.join(package);
+    let found = directory.join(path);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     // Locks the release, because only one apt can use its lists.
     let _lock = build::lock(&cache.join("lock"), package, 10)?;
-    if !folder.exists() {
-        alive(&format!("downloading {package} of Debian"), 10, || {
+    if !directory.exists() {
+        with_progress(&format!("downloading {package} of Debian"), 10, || {
             unpack(release, package, &cache)
         })?;
     }

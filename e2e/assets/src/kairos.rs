@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use super::{apt_install, cache_folder};
+use super::{apt_install, cache_directory};
 
 /// Environment variable with an absolute directory or a comma-separated list of images.
 pub const KAIROS_TOOLS_VARIABLE: &str = "KAIROS_E2E_TOOLS";
@@ -55,13 +55,13 @@ pub fn kairos_tools() -> Option<KairosTools> {
 
 /// Returns the path of a Kairos binary such as `kairos-agent`, copied into the cache (blocking).
 /// Returns `None` if no source is supplied, or if the source lacks this binary.
-pub fn kairos_program(name: &str) -> anyhow::Result<Option<PathBuf>> {
+pub fn kairos_binary(name: &str) -> anyhow::Result<Option<PathBuf>> {
     match kairos_tools() {
         Some(KairosTools::Directory(directory)) => find_file(&directory, name)
-            .map(|file| install(&file, name, &cache_folder()?))
+            .map(|file| install(&file, name, &cache_directory()?))
             .transpose(),
         Some(KairosTools::Images(images)) => find_image(&images, name)
-            .map(|image| program_of(image, name))
+            .map(|image| binary_of(image, name))
             .transpose(),
         None => Ok(None),
     }
@@ -106,38 +106,38 @@ fn install(source: &Path, name: &str, cache: &Path) -> anyhow::Result<PathBuf> {
     Ok(binary)
 }
 
-/// Returns the path of the program `/NAME` of an image, copied into the cache.
-fn program_of(image: &str, name: &str) -> anyhow::Result<PathBuf> {
+/// Returns the path of the binary `/NAME` of an image, copied into the cache.
+fn binary_of(image: &str, name: &str) -> anyhow::Result<PathBuf> {
     let key = format!("{:x}", Sha256::digest(image));
-    let folder = cache_folder()?.join(format!("{name}-{}", &key[..16]));
-    let program = folder.join(name);
-    if !folder.exists() {
-        copy_image(&format!("docker://{image}"), &folder)?;
+    let directory = cache_directory()?.join(format!("{name}-{}", &key[..16]));
+    let binary = directory.join(name);
+    if !directory.exists() {
+        copy_image(&format!("docker://{image}"), &directory)?;
     }
-    let layers = fs::read_dir(&folder)?.collect::<Result<Vec<_>, _>>()?;
+    let layers = fs::read_dir(&directory)?.collect::<Result<Vec<_>, _>>()?;
     for layer in layers {
-        if program.exists() {
+        if binary.exists() {
             break;
         }
-        // Fails for files that are no layers, and for layers without the program.
+        // Fails for files that are no layers, and for layers without the binary.
         Command::new("tar")
             .args(["--extract", "--directory"])
-            .arg(&folder)
+            .arg(&directory)
             .arg("--file")
             .args([layer.path().as_os_str(), name.as_ref()])
             .output()
             .context("failed to run tar")?;
     }
-    ensure!(program.exists(), "the image {image} has no file /{name}");
-    Ok(program)
+    ensure!(binary.exists(), "the image {image} has no file /{name}");
+    Ok(binary)
 }
 
-/// Copies an image to a new folder (blocking). `source` is written as skopeo wants it.
-pub fn copy_image(source: &str, folder: &Path) -> anyhow::Result<()> {
+/// Copies an image to a new directory (blocking). `source` is written as skopeo wants it.
+pub fn copy_image(source: &str, directory: &Path) -> anyhow::Result<()> {
     apt_install(&["skopeo"])?;
-    let failed = || format!("failed to copy {source} to {}", folder.display());
+    let failed = || format!("failed to copy {source} to {}", directory.display());
     // Written under another name and renamed, so that a killed run never leaves half an image.
-    let unfinished = tempfile::tempdir_in(cache_folder()?).with_context(failed)?;
+    let unfinished = tempfile::tempdir_in(cache_directory()?).with_context(failed)?;
     let output = Command::new("skopeo")
         .args(["--insecure-policy", "copy", "--format", "oci"])
         .args(["--dest-compress", source])
@@ -148,7 +148,7 @@ pub fn copy_image(source: &str, folder: &Path) -> anyhow::Result<()> {
         let cause = String::from_utf8_lossy(&output.stderr);
         bail!("{}: {}", failed(), cause.trim());
     }
-    fs::rename(unfinished.keep(), folder).with_context(failed)
+    fs::rename(unfinished.keep(), directory).with_context(failed)
 }
 
 fn decompress(source: &Path, target: &Path) -> anyhow::Result<()> {

@@ -8,9 +8,9 @@ use anyhow::{Context, bail};
 
 use super::build::{self, Module, go};
 use super::tool::{KUBERNETES_VERSION, NEWEST_KUBERNETES};
-use crate::alive;
+use crate::with_progress;
 
-/// The programs that Go builds one by one.
+/// The binaries that Go builds one by one.
 const PACKAGES: [&str; 4] = [
     "kube-apiserver",
     "kube-controller-manager",
@@ -24,7 +24,7 @@ pub(super) fn module(version: &str) -> anyhow::Result<Module> {
     if version == NEWEST_KUBERNETES {
         return Ok(newest_of_all);
     }
-    let modules = super::cache_folder()?.join("modules");
+    let modules = super::cache_directory()?.join("modules");
     fs::create_dir_all(&modules)
         .with_context(|| format!("failed to create {}", modules.display()))?;
     let version = match parse(version)? {
@@ -33,17 +33,17 @@ pub(super) fn module(version: &str) -> anyhow::Result<Module> {
     };
     let name = format!("kubernetes-{version}");
     let cached = super::find_cached(&Path::new("modules").join(&name))?;
-    let folder = cached.unwrap_or_else(|| modules.join(name));
-    if !folder.exists() {
+    let directory = cached.unwrap_or_else(|| modules.join(name));
+    if !directory.exists() {
         let what = format!("pinning the modules of Kubernetes {version}");
         // The only other version with nodes. Older ones do not compile with this file.
-        let main = (version == KUBERNETES_VERSION).then(|| newest_of_all.folder.join("main.go"));
-        alive(&what, 30, || {
-            generate(&modules, &folder, &version, main.as_deref())
+        let main = (version == KUBERNETES_VERSION).then(|| newest_of_all.directory.join("main.go"));
+        with_progress(&what, 30, || {
+            generate(&modules, &directory, &version, main.as_deref())
         })?;
     }
     Ok(Module {
-        folder,
+        directory,
         kubernetes: Some(version),
     })
 }
@@ -71,8 +71,8 @@ fn parse(version: &str) -> anyhow::Result<Version> {
     }
 }
 
-fn newest(folder: &Path, minor: &str) -> anyhow::Result<String> {
-    let mut command = go(folder);
+fn newest(directory: &Path, minor: &str) -> anyhow::Result<String> {
+    let mut command = go(directory);
     command.args(["list", "-m", "-versions", "k8s.io/kubernetes"]);
     let list = build::run(&mut command, "list the versions of Kubernetes")?;
     newest_of(&list, minor).with_context(|| format!("there is no release of Kubernetes {minor}x"))
@@ -87,7 +87,7 @@ fn newest_of(list: &str, minor: &str) -> Option<String> {
 
 fn generate(
     modules: &Path,
-    folder: &Path,
+    directory: &Path,
     version: &str,
     main: Option<&Path>,
 ) -> anyhow::Result<()> {
@@ -107,7 +107,7 @@ fn generate(
     let theirs = fs::read_to_string(path).with_context(|| format!("failed to read {path}"))?;
     // Written under another name and renamed, so that a killed run never leaves half a module.
     let unfinished =
-        tempfile::tempdir_in(modules).context("failed to create a folder in the cache")?;
+        tempfile::tempdir_in(modules).context("failed to create a directory in the cache")?;
     fs::write(unfinished.path().join("go.mod"), go_mod(&theirs, version))
         .context("failed to write go.mod")?;
     if let Some(main) = main {
@@ -118,15 +118,15 @@ fn generate(
         go(unfinished.path()).args(["mod", "tidy"]),
         &format!("pin the modules of Kubernetes {version}"),
     )?;
-    match fs::rename(unfinished.keep(), folder) {
+    match fs::rename(unfinished.keep(), directory) {
         // Another process has made the same module in the meantime.
-        Err(_) if folder.exists() => Ok(()),
-        other => other.with_context(|| format!("failed to put {} in place", folder.display())),
+        Err(_) if directory.exists() => Ok(()),
+        other => other.with_context(|| format!("failed to put {} in place", directory.display())),
     }
 }
 
-/// Returns the `go.mod` of a tool module. Kubernetes replaces its staging modules by folders of its
-/// own repository, so the tool module replaces them by their versions.
+/// Returns the `go.mod` of a tool module. Kubernetes replaces its staging modules by directories of
+/// its own repository, so the tool module replaces them by their versions.
 fn go_mod(theirs: &str, version: &str) -> String {
     let staging = version.replacen("v1.", "v0.", 1);
     let tools = PACKAGES

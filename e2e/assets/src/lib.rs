@@ -1,5 +1,5 @@
-//! Provides what test clusters need: Debian packages, programs, and the root file system of nodes.
-//! `tool.rs` says where each program comes from. They are kept in a cache outside the checkout.
+//! Provides what test clusters need: Debian packages, binaries, and the root file system of nodes.
+//! `tool.rs` says where each binary comes from. They are kept in a cache outside the checkout.
 
 mod apt;
 mod build;
@@ -20,25 +20,25 @@ use std::thread;
 use anyhow::{Context, bail};
 
 pub use apt::apt_install;
-pub use conda::conda_program;
-pub use debian::{debian_program, faketime};
+pub use conda::conda_binary;
+pub use debian::{debian_binary, faketime};
 pub use k3s::{K3S_VARIABLE, K3s};
-pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_program, kairos_tools};
-pub use progress::{Progress, alive, leave_last_line, progress};
+pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
+pub use progress::{Progress, leave_last_line, progress, with_progress};
 pub use supported::{Reason, is_root, real_nodes_possible, supported};
 pub use tool::{CONTROL_PLANE, KUBERNETES_VERSION, NEWEST_KUBERNETES, NODE, OTHERS, Tool};
 
 use build::Module;
 use tool::Package;
 
-/// Environment variable that changes the cache folder.
+/// Environment variable that changes the cache directory.
 pub const CACHE_VARIABLE: &str = "KAIROS_E2E_CACHE";
 /// Environment variable with a second cache, which is only read. Under sudo it is the cache of the
 /// invoking user, so that root neither downloads its binaries again nor leaves files in it.
 pub const READ_ONLY_CACHE_VARIABLE: &str = "KAIROS_E2E_READ_ONLY_CACHE";
 
-/// Returns the folder for what is made once per machine: programs, and root file systems of nodes.
-pub fn cache_folder() -> anyhow::Result<PathBuf> {
+/// Returns the directory of the cache, with binaries and the root file systems of nodes.
+pub fn cache_directory() -> anyhow::Result<PathBuf> {
     let given = std::env::var_os(CACHE_VARIABLE)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from);
@@ -52,24 +52,28 @@ pub fn cache_folder() -> anyhow::Result<PathBuf> {
             absolute("XDG_CACHE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".cache")));
         base.map(|base| base.join("kairos-operator-e2e"))
     };
-    let folder = given
+    let directory = given
         .or_else(user)
-        .with_context(|| format!("no home folder to cache programs in: set {CACHE_VARIABLE}"))?;
-    std::fs::create_dir_all(&folder)
-        .with_context(|| format!("failed to create the cache folder {}", folder.display()))?;
-    Ok(folder)
+        .with_context(|| format!("no home directory to cache binaries in: set {CACHE_VARIABLE}"))?;
+    std::fs::create_dir_all(&directory).with_context(|| {
+        format!(
+            "failed to create the cache directory {}",
+            directory.display()
+        )
+    })?;
+    Ok(directory)
 }
 
 /// Returns the absolute path of `entry` in the first cache that has it.
 fn find_cached(entry: &Path) -> anyhow::Result<Option<PathBuf>> {
     let read_only = std::env::var_os(READ_ONLY_CACHE_VARIABLE).map(PathBuf::from);
-    let caches = read_only.into_iter().chain([cache_folder()?]);
+    let caches = read_only.into_iter().chain([cache_directory()?]);
     Ok(caches
         .map(|cache| cache.join(entry))
         .find(|path| path.exists()))
 }
 
-/// Returns the path of a tool's program. Downloads or builds the program if it is missing, which
+/// Returns the path of a tool's binary. Downloads or builds the binary if it is missing, which
 /// blocks.
 pub fn tool(tool: Tool) -> anyhow::Result<PathBuf> {
     tool_for(tool, None)
@@ -82,17 +86,17 @@ pub fn tool_for(tool: Tool, kubernetes: Option<&str>) -> anyhow::Result<PathBuf>
     let is_asked_for = kubernetes.is_some() && source.go.is_some();
     match source.package {
         Some(Package::Debian(package, release)) if !is_asked_for => {
-            let path = format!("usr/bin/{}", source.program);
+            let path = format!("usr/bin/{}", source.binary);
             return debian::file(release, package, &path);
         }
         Some(Package::Conda(package, version)) if !is_asked_for => {
-            if let Some(program) = conda_program(package, version, source.program)? {
-                return Ok(program);
+            if let Some(binary) = conda_binary(package, version, source.binary)? {
+                return Ok(binary);
             }
         }
         _ => {}
     }
-    let package = source.go.context("this program has no source")?;
+    let package = source.go.context("this binary has no source")?;
     let module = if package.module == "kubernetes" {
         kubernetes::module(kubernetes.unwrap_or(KUBERNETES_VERSION))?
     } else {
@@ -110,7 +114,7 @@ const INSTALL_CONDA: &str = "curl -Ls https://micro.mamba.pm/api/micromamba/linu
 
 /// Fails if these tools need Go or conda and the machine lacks both, and says how to install them.
 pub fn check_requirements(tools: &[Tool]) -> anyhow::Result<()> {
-    let has_go = installed_program("go").is_some();
+    let has_go = installed_binary("go").is_some();
     let has_conda = conda::command().is_some();
     let packages = || tools.iter().map(|tool| tool.source().package);
     if !has_go && packages().any(|package| package.is_none()) {
@@ -128,16 +132,16 @@ pub fn check_requirements(tools: &[Tool]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gets the programs of these tools, so that nothing waits for them later.
+/// Gets the binaries of these tools, so that nothing waits for them later.
 pub fn get(tools: &[Tool]) -> anyhow::Result<()> {
-    tools.iter().try_for_each(|known| tool(*known).map(drop))
+    tools.iter().try_for_each(|needed| tool(*needed).map(drop))
 }
 
 /// Gets the binaries that tests without real nodes use, so that no test waits for them.
 pub fn get_cluster_binaries() -> anyhow::Result<()> {
     get(&CONTROL_PLANE)?;
     get(&OTHERS)?;
-    debian_program("prometheus", "prometheus")?;
+    debian_binary("prometheus", "prometheus")?;
     faketime().map(drop)
 }
 
@@ -145,26 +149,27 @@ pub fn get_cluster_binaries() -> anyhow::Result<()> {
 pub fn get_node_binaries() -> anyhow::Result<()> {
     get(&NODE)?;
     get(&[Tool::Ctr])?;
-    for known in CONTROL_PLANE.into_iter().chain(NODE) {
-        tool_for(known, Some(NEWEST_KUBERNETES))?;
+    for needed in CONTROL_PLANE.into_iter().chain(NODE) {
+        tool_for(needed, Some(NEWEST_KUBERNETES))?;
     }
     Ok(())
 }
 
-/// Makes the root file systems and installs the packages that tests with real nodes use. Needs root.
+/// Builds the root file systems and installs the packages that tests with real nodes use. Needs
+/// root.
 pub fn get_root_file_systems() -> anyhow::Result<()> {
     apt_install(&["strace"])?;
-    let cache = cache_folder()?;
-    root_file_system::folder(&cache)?;
+    let cache = cache_directory()?;
+    root_file_system::directory(&cache)?;
     for packages in [root_file_system::BUILD_TOOLS, root_file_system::WEB_TOOLS] {
         root_file_system::with_packages(&cache, packages)?;
     }
     Ok(())
 }
 
-/// Does `work`, and `other` meanwhile, because each of them often waits for downloads or for a
+/// Runs `work` and `other` concurrently, because each of them often waits for downloads or for a
 /// single compiler.
-pub fn meanwhile<T>(
+pub fn concurrently<T>(
     other: impl FnOnce() -> anyhow::Result<()> + Send,
     work: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
@@ -174,18 +179,18 @@ pub fn meanwhile<T>(
         let other = scope.spawn(move || other().inspect_err(show));
         let done = work()?;
         match other.join() {
-            Ok(ended) => ended.map(|()| done),
-            Err(_) => bail!("failed to get the programs of the cluster: a thread has ended"),
+            Ok(result) => result.map(|()| done),
+            Err(_) => bail!("failed to get the binaries of the cluster: a thread panicked"),
         }
     })
 }
 
-/// Returns the path of a program of this machine, or none if it is not installed.
-fn installed_program(name: &str) -> Option<PathBuf> {
+/// Returns the path of a binary of this machine, or none if it is not installed.
+fn installed_binary(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
-        // Users other than root often lack this folder.
+        // Users other than root often lack this directory.
         .chain([PathBuf::from("/usr/sbin")])
-        .map(|folder| folder.join(name))
-        .find(|program| program.is_file())
+        .map(|directory| directory.join(name))
+        .find(|binary| binary.is_file())
 }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Time between two lines about the same work. Nobody should wait ten seconds for a sign of life.
+/// Time between two lines about the same work. No output should be silent for ten seconds.
 const LINE_INTERVAL: Duration = Duration::from_secs(8);
 /// Time between two states of a bar.
 const BAR_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,31 +26,31 @@ pub fn progress(line: impl AsRef<str>) {
     eprintln!("{clear}{}", line.as_ref());
 }
 
-/// Does `work` and shows that it goes on. `seconds` is the time that it usually takes if nothing is
+/// Runs `work` and shows its progress. `seconds` is the time that it usually takes if nothing is
 /// cached.
-pub fn alive<T>(what: &str, seconds: u64, work: impl FnOnce() -> T) -> T {
+pub fn with_progress<T>(what: &str, seconds: u64, work: impl FnOnce() -> T) -> T {
     // On a terminal, the progress of cargo can replace the bar, so this line has the time too.
     progress(format!("{what}, up to about {seconds} s"));
     let _shown = Progress::show(what, seconds);
     work()
 }
 
-/// Shows that work goes on, until it is dropped.
+/// Shows progress until it is dropped.
 pub struct Progress(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Progress {
-    /// Begins with a bar or lines for work that usually takes `seconds`.
+    /// Starts a bar or periodic lines for work that usually takes `seconds`.
     pub fn show(what: &str, seconds: u64) -> Self {
         let what = what.to_owned();
-        let (working, ended) = mpsc::channel::<()>();
+        let (working, finished) = mpsc::channel::<()>();
         let shows = thread::spawn(move || {
-            let begun = Instant::now();
+            let start = Instant::now();
             // Other lines would continue a bar if they reach the terminal through a pipe.
             let has_bar = stderr().is_terminal() && stdout().is_terminal();
             let interval = if has_bar { BAR_INTERVAL } else { LINE_INTERVAL };
             let mut last_line = None;
-            while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                let elapsed = begun.elapsed().as_secs();
+            while finished.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                let elapsed = start.elapsed().as_secs();
                 if !has_bar {
                     progress(line(&what, elapsed, seconds));
                     continue;
@@ -78,7 +78,7 @@ impl Drop for Progress {
     }
 }
 
-/// Keeps bars off the last line of the terminal while the guard lives, because another program,
+/// Keeps bars off the last line of the terminal while the guard lives, because another binary,
 /// such as cargo, draws there.
 pub fn leave_last_line() -> MutexGuard<'static, ()> {
     LAST_LINE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_full_when_the_usual_time_is_over_and_its_seconds_go_on() {
+    fn a_bar_is_full_after_the_usual_time_and_keeps_counting() {
         for (elapsed, expected) in [
             (0, "[                    ] adding: 0/60 s"),
             (30, "[==========          ] adding: 30/60 s"),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_goes_on_and_how_long_it_usually_takes() {
+    fn a_line_names_the_work_and_its_usual_duration() {
         assert_eq!(line("adding", 8, 60), "adding: 8 of about 60 s");
     }
 
@@ -129,6 +129,6 @@ mod tests {
 
     #[test]
     fn work_returns_its_result() {
-        assert_eq!(alive("adding", 1, || 1 + 1), 2);
+        assert_eq!(with_progress("adding", 1, || 1 + 1), 2);
     }
 }

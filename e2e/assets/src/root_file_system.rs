@@ -45,7 +45,7 @@ pub const BUILD_TOOLS: &[&str] = &[
 /// Debian packages of a web server, a proxy and an HTTP client.
 pub const WEB_TOOLS: &[&str] = &["nginx-light", "tinyproxy-bin", "curl", "ca-certificates"];
 
-/// Seconds that [`build`] takes on two cores, while Go builds programs.
+/// Seconds that [`build`] takes on two cores, while Go builds binaries.
 const BUILD_SECONDS: u64 = 100;
 
 /// Documentation is a third of all files, and nobody reads it in a test.
@@ -56,38 +56,43 @@ const OPTIONS: [&str; 4] = [
     "--dpkgopt=path-exclude=/usr/share/locale/*",
 ];
 
-/// Returns the folder with the root file system of nodes, which takes about a minute to build the
-/// first time. Nodes use it read-only, as the lower part of an overlay.
-pub fn folder(cache: &Path) -> anyhow::Result<PathBuf> {
-    let what = "making the root file system of nodes";
+/// Returns the directory with the root file system of nodes, which takes about a minute to build
+/// the first time. Nodes use it read-only, as the lower part of an overlay.
+pub fn directory(cache: &Path) -> anyhow::Result<PathBuf> {
+    let what = "building the root file system of nodes";
     cached(cache, &NODE_PACKAGES, "directory", what)
 }
 
 /// Returns an archive of a Debian with these packages, which takes about a minute to build the
 /// first time. Needs root and mmdebstrap.
 pub fn with_packages(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
-    cached(cache, packages, "tar", "making an image of Debian packages")
+    cached(
+        cache,
+        packages,
+        "tar",
+        "building an image of Debian packages",
+    )
 }
 
 fn cached(cache: &Path, packages: &[&str], format: &str, what: &str) -> anyhow::Result<PathBuf> {
     let packages = packages.join(",");
     let recipe = format!("{RELEASE} {format} {packages} {}", OPTIONS.join(" "));
     let key = format!("{:x}", Sha256::digest(recipe));
-    let made = cache.join(format!("debian-{format}-{}", &key[..16]));
-    if made.exists() {
-        return Ok(made);
+    let built = cache.join(format!("debian-{format}-{}", &key[..16]));
+    if built.exists() {
+        return Ok(built);
     }
-    fs::create_dir_all(cache).with_context(|| format!("failed to make {}", cache.display()))?;
-    let lock = made.with_extension("lock");
+    fs::create_dir_all(cache).with_context(|| format!("failed to create {}", cache.display()))?;
+    let lock = built.with_extension("lock");
     let _lock = crate::build::lock(&lock, "a small Debian", BUILD_SECONDS)?;
-    if made.exists() {
-        return Ok(made);
+    if built.exists() {
+        return Ok(built);
     }
-    let building = made.with_extension("building");
-    crate::alive(what, BUILD_SECONDS, || build(&building, format, &packages))?;
-    fs::rename(building, &made)
-        .with_context(|| format!("failed to put {} in place", made.display()))?;
-    Ok(made)
+    let building = built.with_extension("building");
+    crate::with_progress(what, BUILD_SECONDS, || build(&building, format, &packages))?;
+    fs::rename(building, &built)
+        .with_context(|| format!("failed to put {} in place", built.display()))?;
+    Ok(built)
 }
 
 fn build(target: &Path, format: &str, packages: &str) -> anyhow::Result<()> {
@@ -145,7 +150,7 @@ pub fn archive(root: &Path) -> anyhow::Result<PathBuf> {
     Ok(archive)
 }
 
-/// Returns the statically linked busybox inside the root file system, from which images are made.
+/// Returns the statically linked busybox inside the root file system, from which images are built.
 pub fn busybox(root: &Path) -> PathBuf {
     root.join("usr/bin/busybox")
 }

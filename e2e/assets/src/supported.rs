@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::{apt_install, control_groups, installed_program, progress};
+use crate::{apt_install, control_groups, installed_binary, progress};
 
 /// The reason why this machine cannot run real nodes, with a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -11,17 +11,17 @@ pub enum Reason {
     /// The user is not root.
     #[error("real nodes need root: run as root, or use simulated nodes")]
     NotRoot,
-    /// A program is not installed.
-    #[error("real nodes need the program {program}: install Debian's package {package}")]
-    MissingProgram {
-        /// Name of the program.
-        program: &'static str,
+    /// A binary is not installed.
+    #[error("real nodes need the binary {binary}: install Debian's package {package}")]
+    MissingBinary {
+        /// Name of the binary.
+        binary: &'static str,
         /// Package that has it.
         package: &'static str,
     },
     /// The user is root, but in a container that cannot create namespaces, mounts or an overlay.
     #[error(
-        "real nodes need namespaces of their own with an overlay file system, and this machine refused: {0}"
+        "real nodes need namespaces of their own with an overlay file system, and this machine denied them: {0}"
     )]
     Namespaces(String),
     /// There is no control group hierarchy, or it is read-only.
@@ -29,8 +29,8 @@ pub enum Reason {
     ControlGroups,
 }
 
-/// The programs that nodes need, and the Debian packages that contain them.
-const PROGRAMS: [(&str, &str); 6] = [
+/// The binaries that nodes need, and the Debian packages that contain them.
+const BINARIES: [(&str, &str); 6] = [
     ("ip", "iproute2"),
     ("mmdebstrap", "mmdebstrap"),
     ("mount", "mount"),
@@ -39,7 +39,7 @@ const PROGRAMS: [(&str, &str); 6] = [
     ("unshare", "util-linux"),
 ];
 
-/// The Debian packages with these programs, and the keys of Debian, which Ubuntu lacks.
+/// The Debian packages with these binaries, and the keys of Debian, which Ubuntu lacks.
 const PACKAGES: [&str; 6] = [
     "debian-archive-keyring",
     "gpg",
@@ -49,7 +49,7 @@ const PACKAGES: [&str; 6] = [
     "util-linux",
 ];
 
-/// The steps that each node takes at its start, tried once in a temporary folder.
+/// The steps that each node takes at its start, tried once in a temporary directory.
 const DRY_RUN: &str = "set -e; cd \"$1\"; mkdir lower upper work root
 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work node root
 mkdir root/old-root; cd root; pivot_root . old-root";
@@ -66,7 +66,7 @@ pub fn real_nodes_possible() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Raises the kernel's limit until the machine restarts. Without this, kubelets would end at their
+/// Raises the kernel's limit until the machine restarts. Without this, kubelets would exit at their
 /// start, because a node takes about ten instances, and the usual limit of a user is 128.
 fn raise_inotify_limit() {
     const FILE: &str = "/proc/sys/fs/inotify/max_user_instances";
@@ -90,9 +90,9 @@ pub fn supported() -> Result<(), Reason> {
     if !is_root() {
         return Err(Reason::NotRoot);
     }
-    for (program, package) in PROGRAMS {
-        if installed_program(program).is_none() {
-            return Err(Reason::MissingProgram { program, package });
+    for (binary, package) in BINARIES {
+        if installed_binary(binary).is_none() {
+            return Err(Reason::MissingBinary { binary, package });
         }
     }
     let groups = control_groups::hierarchies();
@@ -107,7 +107,7 @@ pub fn supported() -> Result<(), Reason> {
 }
 
 fn dry_run() -> Result<(), String> {
-    let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let output = Command::new("unshare")
         .args([
             "--mount",
@@ -121,7 +121,7 @@ fn dry_run() -> Result<(), String> {
             "private",
         ])
         .args(["sh", "-c", DRY_RUN, "dry-run"])
-        .arg(folder.path())
+        .arg(directory.path())
         .stdin(Stdio::null())
         .output()
         .map_err(|error| error.to_string())?;

@@ -1,14 +1,14 @@
-//! The table of programs: where each one comes from, in which version. Not in it are Prometheus and
+//! The table of binaries: where each one comes from, in which version. Not in it are Prometheus and
 //! libfaketime (`debian.rs`), and cargo-deny, which only `cargo xtask deny` needs.
 
-/// The version of Kubernetes that clusters run if no other one is asked for. conda-forge has it
+/// The version of Kubernetes that clusters run by default. conda-forge has it
 /// built, and the images in the examples suit it.
 pub const KUBERNETES_VERSION: &str = "v1.34.3";
 /// The version of Kubernetes that the module in `e2e/tools` pins. One cluster of the tests runs it,
 /// with containerd 2, because new images of Kairos contain such versions. Go builds them.
 pub const NEWEST_KUBERNETES: &str = "v1.36.3";
 
-/// A program of the test cluster.
+/// A binary of the test cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Tool {
     /// The API server's database.
@@ -29,7 +29,7 @@ pub enum Tool {
     Kwok,
     /// The container runtime of real nodes.
     Containerd,
-    /// The program that containerd starts for each Pod.
+    /// The binary that containerd starts for each Pod.
     ContainerdShim,
     /// The command-line client of containerd. Only nodes with the disk of a Kairos system need it.
     Ctr,
@@ -43,14 +43,14 @@ pub enum Tool {
     Actionlint,
 }
 
-/// The programs of a control plane.
+/// The binaries of a control plane.
 pub const CONTROL_PLANE: [Tool; 4] = [
     Tool::Etcd,
     Tool::KubeApiServer,
     Tool::KubeControllerManager,
     Tool::KubeScheduler,
 ];
-/// The programs of a real node.
+/// The binaries of a real node.
 pub const NODE: [Tool; 4] = [
     Tool::Containerd,
     Tool::ContainerdShim,
@@ -58,7 +58,7 @@ pub const NODE: [Tool; 4] = [
     Tool::KubeProxy,
 ];
 
-/// The programs that only tests need.
+/// The binaries that only tests need.
 pub const OTHERS: [Tool; 5] = [
     Tool::Kwok,
     Tool::Kubectl,
@@ -67,7 +67,7 @@ pub const OTHERS: [Tool; 5] = [
     Tool::CoreDns,
 ];
 
-/// A package that has a program built.
+/// A package that has a binary built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Package {
     /// A package of conda-forge, and its version.
@@ -77,29 +77,29 @@ pub(super) enum Package {
     Debian(&'static str, &'static str),
 }
 
-/// The package of Go from which a program is built.
+/// The package of Go from which a binary is built.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GoPackage {
-    /// Folder below `e2e/tools` with the `go.mod` that pins the version.
+    /// Directory below `e2e/tools` with the `go.mod` that pins the version.
     pub(super) module: &'static str,
     pub(super) path: &'static str,
     /// Seconds that the first build takes on two cores, while cargo compiles.
     pub(super) seconds: u64,
 }
 
-/// Where a program comes from.
+/// Where a binary comes from.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Source {
-    /// File name of the program.
-    pub(super) program: &'static str,
+    /// File name of the binary.
+    pub(super) binary: &'static str,
     /// The package to take, if there is one.
     pub(super) package: Option<Package>,
-    /// How to build the program where conda is missing, or in another version.
+    /// How to build the binary where conda is missing, or in another version.
     pub(super) go: Option<GoPackage>,
 }
 
 impl Tool {
-    /// The table of programs.
+    /// The table of binaries.
     pub(super) const fn source(self) -> Source {
         match self {
             Self::Etcd => debian("etcd", "etcd-server", "trixie"),
@@ -177,32 +177,32 @@ impl Tool {
 }
 
 const fn kubernetes(
-    program: &'static str,
+    binary: &'static str,
     package: &'static str,
     path: &'static str,
     seconds: u64,
 ) -> Source {
-    conda(program, package, KUBERNETES_VERSION).or_go("kubernetes", path, seconds)
+    conda(binary, package, KUBERNETES_VERSION).or_go("kubernetes", path, seconds)
 }
 
-const fn conda(program: &'static str, package: &'static str, version: &'static str) -> Source {
+const fn conda(binary: &'static str, package: &'static str, version: &'static str) -> Source {
     Source {
         package: Some(Package::Conda(package, version)),
-        ..nowhere(program)
+        ..nowhere(binary)
     }
 }
 
-const fn debian(program: &'static str, package: &'static str, release: &'static str) -> Source {
+const fn debian(binary: &'static str, package: &'static str, release: &'static str) -> Source {
     Source {
         package: Some(Package::Debian(package, release)),
-        ..nowhere(program)
+        ..nowhere(binary)
     }
 }
 
-/// Returns the source of a program that nobody has built.
-const fn nowhere(program: &'static str) -> Source {
+/// Returns the source of a binary for which no package exists.
+const fn nowhere(binary: &'static str) -> Source {
     Source {
-        program,
+        binary,
         package: None,
         go: None,
     }

@@ -1,5 +1,5 @@
-//! A virtual machine that boots Kairos: firmware, GRUB, kernel and systemd are real. It runs either a
-//! plain kubelet that joins the test cluster, or k3s as a cluster of its own.
+//! A virtual machine that boots Kairos: firmware, GRUB, kernel and systemd are real. It runs either
+//! a plain kubelet that joins the test cluster, or k3s as a cluster of its own.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -164,13 +164,13 @@ pub struct System {
 }
 
 impl System {
-    /// Makes a Kairos system of this version from Debian packages, in a new folder (blocking). Needs
-    /// root.
+    /// Makes a Kairos system of this version from Debian packages, in a new folder (blocking).
+    /// Needs root.
     pub fn make(folder: &Path, version: &str, distribution: Distribution) -> anyhow::Result<Self> {
-        let init = assets::kairos_program("kairos-init")?
+        let init = assets::kairos_binary("kairos-init")?
             .context("failed to make a Kairos system: supply kairos-init with --kairos-tools")?;
         assets::apt_install(&PACKAGES)?;
-        let debian = root_file_system::with_packages(&assets::cache_folder()?, SYSTEM_PACKAGES)?;
+        let debian = root_file_system::with_packages(&assets::cache_directory()?, SYSTEM_PACKAGES)?;
         let scripts = folder.join("scripts");
         let root = folder.join(version);
         let write = || -> std::io::Result<()> {
@@ -247,8 +247,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Installs the system on a new disk below `folder`, starts the machine, and waits until its node
-    /// is Ready. Its console is logged to `LOG.log`.
+    /// Installs the system on a new disk below `folder`, starts the machine, and waits until its
+    /// node is Ready. Its console is logged to `LOG.log`.
     pub async fn start(
         control_plane: &ControlPlane<'_>,
         folder: &Path,
@@ -337,7 +337,8 @@ impl Machine {
         &self.kubeconfig
     }
 
-    /// Returns the file with the output of the serial console. It stays after the end of the cluster.
+    /// Returns the file with the output of the serial console. It stays after the end of the
+    /// cluster.
     pub fn console(&self) -> &Path {
         &self.console
     }
@@ -392,8 +393,8 @@ impl Machine {
         Ok(text)
     }
 
-    /// Disconnects the network card. The machine still reaches the API server and the registry, as a
-    /// control-plane node does.
+    /// Disconnects the network card. The machine still reaches the API server and the registry, as
+    /// a control-plane node does.
     pub async fn unplug(&self) -> anyhow::Result<()> {
         self.cable.set(false).await
     }

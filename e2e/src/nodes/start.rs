@@ -163,7 +163,7 @@ impl Parts {
             .chain(has_disk.then_some(Tool::Ctr))
             .map(|tool| assets::tool_for(tool, kubernetes))
             .collect::<anyhow::Result<_>>()?;
-        let root = root_file_system::folder(&assets::cache_folder()?)?;
+        let root = root_file_system::directory(&assets::cache_directory()?)?;
         Ok(Self { root, programs })
     }
 }

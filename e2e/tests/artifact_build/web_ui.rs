@@ -33,7 +33,7 @@ struct WebUi<'a> {
 }
 
 pub(crate) async fn the_web_ui_builds_receives_and_cancels(cluster: &Cluster, site: &Site) {
-    let found = tokio::task::spawn_blocking(|| assets::kairos_program("auroraboot"));
+    let found = tokio::task::spawn_blocking(|| assets::kairos_binary("auroraboot"));
     let Some(program) = found.await.unwrap().unwrap() else {
         println!("the web UI is not tested: supply auroraboot with --kairos-tools");
         return;

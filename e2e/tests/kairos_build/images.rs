@@ -66,7 +66,7 @@ const CONVERSION: [&str; 3] = [
 /// Stores all images but [`KAIROS`]. Returns the folder in the cache for that image, which is
 /// another one after a change of the conversion.
 pub(crate) fn put(store: &Store) -> PathBuf {
-    let cache = assets::cache_folder().unwrap();
+    let cache = assets::cache_directory().unwrap();
     let debian = images::debian(&cache, &["apt"]).unwrap();
     store.put(DEBIAN, debian).unwrap();
     let worker = operator::binary("artifact-worker").unwrap();
@@ -89,7 +89,7 @@ pub(crate) fn put(store: &Store) -> PathBuf {
 /// Adds the programs in the folder to the image with tools. Returns what identifies kairos-init.
 fn put_programs(store: &Store, tools: Image) -> String {
     let program = |name: &str| {
-        let found = assets::kairos_program(name).unwrap();
+        let found = assets::kairos_binary(name).unwrap();
         found.unwrap_or_else(|| panic!("the directory of --kairos-tools has no {name}"))
     };
     let mut all = tools

@@ -6,13 +6,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use e2e::assets::kairos_program;
+use e2e::assets::kairos_binary;
 use serde_json::{Value, json};
 
 const TABLE: &str = include_str!("../../../crates/artifact-controller/tests/data/tool-flags.yaml");
 
 pub(crate) fn program(name: &str) -> PathBuf {
-    let found = kairos_program(name).unwrap();
+    let found = kairos_binary(name).unwrap();
     found.unwrap_or_else(|| {
         panic!("this test needs the real {name}: run `cargo xtask test --kairos-tools DIRECTORY`")
     })

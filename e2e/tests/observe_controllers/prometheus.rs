@@ -1,6 +1,6 @@
 //! A Prometheus that collects the controllers' metrics every second and evaluates our alerts.
 
-use e2e::assets::debian_program;
+use e2e::assets::debian_binary;
 use e2e::guard::{Process, ProcessHandle};
 use e2e::port::Port;
 use e2e::wait::{TIMEOUT, eventually};
@@ -40,7 +40,7 @@ impl Prometheus {
         // Prometheus does not report which port it got for port 0.
         let port = Port::reserve().unwrap();
         let address = port.address.to_string();
-        let program = debian_program("prometheus", "prometheus").unwrap();
+        let program = debian_binary("prometheus", "prometheus").unwrap();
         let argv = [
             program.display().to_string(),
             format!("--config.file={}", file.display()),

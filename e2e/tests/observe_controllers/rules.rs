@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::assets::debian_program;
+use e2e::assets::debian_binary;
 
 use crate::listed::check_series;
 
@@ -11,7 +11,7 @@ use crate::listed::check_series;
 const NAMES: [&str; 4] = ["nodeop", "upgrade", "artifact", "labeller"];
 
 fn promtool(arguments: &[&str], files: impl Iterator<Item = PathBuf>) {
-    let program = debian_program("prometheus", "promtool").unwrap();
+    let program = debian_binary("prometheus", "promtool").unwrap();
     let output = Command::new(program)
         .args(arguments)
         .args(files)

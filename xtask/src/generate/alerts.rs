@@ -42,12 +42,16 @@ fn rules(text: &str) -> Vec<Rule> {
 fn every_alert_says_what_it_means_and_has_a_section_in_its_runbook() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for rule in ALERTS.into_iter().flat_map(rules) {
-        let said = |key: &str| {
+        let has_annotation = |key: &str| {
             rule.annotations
                 .get(key)
                 .is_some_and(|text| text.len() > 10)
         };
-        assert!(said("summary") && said("description"), "{}", rule.alert);
+        assert!(
+            has_annotation("summary") && has_annotation("description"),
+            "{}",
+            rule.alert
+        );
         assert!(
             ["warning", "critical"].contains(&&*rule.labels["severity"]),
             "{}",

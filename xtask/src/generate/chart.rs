@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Generated, printed_by, values};
 use crate::workspace::Workspace;
 
-/// The chart's copies of the CRDs. They are not in Helm's own folder `crds`, because Helm never
+/// The chart's copies of the CRDs. They are not in Helm's own directory `crds`, because Helm never
 /// upgrades the files there.
 pub(super) const CRDS: &str = "charts/kairos-operator/files/crds";
 /// Annotation that keeps an object when the chart is uninstalled.
@@ -19,20 +19,20 @@ const README: &str = include_str!("chart-readme.md");
 /// The line of the README template that the table of values replaces.
 const TABLE: &str = "VALUES\n";
 
-/// Returns a definition for the chart. It is kept when the chart is uninstalled, because deleting
+/// Returns a CRD for the chart. It is kept when the chart is uninstalled, because deleting
 /// it would delete all objects of its kind.
 pub(super) fn crd(definition: &Value) -> anyhow::Result<Value> {
     let mut definition = definition.clone();
     let metadata = definition
         .get_mut("metadata")
         .and_then(Value::as_object_mut)
-        .context("a custom resource definition has no metadata")?;
+        .context("a CRD has no metadata")?;
     let annotations = metadata
         .entry("annotations")
         .or_insert_with(|| Value::Object(serde_json::Map::new()));
     annotations
         .as_object_mut()
-        .context("the annotations of a custom resource definition are not a map")?
+        .context("the annotations of a CRD are not a map")?
         .insert(KEEP.to_owned(), Value::from("keep"));
     Ok(definition)
 }

@@ -1,4 +1,4 @@
-//! Generates the reference pages from the schemas of the custom resource definitions. They contain
+//! Generates the reference pages from the schemas of the CRDs. They contain
 //! the texts of `kubectl explain`, with defaults and rules.
 
 use std::fmt::Write as _;
@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use anyhow::Context as _;
 use serde_json::{Map, Value};
 
-/// Returns the page of a definition.
+/// Returns the page of a CRD.
 pub(super) fn page(crd: &Value) -> anyhow::Result<String> {
     let version = &crd["spec"]["versions"][0];
     let kind = text(&crd["spec"]["names"]["kind"]);
@@ -78,7 +78,7 @@ fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
         };
         let mut sentences = limits(field);
         sentences.extend(rules(field));
-        let said = if sentences.is_empty() {
+        let description_text = if sentences.is_empty() {
             "-".to_owned()
         } else {
             sentences.join("; ")
@@ -87,7 +87,7 @@ fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
             page,
             "| `{name}` | {kind} | {} | {} | {} |",
             cell(&default),
-            cell(&said),
+            cell(&description_text),
             cell(text(&field["description"]))
         )?;
         if let Some(inner) = inner {

@@ -47,7 +47,7 @@ pub(super) fn table(yaml: &str) -> anyhow::Result<String> {
         let has_parts = default.as_object().is_some_and(|map| !map.is_empty());
         ensure!(
             !key.description.is_empty() || (has_parts && !is_section),
-            "the value {name} has no comment: say above it what it does"
+            "the value {name} has no comment: describe it in a comment above"
         );
         if key.description.is_empty() {
             continue;

@@ -12,7 +12,7 @@ pub(super) struct Contents {
     pub(super) name: String,
     /// The binaries of the package. The first has the name of the package, and a container starts
     /// it.
-    pub(super) programs: Vec<String>,
+    pub(super) binaries: Vec<String>,
     pub(super) version: String,
     pub(super) description: String,
     pub(super) license: String,
@@ -35,14 +35,14 @@ pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
 }
 
 fn contents(package: &Package) -> Option<Contents> {
-    let mut programs: Vec<String> = package.binaries().map(str::to_owned).collect();
-    if !programs.contains(&package.name) {
+    let mut binaries: Vec<String> = package.binaries().map(str::to_owned).collect();
+    if !binaries.contains(&package.name) {
         return None;
     }
-    programs.sort_by_key(|program| (*program != package.name, program.clone()));
+    binaries.sort_by_key(|binary| (*binary != package.name, binary.clone()));
     Some(Contents {
         name: package.name.clone(),
-        programs,
+        binaries,
         version: package.version.clone(),
         description: package.description.clone().unwrap_or_default(),
         license: package.license.clone().unwrap_or_default(),
@@ -87,7 +87,7 @@ mod tests {
         let workspace = Workspace::load().unwrap();
         let images: Vec<(String, Vec<String>)> = of(&workspace)
             .into_iter()
-            .map(|contents| (contents.name, contents.programs))
+            .map(|contents| (contents.name, contents.binaries))
             .collect();
         let expected = [
             (
@@ -101,9 +101,9 @@ mod tests {
             ("nodeop-controller", vec!["nodeop-controller", "node-agent"]),
             ("upgrade-controller", vec!["upgrade-controller"]),
         ]
-        .map(|(name, programs)| {
-            let programs = programs.into_iter().map(str::to_owned).collect();
-            (name.to_owned(), programs)
+        .map(|(name, binaries)| {
+            let binaries = binaries.into_iter().map(str::to_owned).collect();
+            (name.to_owned(), binaries)
         });
         assert_eq!(images, expected);
     }

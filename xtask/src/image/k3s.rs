@@ -14,20 +14,20 @@ use super::contents;
 use crate::workspace::Workspace;
 
 pub(super) const FILE: &str = "kairos-operator-k3s.tar";
-/// k3s imports all images in this folder, at once and at each start.
+/// k3s imports all images in this directory, at once and at each start.
 const IMAGES: &str = "agent/images";
-/// k3s applies the files in this folder, at once and at each start.
+/// k3s applies the files in this directory, at once and at each start.
 const MANIFEST: &str = "server/manifests/kairos-operator.yaml";
 /// The files for `kubectl apply -k`, which the manifest consists of.
 const COMPONENTS: &str = "deploy";
 
-/// Writes the file into a folder. `archives` are the images by the names of their controllers, and
-/// `registry` is the prefix of the image names.
+/// Writes the file into a directory. `archives` are the images by the names of their controllers,
+/// and `registry` is the prefix of the image names.
 pub(crate) fn write(
     workspace: &Workspace,
     archives: impl IntoIterator<Item = (impl AsRef<str>, PathBuf)>,
     registry: &str,
-    folder: &Path,
+    directory: &Path,
 ) -> anyhow::Result<()> {
     let mut files = Vec::new();
     for (name, path) in archives {
@@ -37,14 +37,14 @@ pub(crate) fn write(
     }
     let manifest = manifest(workspace, registry)?;
     files.push((MANIFEST.to_owned(), manifest.into_bytes()));
-    let path = folder.join(FILE);
+    let path = directory.join(FILE);
     pack(&files, &path).with_context(|| format!("failed to write {}", path.display()))
 }
 
 fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let mut archive = Builder::new(File::create(path)?);
-    // Without folders, because those of a running k3s keep their modes.
+    // Without directories, because those of a running k3s keep their modes.
     for (name, content) in files {
         let mut header = Header::new_gnu();
         header.set_mode(0o600);
@@ -60,15 +60,15 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
 fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
     let images = contents::names(workspace);
     let controllers = images.iter().map(|(name, _)| &**name);
-    let folders: Vec<String> = ["default", "crds"]
+    let directories: Vec<String> = ["default", "crds"]
         .into_iter()
         .chain(controllers)
-        .map(|folder| format!("{COMPONENTS}/{folder}/"))
+        .map(|directory| format!("{COMPONENTS}/{directory}/"))
         .collect();
     let files = workspace.files()?;
     let mut documents = Vec::new();
-    for folder in &folders {
-        let own = files.iter().filter(|path| path.starts_with(folder));
+    for directory in &directories {
+        let own = files.iter().filter(|path| path.starts_with(directory));
         for path in own.filter(|path| !path.ends_with("/kustomization.yaml")) {
             let text = fs::read_to_string(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))?;
@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn the_files_have_a_time_by_which_k3s_notices_a_new_version() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
         pack(&[(MANIFEST.to_owned(), b"a: 1".to_vec())], &path).unwrap();
         let written = fs::metadata(&path).unwrap().modified().unwrap();
         let written = written.duration_since(UNIX_EPOCH).unwrap().as_secs();

@@ -1,9 +1,9 @@
-//! `cargo xtask image`: makes the image of each controller as an OCI archive, without a container
+//! `cargo xtask image`: builds the image of each controller as an OCI archive, without a container
 //! engine. The same source gives the same bytes, without paths of the machine, times and owners.
 
+mod binaries;
 mod contents;
 mod k3s;
-mod programs;
 mod push;
 mod sbom;
 
@@ -21,16 +21,16 @@ use crate::{
     workspace::{PLUGIN, Workspace},
 };
 
+pub(crate) use binaries::{debug as static_binary, release as released_binaries};
 use contents::Contents;
 pub(crate) use contents::names;
 pub(crate) use k3s::write as write_k3s_bundle;
-pub(crate) use programs::{debug as static_program, release as released_programs};
 
 /// Maximum size of a compressed image in bytes, because a node must pull the image before a
 /// controller can start there.
 const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 
-/// Make the images of the controllers as OCI archives, and the kubectl plugin, each with a bill of
+/// Build the images of the controllers as OCI archives, and the kubectl plugin, each with a bill of
 /// materials (CycloneDX).
 ///
 /// They are for the architecture of this machine. `docker load`, `podman load`,
@@ -38,8 +38,8 @@ const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 /// The command fails if an image is larger than 10 MB.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The folder for the archives (default: target/images).
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory for the archives (default: target/images).
+    #[arg(long, value_name = "DIRECTORY")]
     output: Option<PathBuf>,
     /// Prefix of each image name, for example registry.example.com/team.
     #[arg(
@@ -68,7 +68,7 @@ impl Arguments {
     }
 }
 
-/// Parses the prefix of image names. Makes it lower case, because registries refuse capitals and
+/// Parses the prefix of image names. Makes it lower case, because registries reject capitals and
 /// the name of a GitHub owner can have them.
 #[expect(
     clippy::unnecessary_wraps,
@@ -79,7 +79,7 @@ pub(crate) fn registry(text: &str) -> anyhow::Result<String> {
 }
 
 /// A finished image.
-struct Made {
+struct BuiltImage {
     /// The full reference, `REGISTRY/NAME:TAG`.
     name: String,
     archive: PathBuf,
@@ -87,21 +87,21 @@ struct Made {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let folder = arguments
+    let directory = arguments
         .output
         .clone()
         .unwrap_or_else(|| workspace.target_directory.join("images"));
     if arguments.push.is_some() {
         push::check_requirements()?;
     }
-    let made = make(workspace, &folder, arguments)?;
+    let built = build(workspace, &directory, arguments)?;
     if arguments.k3s {
-        let archives = archives(workspace, &folder);
-        k3s::write(workspace, archives, arguments.prefix(), &folder)?;
+        let archives = archives(workspace, &directory);
+        k3s::write(workspace, archives, arguments.prefix(), &directory)?;
     }
-    println!("{}", table(&made));
-    println!("in {}", folder.display());
-    let too_large = too_large(&made);
+    println!("{}", table(&built));
+    println!("in {}", directory.display());
+    let too_large = too_large(&built);
     if !too_large.is_empty() {
         println!(
             "error: {} over {} MB compressed; `cargo tree` shows what was added",
@@ -111,7 +111,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         return Ok(ExitCode::FAILURE);
     }
     if let Some(registry) = &arguments.push {
-        for image in &made {
+        for image in &built {
             push::push(&image.archive, &image.name)?;
         }
         println!("pushed; install the chart with --set image.registry={registry}");
@@ -119,11 +119,11 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes the images for a release on this machine, and returns their folder.
+/// Builds the images for a release on this machine, and returns their directory.
 pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Result<PathBuf> {
-    let folder = workspace.target_directory.join("images");
+    let directory = workspace.target_directory.join("images");
     let arguments = Arguments {
-        output: Some(folder.clone()),
+        output: Some(directory.clone()),
         registry: registry.to_owned(),
         push: None,
         k3s: false,
@@ -134,37 +134,47 @@ pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Resu
         code == ExitCode::SUCCESS,
         "an image is too large, see above"
     );
-    Ok(folder)
+    Ok(directory)
 }
 
-/// Makes the images and the bundle that installs them on k3s, and returns the bundle's path.
+/// Builds the images and the bundle that installs them on k3s, and returns the bundle's path.
 pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     let registry = "localhost";
-    let folder = for_release(workspace, registry)?;
-    write_k3s_bundle(workspace, archives(workspace, &folder), registry, &folder)?;
-    Ok(folder.join(k3s::FILE))
+    let directory = for_release(workspace, registry)?;
+    write_k3s_bundle(
+        workspace,
+        archives(workspace, &directory),
+        registry,
+        &directory,
+    )?;
+    Ok(directory.join(k3s::FILE))
 }
 
-/// Returns the bill of materials of a package's programs. `target` is a name of Rust.
+/// Returns the bill of materials of a package's binaries. `target` is a name of Rust.
 pub(crate) fn bill(workspace: &Workspace, package: &str, target: &str) -> anyhow::Result<String> {
     sbom::Bills::load(workspace, target)?.of(package)
 }
 
-/// Returns the name and the archive of each image in a folder that [`run`] has filled.
-pub(crate) fn archives(workspace: &Workspace, folder: &Path) -> Vec<(String, PathBuf)> {
+/// Returns the name and the archive of each image in a directory that [`run`] has filled.
+pub(crate) fn archives(workspace: &Workspace, directory: &Path) -> Vec<(String, PathBuf)> {
     let named = names(workspace).into_iter();
     named
-        .map(|(name, _)| (name.clone(), folder.join(format!("{name}.tar"))))
+        .map(|(name, _)| (name.clone(), directory.join(format!("{name}.tar"))))
         .collect()
 }
 
-fn make(workspace: &Workspace, folder: &Path, arguments: &Arguments) -> anyhow::Result<Vec<Made>> {
+fn build(
+    workspace: &Workspace,
+    directory: &Path,
+    arguments: &Arguments,
+) -> anyhow::Result<Vec<BuiltImage>> {
     let images = contents::of(workspace);
     let names = images.iter().map(|image| &*image.name).chain([PLUGIN]);
     let packages = names.flat_map(|package| ["--package", package]);
-    let binaries = programs::release(workspace, ["--bins"].into_iter().chain(packages))?;
-    fs::create_dir_all(folder).with_context(|| format!("failed to make {}", folder.display()))?;
-    let bills = sbom::Bills::load(workspace, &programs::target())?;
+    let binaries = binaries::release(workspace, ["--bins"].into_iter().chain(packages))?;
+    fs::create_dir_all(directory)
+        .with_context(|| format!("failed to create {}", directory.display()))?;
+    let bills = sbom::Bills::load(workspace, &binaries::target())?;
     let revision = workspace.revision()?;
     let mut all = Vec::new();
     for contents in images {
@@ -180,51 +190,55 @@ fn make(workspace: &Workspace, folder: &Path, arguments: &Arguments) -> anyhow::
             contents.name,
             contents.version
         );
-        let path = folder.join(format!("{}.tar", contents.name));
+        let path = directory.join(format!("{}.tar", contents.name));
         archive::write(&blobs, &name, &path)?;
-        write_bill(&bills, &contents.name, folder)?;
-        all.push(Made {
+        write_bill(&bills, &contents.name, directory)?;
+        all.push(BuiltImage {
             name,
             archive: path,
             blobs,
         });
     }
-    if let Some(made) = all.first() {
-        let architecture = made.blobs.architecture()?;
-        plugin::pack(workspace, &binaries.join(PLUGIN), &architecture, folder)?;
-        write_bill(&bills, PLUGIN, folder)?;
+    if let Some(image) = all.first() {
+        let architecture = image.blobs.architecture()?;
+        plugin::pack(workspace, &binaries.join(PLUGIN), &architecture, directory)?;
+        write_bill(&bills, PLUGIN, directory)?;
     }
     Ok(all)
 }
 
-fn write_bill(bills: &sbom::Bills, name: &str, folder: &Path) -> anyhow::Result<()> {
-    let path = folder.join(format!("{name}.cdx.json"));
+fn write_bill(bills: &sbom::Bills, name: &str, directory: &Path) -> anyhow::Result<()> {
+    let path = directory.join(format!("{name}.cdx.json"));
     fs::write(&path, bills.of(name)?).with_context(|| format!("failed to write {}", path.display()))
 }
 
-/// Returns the image with these contents. `folder` has the programs.
-fn image(contents: &Contents, config: ImageConfig, folder: &Path) -> anyhow::Result<Blobs> {
+/// Returns the image with these contents. `directory` has the binaries.
+fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::Result<Blobs> {
     let paths: Vec<(&str, PathBuf)> = contents
-        .programs
+        .binaries
         .iter()
-        .map(|program| (&**program, folder.join(program)))
+        .map(|binary| (&**binary, directory.join(binary)))
         .collect();
-    let programs: Vec<(&str, &Path)> = paths.iter().map(|(name, path)| (*name, &**path)).collect();
-    Image::of_programs(config, &programs)?.finish()
+    let binaries: Vec<(&str, &Path)> = paths.iter().map(|(name, path)| (*name, &**path)).collect();
+    Image::of_programs(config, &binaries)?.finish()
 }
 
 /// Returns the names of the images that are too large.
-fn too_large(made: &[Made]) -> Vec<&str> {
-    let large = made
+fn too_large(built: &[BuiltImage]) -> Vec<&str> {
+    let large = built
         .iter()
-        .filter(|made| made.blobs.layer.len() > MAX_IMAGE_BYTES);
-    large.map(|made| &*made.name).collect()
+        .filter(|image| image.blobs.layer.len() > MAX_IMAGE_BYTES);
+    large.map(|image| &*image.name).collect()
 }
 
-fn table(made: &[Made]) -> String {
-    let width = made.iter().map(|made| made.name.len()).max().unwrap_or(0);
+fn table(built: &[BuiltImage]) -> String {
+    let width = built
+        .iter()
+        .map(|image| image.name.len())
+        .max()
+        .unwrap_or(0);
     let mut rows = vec![format!("{:width$}  {:>8}  DIGEST", "IMAGE", "SIZE")];
-    for Made { name, blobs, .. } in made {
+    for BuiltImage { name, blobs, .. } in built {
         let tenths = blobs.layer.len() / 100_000;
         let size = format!("{}.{} MB", tenths / 10, tenths % 10);
         rows.push(format!(
@@ -242,7 +256,7 @@ mod tests {
     fn contents() -> Contents {
         Contents {
             name: "carrot".into(),
-            programs: vec!["carrot".into(), "carrot-peeler".into()],
+            binaries: vec!["carrot".into(), "carrot-peeler".into()],
             version: "1.2.3".into(),
             description: "Grows".into(),
             license: "Apache-2.0".into(),
@@ -250,26 +264,26 @@ mod tests {
         }
     }
 
-    fn folder() -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
-        for program in contents().programs {
-            fs::write(folder.path().join(&program), program.repeat(1000)).unwrap();
+    fn directory() -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        for binary in contents().binaries {
+            fs::write(directory.path().join(&binary), binary.repeat(1000)).unwrap();
         }
-        folder
+        directory
     }
 
     #[test]
-    fn the_same_programs_make_the_same_archive() {
-        // Written at other times and in other folders.
+    fn the_same_binaries_make_the_same_archive() {
+        // Written at other times and in other directories.
         let make = || {
-            let folder = folder();
+            let directory = directory();
             let config = ImageConfig {
                 labels: contents().labels("abc", Some("https://example.com")),
                 compression: Compression::Gzip,
                 ..ImageConfig::default()
             };
-            let blobs = image(&contents(), config, folder.path()).unwrap();
-            let path = folder.path().join("carrot.tar");
+            let blobs = image(&contents(), config, directory.path()).unwrap();
+            let path = directory.path().join("carrot.tar");
             archive::write(&blobs, "localhost/carrot:1.2.3", &path).unwrap();
             fs::read(path).unwrap()
         };
@@ -278,18 +292,18 @@ mod tests {
 
     #[test]
     fn an_image_is_too_large_from_the_first_byte_over_the_limit() {
-        let folder = folder();
-        let made = [0, 1].map(|more| {
-            let mut blobs = image(&contents(), ImageConfig::default(), folder.path()).unwrap();
+        let directory = directory();
+        let built = [0, 1].map(|more| {
+            let mut blobs = image(&contents(), ImageConfig::default(), directory.path()).unwrap();
             blobs.layer.resize(MAX_IMAGE_BYTES + more, 0);
             let name = format!("{more} over");
-            Made {
+            BuiltImage {
                 name,
                 archive: PathBuf::new(),
                 blobs,
             }
         });
-        assert_eq!(too_large(&made), ["1 over"]);
+        assert_eq!(too_large(&built), ["1 over"]);
     }
 
     #[test]
@@ -306,15 +320,15 @@ mod tests {
 
     #[test]
     fn the_table_has_sizes_and_digests() {
-        let folder = folder();
-        let blobs = image(&contents(), ImageConfig::default(), folder.path()).unwrap();
+        let directory = directory();
+        let blobs = image(&contents(), ImageConfig::default(), directory.path()).unwrap();
         let digest = digest(&blobs.manifest);
-        let made = [Made {
+        let built = [BuiltImage {
             name: "localhost/carrot:1.2.3".into(),
             archive: PathBuf::new(),
             blobs,
         }];
-        let table = table(&made);
+        let table = table(&built);
         assert!(
             table.ends_with(&format!("localhost/carrot:1.2.3    0.0 MB  {digest}")),
             "{table}"

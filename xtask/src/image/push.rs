@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 const SKOPEO: &str = "skopeo";
 
-/// Fails if skopeo is missing, so that nobody learns it only after a release build.
+/// Fails if skopeo is missing, before the release build instead of after it.
 pub(super) fn check_requirements() -> anyhow::Result<()> {
     let version = Command::new(SKOPEO).arg("--version").output();
     version

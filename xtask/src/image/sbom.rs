@@ -1,4 +1,4 @@
-//! Writes the bill of materials of a program as CycloneDX 1.5 JSON. cargo-cyclonedx would write
+//! Writes the bill of materials of a binary as CycloneDX 1.5 JSON. cargo-cyclonedx would write
 //! paths of the machine, and leave out the standard library and the C library.
 
 use std::{
@@ -56,12 +56,12 @@ struct Kind {
 /// A library that cargo does not know: name, version and license.
 type Library = (&'static str, String, &'static str);
 
-/// The bills of materials of all programs for one target.
+/// The bills of materials of all binaries for one target.
 pub(super) struct Bills {
     packages: BTreeMap<String, Package>,
     /// The packages that each package links.
     links: BTreeMap<String, Vec<String>>,
-    /// The Rust standard library, and the C library if programs contain it.
+    /// The Rust standard library, and the C library if binaries contain it.
     libraries: Vec<Library>,
 }
 
@@ -84,7 +84,7 @@ impl Bills {
             .context("failed to read the answer of `cargo metadata`")?;
         let rust = first_number(Command::new("rustc").arg("--version"))?;
         let mut libraries = vec![("rust-std", rust, "Apache-2.0 OR MIT")];
-        // Programs for macOS use the C library of the system.
+        // Binaries for macOS use the C library of the system.
         if target.contains("linux") {
             let c = first_number(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
             libraries.push(("glibc", c, "LGPL-2.1-or-later"));
@@ -108,12 +108,12 @@ impl Bills {
         }
     }
 
-    /// Returns the bill of materials of a package's programs. It has no time and no random number, so
-    /// every run gives the same text.
+    /// Returns the bill of materials of a package's binaries. It has no time and no random number,
+    /// so every run gives the same text.
     pub(super) fn of(&self, name: &str) -> anyhow::Result<String> {
         let own = |package: &&Package| package.name == name && package.source.is_none();
         let Some(root) = self.packages.values().find(own) else {
-            bail!("failed to list what {name} is made of: `cargo metadata` knows no such package")
+            bail!("failed to list the components of {name}: `cargo metadata` has no such package")
         };
         let mut linked = BTreeSet::new();
         let mut waiting = vec![&root.id];
@@ -182,10 +182,10 @@ fn reference(package: &Package) -> String {
     format!("pkg:cargo/{}@{}", package.name, package.version)
 }
 
-/// Returns the first word of a program's output that begins with a digit.
+/// Returns the first word of a binary's output that begins with a digit.
 fn first_number(command: &mut Command) -> anyhow::Result<String> {
     let name = command.get_program().display().to_string();
-    let failed = || format!("failed to ask {name} for a version");
+    let failed = || format!("failed to read the version of {name}");
     let output = command.output().with_context(failed)?;
     let text = String::from_utf8(output.stdout).with_context(failed)?;
     text.split_whitespace()
@@ -196,10 +196,10 @@ fn first_number(command: &mut Command) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::programs::target;
+    use super::super::binaries::target;
     use super::*;
 
-    /// A program that links a library. The library is built with a tool and tested with another.
+    /// A binary that links a library. The library is built with a tool and tested with another.
     fn bills() -> Bills {
         let package = |name: &str, source: Option<&str>| json!({"id": name, "name": name, "version": "1.0.0", "license": "MIT/Apache-2.0", "repository": null, "source": source});
         let edge =

@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
     /// Only the Helm chart and kustomize, with an API server.
     #[arg(long)]
     chart: bool,
-    /// Only a build with the real programs of Kairos on a real node (root). Takes half an hour and
+    /// Only a build with the real binaries of Kairos on a real node (root). Takes half an hour and
     /// never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos: bool,
@@ -104,8 +104,8 @@ impl Arguments {
 
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
-        let mut environment = vec![workspace.programs_variable()];
-        // The programs of Kubernetes spend a fifth of their time on collecting garbage. With this,
+        let mut environment = vec![workspace.binaries_variable()];
+        // The binaries of Kubernetes spend a fifth of their time on collecting garbage. With this,
         // they use more memory, and a quarter of that time.
         environment.push(("GOGC", "400".to_owned()));
         // New random input is for the nightly run: a change must not fail by a fault of another
@@ -162,11 +162,11 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     if !only_unit {
         let get = || {
             if all {
-                go_on_without(get_assets(root.as_ref()));
+                report_and_continue(get_assets(root.as_ref()));
             }
             Ok(())
         };
-        let compiles = assets::meanwhile(get, || {
+        let compiles = assets::concurrently(get, || {
             if all {
                 report.checks.extend(lint(workspace)?);
             }
@@ -180,10 +180,10 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         }
     }
 
-    let requests = Requests::begin()?;
+    let requests = Requests::create()?;
     let mut plan = plan(workspace, arguments, &selected, root.as_ref())?;
     plan.environment.push(requests.variable());
-    report.tests = runner::side_by_side(workspace, &plan)?;
+    report.tests = runner::run_files(workspace, &plan)?;
     let all_passed = all && root.is_some() && report.tests.iter().all(Row::is_good);
     report.checks.extend(requests.row(workspace, all_passed)?);
     report.not_run.extend(plan.skipped.iter().map(|opt_in| {
@@ -230,7 +230,7 @@ fn get_assets(root: Option<&Root>) -> anyhow::Result<()> {
     let Some(root) = root else {
         return assets::get_cluster_binaries();
     };
-    assets::meanwhile(
+    assets::concurrently(
         || root.prepare(Preparation::AllFileSystems),
         || {
             assets::get_cluster_binaries()?;
@@ -254,14 +254,14 @@ fn build(workspace: &Workspace, selected: &[Part]) -> anyhow::Result<Row> {
     let start = Instant::now();
     let compiles = runner::build(workspace)?;
     if compiles && selected.iter().any(|part| part.reboots()) {
-        go_on_without(agent::build(workspace));
+        report_and_continue(agent::build(workspace));
     }
     Ok(Row::ran("build", Counts::single(compiles), start.elapsed()))
 }
 
-/// Prints an error that not all tests meet.
-fn go_on_without(made: anyhow::Result<()>) {
-    if let Err(error) = made {
+/// Prints an error that affects only some tests.
+fn report_and_continue(result: anyhow::Result<()>) {
+    if let Err(error) = result {
         println!("{error:#}; the tests that need this will fail");
     }
 }

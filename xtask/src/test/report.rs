@@ -82,7 +82,8 @@ impl Report {
         rows.all(Row::is_good) && self.required_but_not_run.is_empty()
     }
 
-    /// Returns the tables, the number of tests, and then any failure that this number does not show.
+    /// Returns the tables, the number of tests, and then any failure that this number does not
+    /// show.
     fn lines(&self) -> Vec<String> {
         let mut lines = [table("checks", &self.checks), table("tests", &self.tests)].concat();
         lines.push(String::new());

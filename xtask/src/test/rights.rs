@@ -1,5 +1,5 @@
-//! Compares the requests of the controllers in all tests with their rights. Each controller must
-//! have the rights that it needs, and no others.
+//! Compares the requests of the controllers in all tests with their RBAC permissions. Each controller
+//! must have the permissions that it needs, and no others.
 
 use std::{
     collections::BTreeSet,
@@ -102,7 +102,7 @@ pub(super) struct Requests {
 
 impl Requests {
     /// Creates an empty directory for the requests.
-    pub(super) fn begin() -> anyhow::Result<Self> {
+    pub(super) fn create() -> anyhow::Result<Self> {
         let failed = "failed to create a directory for the requests of the tests";
         let folder = tempfile::tempdir().context(failed)?;
         // If a test under sudo created the lock, the other tests could not open it.
@@ -120,9 +120,9 @@ impl Requests {
     pub(super) fn row(&self, workspace: &Workspace, all: bool) -> anyhow::Result<Option<Row>> {
         let start = Instant::now();
         if let Err(error) = self.wait() {
-            println!("rights: {error:#}");
+            println!("rbac: {error:#}");
             let counts = Counts::new(0, 1);
-            return Ok(Some(Row::ran("rights", counts, start.elapsed())));
+            return Ok(Some(Row::ran("rbac", counts, start.elapsed())));
         }
         let requests = requests(self.folder.path())?;
         if requests.is_empty() {
@@ -132,18 +132,16 @@ impl Requests {
         let (without_request, missing) = compare(&rights, &requests);
         for request in &missing {
             println!(
-                "rights: no rule allows the request `{request}`: add the right to the chart, or remove the request"
+                "rbac: no rule allows the request `{request}`: add the permission to the chart, or remove the request"
             );
         }
         let passed = rights.len() - without_request.len();
         let unused = if all { without_request } else { Vec::new() };
         for right in &unused {
-            println!(
-                "rights: no test uses {right}: take it out of the chart, or test what needs it"
-            );
+            println!("rbac: no test uses {right}: take it out of the chart, or test what needs it");
         }
         let counts = Counts::new(passed, unused.len() + missing.len());
-        Ok(Some(Row::ran("rights", counts, start.elapsed())))
+        Ok(Some(Row::ran("rbac", counts, start.elapsed())))
     }
 
     /// Waits until all clusters have written their files, which they do shortly after their tests.

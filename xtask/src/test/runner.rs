@@ -18,11 +18,11 @@ use crate::{
     workspace::{Workspace, compile},
 };
 
-/// Time between two lines that say that tests still run.
+/// Time between two lines that report that tests are still running.
 const LINE_INTERVAL: Duration = Duration::from_secs(8);
 /// Number of test files that run at once, because most of them wait for Pods, reboots and leases.
-const AT_ONCE: usize = 4;
-/// Ends a test file that hangs. Its output then names the test, which has been running for over 60
+const CONCURRENT_FILES: usize = 4;
+/// Kills a test file that hangs. Its output then names the test, which has been running for over 60
 /// seconds. The longest file takes 10 minutes on a slow machine.
 const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "25m"];
 
@@ -76,16 +76,16 @@ impl Plan<'_> {
     }
 }
 
-/// Builds all tests and the programs that tests start. Returns true if they compile. With several
+/// Builds all tests and the binaries that tests start. Returns true if they compile. With several
 /// calls, cargo would compile most dependencies twice.
 pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
     let cargo = workspace.cargo(["build", "--workspace", "--bins", "--tests"]);
     compile("compiling all tests", 400, cargo)
 }
 
-/// Starts these test files in their order, several at once. Prints the output of each when it ends,
-/// and returns their rows.
-pub(super) fn side_by_side(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
+/// Starts these test files in their order, several at once. Prints the output of each when it
+/// finishes, and returns their rows.
+pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let next = Mutex::new(plan.files.iter());
     let rows = Mutex::new(Vec::new());
     let worker = || -> anyhow::Result<()> {
@@ -96,35 +96,38 @@ pub(super) fn side_by_side(workspace: &Workspace, plan: &Plan) -> anyhow::Result
             };
             println!("{file}: running");
             let start = Instant::now();
-            let mut said = String::new();
+            let mut output = String::new();
             let counts = run(
                 workspace,
                 &plan.arguments(file),
                 &plan.environment,
                 |line| {
-                    said.push_str(line);
-                    said.push('\n');
+                    output.push_str(line);
+                    output.push('\n');
                 },
             )?;
             let row = Row::ran(file, counts, start.elapsed());
-            println!("{file}: ended after {} s\n{said}", row.elapsed.as_secs());
+            println!(
+                "{file}: finished after {} s\n{output}",
+                row.elapsed.as_secs()
+            );
             rows.lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .push(row);
         }
     };
-    let say = |seconds: u64| {
+    let print = |seconds: u64| {
         let left = next.lock().unwrap_or_else(PoisonError::into_inner).len();
         let all = plan.files.len();
-        println!("running tests: {seconds} s, {left} of {all} files have not begun");
+        println!("running tests: {seconds} s, {left} of {all} files have not started");
     };
     thread::scope(|scope| {
-        let workers: Vec<_> = (0..AT_ONCE).map(|_| scope.spawn(worker)).collect();
-        meanwhile(LINE_INTERVAL, say, || {
+        let workers: Vec<_> = (0..CONCURRENT_FILES).map(|_| scope.spawn(worker)).collect();
+        with_heartbeat(LINE_INTERVAL, print, || {
             for worker in workers {
                 match worker.join() {
-                    Ok(ended) => ended?,
-                    Err(_) => bail!("failed to read the output of tests: a thread has ended"),
+                    Ok(result) => result?,
+                    Err(_) => bail!("failed to read the output of tests: a thread panicked"),
                 }
             }
             anyhow::Ok(())
@@ -133,15 +136,19 @@ pub(super) fn side_by_side(workspace: &Workspace, plan: &Plan) -> anyhow::Result
     Ok(rows.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Does `work`, and calls `say` with the elapsed seconds after each interval. Tests have lines on a
-/// terminal too, because cargo and the test files would write into a bar.
-fn meanwhile<T>(interval: Duration, say: impl Fn(u64) + Send, work: impl FnOnce() -> T) -> T {
-    let (working, ended) = mpsc::channel::<()>();
+/// Runs `work`, and calls `print` with the elapsed seconds after each interval. Tests have lines on
+/// a terminal too, because cargo and the test files would write into a bar.
+fn with_heartbeat<T>(
+    interval: Duration,
+    print: impl Fn(u64) + Send,
+    work: impl FnOnce() -> T,
+) -> T {
+    let (working, finished) = mpsc::channel::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
-            let begun = Instant::now();
-            while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                say(begun.elapsed().as_secs());
+            let start = Instant::now();
+            while finished.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                print(start.elapsed().as_secs());
             }
         });
         let done = work();
@@ -150,13 +157,13 @@ fn meanwhile<T>(interval: Duration, say: impl Fn(u64) + Send, work: impl FnOnce(
     })
 }
 
-/// Runs one selection and passes each line of output to `say`. If the run fails without a failed
-/// test, or a test binary ends without a summary, this counts as one failure.
+/// Runs one selection and passes each line of output to `print`. If the run fails without a failed
+/// test, or a test binary exits without a summary, this counts as one failure.
 fn run(
     workspace: &Workspace,
     selection: &[String],
     environment: &[(&str, String)],
-    mut say: impl FnMut(&str),
+    mut print: impl FnMut(&str),
 ) -> anyhow::Result<Counts> {
     let mut child = workspace
         .cargo(["test", "--workspace", "--no-fail-fast"])
@@ -174,8 +181,8 @@ fn run(
     for line in BufReader::new(output).split(b'\n') {
         let bytes = line.context("failed to read the output of `cargo test`")?;
         let line = String::from_utf8_lossy(&bytes);
-        say(&line);
-        if begins(&line) {
+        print(&line);
+        if is_header(&line) {
             without_summary += 1;
         }
         if let Some(summary) = summary(&line) {
@@ -185,12 +192,12 @@ fn run(
     }
     let status = child.wait().context("failed to wait for `cargo test`")?;
     if without_summary > 0 {
-        say(
-            "a test binary has ended without its summary: one of its tests ended the process, or hung",
+        print(
+            "a test binary exited without its summary: one of its tests aborted the process, or hung",
         );
     }
     if counts == Counts::default() {
-        say("no test has run");
+        print("no test has run");
     }
     let is_good = status.success() && without_summary == 0 && counts.passed > 0;
     if !is_good && counts.failed == 0 {
@@ -200,7 +207,7 @@ fn run(
 }
 
 /// Reports whether this is the first line of a test binary: `running 3 tests`.
-fn begins(line: &str) -> bool {
+fn is_header(line: &str) -> bool {
     let count = line.strip_prefix("running ").and_then(|rest| {
         let number = rest.strip_suffix(" tests").or(rest.strip_suffix(" test"))?;
         number.parse::<usize>().ok()
@@ -269,16 +276,19 @@ mod tests {
 
     #[test]
     fn the_first_line_of_a_test_binary_is_known() {
-        assert!(begins("running 1 test") && begins("running 12 tests"));
-        assert!(!begins("running the tests") && !begins("running 3 tests at once"));
+        assert!(is_header("running 1 test") && is_header("running 12 tests"));
+        assert!(!is_header("running the tests") && !is_header("running 3 tests at once"));
     }
 
     #[test]
     fn lines_are_printed_while_tests_are_silent() {
-        let (said, heard) = mpsc::channel();
-        let say = move |_: u64| said.send(()).unwrap();
-        let silent = || heard.recv_timeout(Duration::from_mins(1));
-        assert_eq!(meanwhile(Duration::from_millis(1), say, silent), Ok(()));
+        let (sender, receiver) = mpsc::channel();
+        let print = move |_: u64| sender.send(()).unwrap();
+        let silent = || receiver.recv_timeout(Duration::from_mins(1));
+        assert_eq!(
+            with_heartbeat(Duration::from_millis(1), print, silent),
+            Ok(())
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Checks that defaults, examples and documents name the same versions of the images of Kairos.
 
-/// The images that users can meet. After a new release, change its version here: the check then
-/// names each place with the former one.
+/// The images that defaults, examples and docs may name. After a new release, change its version
+/// here: the check then reports each place that has the old one.
 const IMAGES: [&str; 8] = [
     "quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
     // The last ones with an older Kubernetes, and of another distribution.

@@ -15,11 +15,11 @@ use assets::Tool;
 
 use crate::{generate, parts, workspace::Workspace};
 
-/// Folder of the workflows.
+/// Directory of the workflows.
 const WORKFLOWS: &str = ".github/workflows/";
 
-/// Check layers, pure modules, versions of images, generated files, format, lints, shell scripts and
-/// workflows.
+/// Check layers, pure modules, versions of images, generated files, format, lints, shell scripts
+/// and workflows.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Leave out clippy, which compiles the workspace, and shellcheck and actionlint, which must
@@ -83,7 +83,7 @@ fn print(findings: &[String]) -> bool {
     findings.is_empty()
 }
 
-/// Runs a program, which prints its findings. Returns true if there are none.
+/// Runs a binary, which prints its findings. Returns true if there are none.
 fn passes(command: &mut Command) -> anyhow::Result<bool> {
     let started = command.status();
     let name = command.get_program().display();
@@ -94,14 +94,14 @@ fn passes(command: &mut Command) -> anyhow::Result<bool> {
 fn clippy(workspace: &Workspace) -> anyhow::Result<bool> {
     let mut clippy = workspace.cargo(["clippy", "--workspace", "--all-targets", "--quiet"]);
     clippy.args(["--", "-D", "warnings"]);
-    assets::alive("checking everything with clippy", 180, || {
+    assets::with_progress("checking everything with clippy", 180, || {
         passes(&mut clippy)
     })
 }
 
 /// Returns the shellcheck of a fixed Debian release, because other versions report other findings.
 fn shellcheck_binary() -> anyhow::Result<PathBuf> {
-    assets::debian_program("shellcheck", "shellcheck")
+    assets::debian_binary("shellcheck", "shellcheck")
 }
 
 fn shellcheck(workspace: &Workspace) -> anyhow::Result<bool> {
@@ -138,7 +138,7 @@ fn actionlint(workspace: &Workspace) -> anyhow::Result<bool> {
         .args(["-oneline", "-shellcheck"])
         .arg(shellcheck_binary()?)
         .args(workflows);
-    assets::alive("checking the workflows", 5, || passes(&mut actionlint))
+    assets::with_progress("checking the workflows", 5, || passes(&mut actionlint))
 }
 
 fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {

@@ -1,4 +1,4 @@
-//! Checks that the modules that compute have no client and no clock, and do not decide by the words
+//! Checks that pure modules use no client and no clock, and do not branch on the text
 //! of a message, see ARCHITECTURE.md.
 
 /// The modules whose results may only depend on their arguments.
@@ -7,7 +7,7 @@ const PURE: [&str; 8] = [
 ];
 const TO_OBSERVE: &str = "read the value in `observe`, and pass it as an argument";
 const TO_REASON: &str = "read a reason or a field, because a message is for people and may change";
-/// The types and calls that reach the API server, read the time, or look for words in a message,
+/// The types and calls that reach the API server, read the time, or search the text of a message,
 /// each with what to do instead.
 const IMPURE: [(&str, &str); 10] = [
     ("Client", TO_OBSERVE),

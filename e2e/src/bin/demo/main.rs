@@ -219,8 +219,8 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
 
 /// Makes what only the build of an OSArtifact needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
-    let debian = || root_file_system::with_packages(&assets::cache_folder()?, BUILD_TOOLS);
-    assets::meanwhile(|| debian().map(drop), wait_for_compiler)?;
+    let debian = || root_file_system::with_packages(&assets::cache_directory()?, BUILD_TOOLS);
+    assets::concurrently(|| debian().map(drop), wait_for_compiler)?;
     store_controller(images, ARTIFACT_CONTROLLER)?;
     let tools = operator::build_tools()?.finish()?;
     for name in TOOLS {
@@ -235,7 +235,7 @@ fn wait_for_compiler() -> anyhow::Result<()> {
     let length = stdin().read_line(&mut String::new())?;
     ensure!(
         length > 0,
-        "failed to compile the {ARTIFACT_CONTROLLER}; rustc says why above"
+        "failed to compile the {ARTIFACT_CONTROLLER}; see the compiler errors above"
     );
     Ok(())
 }

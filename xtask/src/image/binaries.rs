@@ -1,4 +1,4 @@
-//! Builds statically linked programs, which run in images without libraries.
+//! Builds statically linked binaries, which run in images without libraries.
 
 use std::{
     env, fs,
@@ -20,69 +20,70 @@ pub(crate) fn target() -> String {
     format!("{}-unknown-linux-gnu", env::consts::ARCH)
 }
 
-/// Builds a program of a package quickly, into the folder of static programs. It shares all
-/// compiled dependencies with the other programs, because only linking differs.
-pub(crate) fn debug(workspace: &Workspace, package: &str, program: &str) -> anyhow::Result<()> {
-    let mut build = workspace.cargo(["rustc", "--quiet", "--package", package, "--bin", program]);
+/// Builds a binary of a package quickly, into the directory of static binaries. It shares all
+/// compiled dependencies with the other binaries, because only linking differs.
+pub(crate) fn debug(workspace: &Workspace, package: &str, binary: &str) -> anyhow::Result<()> {
+    let mut build = workspace.cargo(["rustc", "--quiet", "--package", package, "--bin", binary]);
     // The same feature as in tests. Otherwise tokio and everything that uses it would be compiled
     // again.
     build.args(["--features", "tokio/test-util"]);
     build.arg("--").args(STATIC).args(["-C", "strip=symbols"]);
     run(build)?;
-    // Copied, because the next build that is not static overwrites the file in cargo's own folder.
-    let folder = workspace.static_programs();
-    let target = folder.join(program);
+    // Copied, because the next build that is not static overwrites the file in cargo's own
+    // directory.
+    let directory = workspace.static_binaries();
+    let target = directory.join(binary);
     let install = || -> std::io::Result<()> {
-        fs::create_dir_all(&folder)?;
-        // Replaced by renaming, because a test may be running the old program.
+        fs::create_dir_all(&directory)?;
+        // Replaced by renaming, because a test may be running the old binary.
         let unfinished = target.with_extension("unfinished");
-        fs::copy(workspace.programs().join(program), &unfinished)?;
+        fs::copy(workspace.binaries().join(binary), &unfinished)?;
         fs::rename(&unfinished, &target)
     };
     install().with_context(|| format!("failed to put {} in place", target.display()))
 }
 
-/// Builds programs in release mode and returns their folder. `selection` has the arguments with
+/// Builds binaries in release mode and returns their directory. `selection` has the arguments with
 /// which cargo selects them.
 pub(crate) fn release<'a>(
     workspace: &Workspace,
     selection: impl IntoIterator<Item = &'a str>,
 ) -> anyhow::Result<PathBuf> {
     let target = target();
-    // With an explicit target, the flags apply only to our programs. Derive macros are libraries
+    // With an explicit target, the flags apply only to our binaries. Derive macros are libraries
     // that the compiler loads, so they cannot be static.
-    let folder = workspace.target_directory.join("static");
+    let directory = workspace.target_directory.join("static");
     let mut build = workspace.cargo(["build", "--release", "--locked"]);
     build
         .args(["--target", &target, "--target-dir"])
-        .arg(&folder)
+        .arg(&directory)
         .args(selection)
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
             flags(&workspace.root, &cargo_home()?)?.join(SEPARATOR),
         );
-    println!("building the programs; the first time, this takes about 20 minutes of CPU time");
+    println!("building the binaries; the first time, this takes about 20 minutes of CPU time");
     run(build)?;
-    Ok(folder.join(target).join("release"))
+    Ok(directory.join(target).join("release"))
 }
 
 fn run(mut build: Command) -> anyhow::Result<()> {
     let status = build.status().context("failed to start cargo")?;
     ensure!(
         status.success(),
-        "failed to build a static program; rustc says why above (the C library's static half is in libc6-dev)"
+        "failed to build a static binary; see the compiler errors above (the C library's static half is in libc6-dev)"
     );
     Ok(())
 }
 
-/// Returns flags for static programs that contain no path of this machine, so that all machines
+/// Returns flags for static binaries that contain no path of this machine, so that all machines
 /// build the same bytes.
 fn flags(root: &Path, cargo_home: &Path) -> anyhow::Result<Vec<String>> {
     let mut paths = vec![
         (root.to_owned(), "/kairos-operator"),
         (cargo_home.to_owned(), "/cargo"),
     ];
-    // The folder below is named after the machine's registry. The last matching flag applies.
+    // The directory below is named after the machine's registry. The last matching flag applies.
     let registries = cargo_home.join("registry/src");
     if registries.is_dir() {
         let failed = || format!("failed to read {}", registries.display());
@@ -105,11 +106,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_name_every_folder_that_differs_from_machine_to_machine() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir_all(folder.path().join("registry/src/mirror-123")).unwrap();
-        let flags = flags(Path::new("/barn"), folder.path()).unwrap();
-        let home = folder.path().display();
+    fn flags_name_every_directory_that_differs_from_machine_to_machine() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir_all(directory.path().join("registry/src/mirror-123")).unwrap();
+        let flags = flags(Path::new("/barn"), directory.path()).unwrap();
+        let home = directory.path().display();
         assert_eq!(
             flags,
             [
