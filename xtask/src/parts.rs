@@ -33,7 +33,7 @@ pub(crate) const UNIT: &str = "unit";
 
 /// The test files that take minutes, the longest first, so that none runs alone at the end. Those
 /// with real nodes mostly wait, and the others need the CPUs, so they alternate.
-const LONG_TESTS: [&str; 12] = [
+const LONG_TESTS: [&str; 13] = [
     "sim_nodeop",
     "artifact_build",
     "chart_documents",
@@ -41,6 +41,7 @@ const LONG_TESTS: [&str; 12] = [
     UNIT,
     "chart_cluster",
     "node_reboot",
+    "guarantees",
     "node_kairos",
     "sim_crash",
     "node_single",

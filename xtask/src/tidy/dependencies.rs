@@ -8,6 +8,8 @@ const FOUNDATION: [&str; 2] = ["api-types", "operator-runtime"];
 const WIRE_NAMES: &str = "api-types";
 /// The crate that only tests of controllers use. It depends on no crate of this workspace either.
 const SIMULATION: &str = "simulation";
+/// The model of a cluster. It knows only the API, and only its tests depend on controllers.
+const MODEL: &str = "cluster-model";
 
 /// A package below `crates/`, and the packages of this workspace in any section of its Cargo.toml.
 #[derive(Debug)]
@@ -27,6 +29,9 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
             .iter()
             .filter(|dependency| dependency.path.is_some())
             .filter(|dependency| dependency.name != SIMULATION || !dependency.is_for_tests())
+            .filter(|dependency| {
+                package.name != MODEL || dependency.name != SIMULATION && !dependency.is_for_tests()
+            })
             .map(|dependency| dependency.name.clone())
             .collect(),
     });
@@ -40,7 +45,7 @@ pub(super) fn check(layers: &[Layer]) -> Vec<String> {
     let is_leaf = |name: &str| {
         let found = layers.iter().find(|layer| layer.name == name);
         let needs_no_other = |layer: &Layer| layer.depends_on.iter().all(|name| name == WIRE_NAMES);
-        name != SIMULATION && found.is_some_and(needs_no_other)
+        ![SIMULATION, MODEL].contains(&name) && found.is_some_and(needs_no_other)
     };
     let mut findings = Vec::new();
     for layer in layers {

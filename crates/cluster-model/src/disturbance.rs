@@ -1,0 +1,540 @@
+//! Everything that can happen to an operation. A new variant of [`Disturbance`] is tried at every
+//! step without further changes.
+
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODE};
+use api_types::nodeop::NodeStep;
+use serde_json::{Value, json};
+use strum::VariantArray;
+
+use crate::admission;
+use crate::kubelet::Purpose;
+use crate::machines::{Health, Power};
+use crate::scenario::{Event, MAIN, Moment, OLD_IMAGE, Operation, Role, Scenario, Shape};
+use crate::store::{Kind, Object};
+use crate::workloads::Profile;
+use crate::world::{Actor, Deletion, Seconds, World};
+
+/// How long an administrator keeps a pause, a closed window or a protection in place.
+const HOLD: Seconds = 100;
+/// Length of a short outage of a node.
+pub(crate) const SHORT_OUTAGE: Seconds = 45;
+const FOREVER: Seconds = 1_000_000;
+/// Name of the NodeOp that fails before a [`Operation::Repair`].
+const EARLIER: &str = "earlier";
+
+/// Something that happens to the target node, to its peer, to the operation or to the controllers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum Disturbance {
+    /// `kubectl uncordon`.
+    Uncordon,
+    /// `kubectl uncordon` followed by `kubectl cordon`: the cordon is the administrator's.
+    Cordon,
+    /// The annotation `do-not-disrupt` is set for a while.
+    Protect,
+    /// The node loses the label by which the operation selected it.
+    Relabel,
+
+    /// A Pod is bound to the node.
+    NewPod,
+    /// A Pod arrives whose PDB allows no eviction.
+    UnevictablePod,
+    /// A Pod without a controller arrives.
+    BarePod,
+    /// A Pod arrives whose replacement returns despite the cordon.
+    TolerantPod,
+    /// A Pod arrives that will be stuck in Terminating.
+    StuckPod,
+    /// A database's primary arrives, which moves away once the node is cordoned.
+    DatabasePrimary,
+
+    /// The node reports NotReady for a short time.
+    NotReady,
+    /// The node alternates between Ready and NotReady forever.
+    Flap,
+    /// The machine restarts by itself.
+    PowerCut,
+    /// The machine goes down for good.
+    Die,
+    /// The machine goes down for good, and its Node is deleted.
+    DeleteNode,
+    /// The peer reports NotReady for a short time.
+    PeerNotReady,
+    /// The peer goes down for good.
+    PeerDies,
+
+    /// The node's image pull takes half a minute.
+    SlowPull,
+    /// No image can be pulled for a while.
+    RegistryOutage,
+    /// The node's preflight, command or verify container fails, whichever finishes next.
+    ProgramFails,
+    /// The host rejects reboot requests.
+    RejectReboot,
+    /// A webhook adds a sidecar that never exits to the Pods of Jobs.
+    InjectSidecar,
+
+    /// `paused` is set for a while.
+    Pause,
+    /// The maintenance window closes for a while.
+    CloseWindow,
+    /// `concurrency` is raised to 2.
+    RaiseConcurrency,
+    /// `drainOptions.enabled` is set to false.
+    DisableDrain,
+    /// `stopOnFailure` replaces `maxFailures`.
+    StopOnFailure,
+    /// `uncordonOnFailure` is set.
+    UncordonOnFailure,
+    /// The upgrade gets a newer image.
+    ChangeImage,
+    /// The upgrade gets the image that the nodes started with.
+    RevertImage,
+    /// The upgrade is retried through its annotation.
+    Retry,
+    /// The operation is deleted.
+    Delete,
+    /// The node's Job is deleted.
+    DeleteJob,
+    /// A second operation of the same kind selects the same nodes.
+    SecondOperation,
+    /// A plain command selects the same nodes.
+    SecondCommand,
+
+    /// A quota rejects all new Pods of operations.
+    ExceedQuota,
+    /// A policy rejects Pods with `hostPID`.
+    DenyHostPid,
+    /// A policy rejects patches of the Node for a while.
+    DenyNodePatches,
+    /// All writes fail for a while.
+    FailWrites,
+    /// The next write takes effect, but its response is lost.
+    LoseResponse,
+    /// The API server is down for less than the leader Lease lasts.
+    ApiOutage,
+    /// The peer, a control-plane node, dies and takes the API server down for a while.
+    PeerDiesInApiOutage,
+
+    /// The controllers crash and restart.
+    Crash,
+    /// The controllers crash after their next write.
+    CrashAfterWrite,
+    /// A second process leads while the first one still works.
+    TwoLeaders,
+    /// Watches of Nodes lag.
+    StaleNodes,
+    /// Watches of Jobs, Pods and NodeOps lag.
+    StaleWork,
+}
+
+impl Disturbance {
+    pub(crate) fn applies_to(self, scenario: &Scenario) -> bool {
+        let reboots = matches!(scenario.operation, Operation::Reboot | Operation::Upgrade);
+        let is_large = |role| scenario.shape == Shape::Six && scenario.role == role;
+        match self {
+            Self::PeerNotReady | Self::PeerDies => scenario.peer().is_some(),
+            Self::PeerDiesInApiOutage => is_large(Role::ControlPlane),
+            Self::DatabasePrimary => is_large(Role::Worker),
+            Self::RaiseConcurrency | Self::StopOnFailure => scenario.selected().len() > 1,
+            Self::ChangeImage | Self::RevertImage | Self::Retry => {
+                scenario.operation == Operation::Upgrade
+            }
+            Self::RejectReboot | Self::DenyHostPid => reboots,
+            _ => true,
+        }
+    }
+
+    /// Reports whether a node may fail because of this disturbance alone, at this moment.
+    pub(crate) fn may_fail_a_node(self, moment: Moment) -> bool {
+        match self {
+            // It interrupts a command, which is not repeated.
+            Self::PowerCut => matches!(
+                moment,
+                Moment::Step(
+                    NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting | NodeStep::Running
+                )
+            ),
+            Self::UnevictablePod
+            | Self::BarePod
+            | Self::StuckPod
+            | Self::Flap
+            | Self::Die
+            | Self::DeleteNode
+            | Self::PeerDies
+            | Self::PeerDiesInApiOutage
+            | Self::ProgramFails
+            | Self::RejectReboot
+            | Self::InjectSidecar
+            | Self::DeleteJob
+            | Self::ExceedQuota
+            | Self::DenyHostPid
+            | Self::DenyNodePatches => true,
+            _ => false,
+        }
+    }
+
+    /// Reports whether it only affects Pods that have not started, so that the middle of a step is
+    /// too late for it.
+    pub(crate) fn delays_pod_start(self) -> bool {
+        matches!(self, Self::SlowPull | Self::RegistryOutage)
+    }
+
+    /// Reports whether nodes must still start in the announced order.
+    pub(crate) fn keeps_order(self) -> bool {
+        matches!(
+            self,
+            Self::SlowPull
+                | Self::NewPod
+                | Self::Pause
+                | Self::CloseWindow
+                | Self::Crash
+                | Self::CrashAfterWrite
+                | Self::LoseResponse
+                | Self::StaleWork
+        )
+    }
+}
+
+/// A condition that lasts for some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    SlowPull,
+    RegistryDown,
+    ProgramFails(Purpose),
+    RebootRejected,
+    SidecarInjected,
+    QuotaExceeded,
+    HostPidDenied,
+    NodePatchesDenied,
+    WritesFail,
+    ResponseLost,
+    CrashAfterWrite,
+    ApiOutage,
+    StaleCache(Kind),
+}
+
+/// Faults with their start and end.
+#[derive(Default)]
+pub(crate) struct Faults(Vec<(Fault, Seconds, Seconds)>);
+
+impl Faults {
+    /// Ends a fault. Returns whether there was one.
+    pub(crate) fn take(&mut self, fault: Fault) -> bool {
+        let before = self.0.len();
+        self.0.retain(|known| known.0 != fault);
+        self.0.len() < before
+    }
+
+    pub(crate) fn started_at(&self, fault: Fault) -> Option<Seconds> {
+        Some(self.0.iter().find(|known| known.0 == fault)?.1)
+    }
+}
+
+/// The progress of a scenario.
+pub(crate) struct Script {
+    pending: Vec<Event>,
+    /// When the target reached each moment for the first time.
+    pub(crate) reached: Vec<(Moment, Seconds)>,
+    /// When the target got its first result.
+    pub(crate) finished_at: Option<Seconds>,
+    /// Patches by which the administrator will undo a disturbance.
+    undo: Vec<(Seconds, Kind, &'static str, Value)>,
+    has_main: bool,
+    pub(crate) last_disturbance: Seconds,
+}
+
+impl Script {
+    pub(crate) fn new(scenario: &Scenario) -> Self {
+        Self {
+            pending: scenario.events.clone(),
+            reached: Vec::new(),
+            finished_at: None,
+            undo: Vec::new(),
+            has_main: false,
+            last_disturbance: 0,
+        }
+    }
+
+    fn due_at(&self, event: &Event) -> Option<Seconds> {
+        let (_, at) = self.reached.iter().find(|known| known.0 == event.moment)?;
+        Some(at + event.delay)
+    }
+
+    /// Reports whether nothing more will happen unless the operation moves on.
+    pub(crate) fn is_idle(&self) -> bool {
+        let mut pending = self.pending.iter();
+        self.has_main && self.undo.is_empty() && pending.all(|event| self.due_at(event).is_none())
+    }
+
+    fn reach(&mut self, moment: Moment, now: Seconds) {
+        if self.reached.iter().all(|known| known.0 != moment) {
+            self.reached.push((moment, now));
+        }
+    }
+}
+
+impl World {
+    pub(crate) fn has_fault(&self, fault: Fault) -> bool {
+        let mut faults = self.faults.0.iter();
+        faults.any(|known| known.0 == fault && !self.is_due(known.2))
+    }
+
+    fn add_fault(&mut self, fault: Fault, duration: Seconds) {
+        self.faults.0.push((fault, self.now, self.now + duration));
+    }
+
+    /// Records the moment that a status shows for the target.
+    pub(crate) fn note_progress(&mut self, operation: &Object) {
+        let entry = &operation["status"]["nodeStatuses"][self.scenario.target()];
+        if operation.name() != MAIN || self.script.finished_at.is_some() {
+            return;
+        }
+        if let Ok(step) = serde_json::from_value(entry["step"].clone()) {
+            // A node that gets its slot at once passes through Waiting without a status write.
+            if step == NodeStep::Draining {
+                self.script.reach(Moment::Step(NodeStep::Waiting), self.now);
+            }
+            self.script.reach(Moment::Step(step), self.now);
+        }
+        if entry["phase"] == "Failed" || entry["phase"] == "Completed" {
+            self.script.finished_at = Some(self.now);
+            if entry["phase"] == "Failed" {
+                self.script.reach(Moment::Failed, self.now);
+            }
+            for purpose in [Purpose::Preflight, Purpose::Command, Purpose::Verify] {
+                self.faults.take(Fault::ProgramFails(purpose));
+            }
+        }
+    }
+
+    pub(crate) fn run_script(&mut self) {
+        if !self.script.has_main && self.is_due(2) && self.api_up_since.is_some() {
+            self.create_operations();
+        }
+        self.apply_due_disturbances();
+        if self.api_up_since.is_some() {
+            let undo = std::mem::take(&mut self.script.undo).into_iter();
+            let (due, later): (Vec<_>, _) = undo.partition(|undo| self.is_due(undo.0));
+            self.script.undo = later;
+            for (_, kind, name, patch) in due {
+                self.tell(format!("* the administrator patches {name}: {patch}"));
+                self.script.last_disturbance = self.now;
+                self.edit(kind, name, &patch);
+            }
+        }
+    }
+
+    fn create_operations(&mut self) {
+        let command_fails = Fault::ProgramFails(Purpose::Command);
+        if self.scenario.operation == Operation::Repair {
+            let Some(earlier) = self.store.get(Kind::NodeOp, EARLIER) else {
+                let mut manifest = Operation::Command.manifest(EARLIER);
+                manifest["spec"]["cordon"] = json!(true);
+                manifest["spec"]["nodeSelector"] =
+                    json!({"matchLabels": {"kubernetes.io/hostname": self.scenario.target()}});
+                self.add_fault(command_fails, FOREVER);
+                return self.create_operation(Kind::NodeOp, manifest);
+            };
+            if earlier["status"]["phase"] != "Failed" {
+                return;
+            }
+            self.faults.take(command_fails);
+        }
+        if self.scenario.starts_with_failure() {
+            self.add_fault(command_fails, FOREVER);
+        }
+        self.script.has_main = true;
+        let operation = self.scenario.operation;
+        self.create_operation(operation.kind(), operation.manifest(MAIN));
+    }
+
+    fn create_operation(&mut self, kind: Kind, mut manifest: Value) {
+        let name = manifest["metadata"]["name"].as_str().unwrap();
+        if self.store.get(kind, name).is_none() {
+            self.tell(format!("* the administrator creates {kind:?} {name}"));
+            admission::apply_defaults(kind, &mut manifest);
+            self.create(kind, manifest, Actor::Administrator);
+        }
+    }
+
+    /// Applies the disturbances whose time has come. During an outage, they wait.
+    pub(crate) fn apply_due_disturbances(&mut self) {
+        while self.api_up_since.is_some() {
+            let is_due = |event| self.script.due_at(event).is_some_and(|at| self.is_due(at));
+            let Some(index) = self.script.pending.iter().position(is_due) else {
+                return;
+            };
+            let disturbance = self.script.pending.remove(index).disturbance;
+            self.tell(format!("* {disturbance:?}"));
+            self.script.last_disturbance = self.now;
+            self.apply(disturbance);
+            self.wake();
+        }
+    }
+
+    fn apply(&mut self, disturbance: Disturbance) {
+        use Disturbance as D;
+        let target = self.scenario.target();
+        let peer = self.scenario.peer().unwrap_or(target);
+        let operation = self.scenario.operation;
+        let kind = operation.kind();
+        let spec = |spec: Value| json!({"spec": spec});
+        let annotation =
+            |key: &str, value: Value| json!({"metadata": {"annotations": {key: value}}});
+        match disturbance {
+            D::Uncordon => self.edit(Kind::Node, target, &spec(json!({"unschedulable": null}))),
+            D::Cordon => {
+                self.apply(D::Uncordon);
+                self.edit(Kind::Node, target, &spec(json!({"unschedulable": true})));
+            }
+            D::Protect => {
+                let values = [json!("true"), Value::Null];
+                let patches = values.map(|value| annotation(ANNOTATION_DO_NOT_DISRUPT, value));
+                self.hold(Kind::Node, target, patches);
+            }
+            D::Relabel => {
+                let patch = json!({"metadata": {"labels": {"pool": null}}});
+                self.edit(Kind::Node, target, &patch);
+            }
+
+            D::NewPod => self.add_workload(Profile::Batch, &[target]),
+            D::UnevictablePod => self.add_workload(Profile::Unevictable, &[target]),
+            D::BarePod => self.add_workload(Profile::Bare, &[target]),
+            D::TolerantPod => self.add_workload(Profile::Tolerant, &[target]),
+            D::StuckPod => self.add_workload(Profile::Stuck, &[target]),
+            D::DatabasePrimary => self.add_workload(Profile::Database, &[target, peer]),
+
+            D::NotReady | D::PeerNotReady => {
+                let node = if disturbance == D::NotReady {
+                    target
+                } else {
+                    peer
+                };
+                let until = self.now + SHORT_OUTAGE;
+                self.machine(node).health = Health::NotReady { until };
+                self.run_machines();
+            }
+            D::Flap => self.machine(target).health = Health::Flapping,
+            D::PowerCut => self.reboot(target),
+            D::Die => self.power_off(target, Power::Dead),
+            D::DeleteNode => {
+                self.remove(Kind::Node, self.node(target));
+                self.power_off(target, Power::Dead);
+            }
+            D::PeerDies => self.power_off(peer, Power::Dead),
+
+            D::SlowPull => self.add_fault(Fault::SlowPull, 30),
+            D::RegistryOutage => self.add_fault(Fault::RegistryDown, 45),
+            D::ProgramFails => {
+                let purpose = match self.script.reached.last() {
+                    Some((Moment::Step(NodeStep::Preflight), _)) => Purpose::Preflight,
+                    _ if self.history.command_has_succeeded(target) => Purpose::Verify,
+                    _ => Purpose::Command,
+                };
+                self.add_fault(Fault::ProgramFails(purpose), FOREVER);
+            }
+            D::RejectReboot => self.add_fault(Fault::RebootRejected, FOREVER),
+            D::InjectSidecar => self.add_fault(Fault::SidecarInjected, FOREVER),
+
+            D::Pause => {
+                let patches = [true, false].map(|paused| spec(json!({"paused": paused})));
+                self.hold(kind, MAIN, patches);
+            }
+            D::CloseWindow => {
+                let values = [
+                    json!([{"schedule": "0 22 * * *", "duration": "1h"}]),
+                    Value::Null,
+                ];
+                let patches = values.map(|value| spec(json!({"maintenanceWindows": value})));
+                self.hold(kind, MAIN, patches);
+            }
+            D::RaiseConcurrency => self.edit(kind, MAIN, &spec(json!({"concurrency": 2}))),
+            D::DisableDrain => {
+                self.edit(
+                    kind,
+                    MAIN,
+                    &spec(json!({"drainOptions": {"enabled": false}})),
+                );
+            }
+            D::StopOnFailure => {
+                let patch = spec(json!({"stopOnFailure": true, "maxFailures": null}));
+                self.edit(kind, MAIN, &patch);
+            }
+            D::UncordonOnFailure => {
+                self.edit(kind, MAIN, &spec(json!({"uncordonOnFailure": true})))
+            }
+            D::ChangeImage => {
+                self.edit(kind, MAIN, &spec(json!({"image": "example.com/kairos:v3"})));
+            }
+            D::RevertImage => self.edit(kind, MAIN, &spec(json!({"image": OLD_IMAGE}))),
+            D::Retry => self.edit(kind, MAIN, &annotation(ANNOTATION_RETRY_NODES, json!("1"))),
+            D::Delete => {
+                self.note_user_deletion();
+                self.remove(kind, self.store.get(kind, MAIN));
+            }
+            D::DeleteJob => {
+                let mut jobs = self.store.list(Kind::Job).into_iter();
+                self.remove(
+                    Kind::Job,
+                    jobs.rfind(|job| job.label(LABEL_NODE) == Some(target)),
+                );
+            }
+            D::SecondOperation => self.create_operation(kind, operation.manifest("second")),
+            D::SecondCommand => {
+                self.create_operation(Kind::NodeOp, Operation::Command.manifest("plain"));
+            }
+
+            D::ExceedQuota => self.add_fault(Fault::QuotaExceeded, FOREVER),
+            D::DenyHostPid => self.add_fault(Fault::HostPidDenied, FOREVER),
+            D::DenyNodePatches => self.add_fault(Fault::NodePatchesDenied, HOLD),
+            D::FailWrites => self.add_fault(Fault::WritesFail, 25),
+            D::LoseResponse => self.add_fault(Fault::ResponseLost, FOREVER),
+            D::ApiOutage => {
+                self.add_fault(Fault::ApiOutage, HOLD);
+                self.update_connectivity();
+            }
+            D::PeerDiesInApiOutage => {
+                self.apply(D::PeerDies);
+                self.apply(D::ApiOutage);
+            }
+
+            D::Crash => self.crash_controllers(),
+            D::CrashAfterWrite => self.add_fault(Fault::CrashAfterWrite, FOREVER),
+            D::TwoLeaders => self.start_second_leader(),
+            D::StaleNodes => self.add_fault(Fault::StaleCache(Kind::Node), FOREVER),
+            D::StaleWork => {
+                for kind in [Kind::Job, Kind::Pod, Kind::NodeOp] {
+                    self.add_fault(Fault::StaleCache(kind), FOREVER);
+                }
+            }
+        }
+    }
+
+    /// Patches an object as an administrator, if the API server accepts the edit.
+    fn edit(&mut self, kind: Kind, name: &str, patch: &Value) {
+        let Some(before) = self.store.get(kind, name) else {
+            return;
+        };
+        let mut after = before.to_value();
+        simulation::merge(&mut after, patch);
+        if kind != Kind::Node {
+            admission::apply_defaults(kind, &mut after);
+            if let Err(message) = admission::validate_edit(&before, &after) {
+                return self.tell(format!("the API server rejects the edit: {message}"));
+            }
+        }
+        self.update(kind, &before, after, Actor::Administrator);
+    }
+
+    /// Applies a patch now, and the one that undoes it later.
+    fn hold(&mut self, kind: Kind, name: &'static str, [patch, undo]: [Value; 2]) {
+        self.edit(kind, name, &patch);
+        self.script.undo.push((self.now + HOLD, kind, name, undo));
+    }
+
+    fn remove(&mut self, kind: Kind, object: Option<Object>) {
+        if let Some(object) = object {
+            self.delete(kind, &object, Deletion::default(), Actor::Administrator);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! G1: at most one Job and one reboot per node, and none that is not needed or not expected.
+
+use super::is_terminal;
+use crate::machines::claimant;
+use crate::store::{Object, text};
+use crate::world::World;
+
+impl World {
+    pub(super) fn check_single_job(&mut self, operation: &str, node: &str) {
+        let work = self.history.work(operation, node);
+        work.jobs += 1;
+        if work.jobs > 1 && !work.job_deleted_unseen {
+            self.violate("G1 second-job", format!("{node} gets a second Job"));
+        }
+    }
+
+    /// Checks the moment at which a reboot Pod takes its machine down.
+    pub(crate) fn check_reboot(&mut self, operation: &str, node: &str) {
+        self.tell(format!("{node} reboots"));
+        let work = self.history.work(operation, node);
+        work.reboots += 1;
+        let work = work.clone();
+        if work.reboots > 1 {
+            self.violate("G1 second-reboot", format!("{node} is rebooted again"));
+        }
+        if !work.command_succeeded {
+            self.violate("G1 reboot-without-success", "its command has not succeeded");
+        }
+        let is_claimed = self
+            .node(node)
+            .is_some_and(|it| claimant(&it) == Some(operation));
+        if !is_claimed || is_terminal(self.history.operations[operation].entry(node)) {
+            self.violate(
+                "G1 reboot-after-release",
+                format!("{node} had been released"),
+            );
+        }
+        self.check_needed(operation, node, "rebooted");
+        self.check_kept_pods_are_named(operation, node);
+    }
+
+    pub(crate) fn check_eviction(&mut self, pod: &Object) {
+        let node = text(&pod["spec"]["nodeName"]);
+        self.tell(format!("{} is evicted from {node}", pod.name()));
+        if let Some(operation) = self.node(node).as_ref().and_then(claimant) {
+            self.check_needed(operation, node, "drained");
+        }
+        self.check_evictable(pod);
+    }
+
+    /// Reports whether this is an upgrade, and the machine runs its image and will boot it next.
+    pub(super) fn is_up_to_date(&self, operation: &str, node: &str) -> bool {
+        let image = self.history.upgrade_image(operation);
+        image.is_some_and(|image| self.machines[node].is_up_to_date(&image))
+    }
+
+    fn check_needed(&mut self, operation: &str, node: &str, verb: &str) {
+        let work = &self.history.operations[operation].work[node];
+        // An upgrade that restores the running image over another one still boots what it wrote.
+        let is_restored = !work.was_up_to_date && work.boot == self.machines[node].boot;
+        if self.is_up_to_date(operation, node) && !is_restored {
+            let explanation = format!("{node} is {verb}, although it runs the target image");
+            self.violate("G1 up-to-date-node-disrupted", explanation);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! G4: whose cordon is removed when, and which cordons are left behind.
+
+use super::has_failed;
+use crate::machines::{Power, claimant, is_cordoned, is_ready};
+use crate::store::{Kind, Object, text};
+use crate::world::{Actor, World};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cordon {
+    Administrator,
+    /// The operator has set it and may remove it.
+    Operator,
+    /// The operator has left it on a failed node, and nothing has allowed its removal since.
+    MarksFailure,
+}
+
+impl World {
+    pub(super) fn check_cordon_change(&mut self, node: &Object, actor: Actor<'_>) {
+        let name = node.name();
+        let is_operator = matches!(actor, Actor::Operator(_));
+        let new = is_cordoned(node).then_some(if is_operator {
+            Cordon::Operator
+        } else {
+            Cordon::Administrator
+        });
+        let old = std::mem::replace(&mut self.history.node(name).cordon, new);
+        if !is_operator {
+            return;
+        }
+        let verb = if new.is_some() {
+            "cordons"
+        } else {
+            "uncordons"
+        };
+        self.tell(format!("the operator {verb} {name}"));
+        let mut operations = self.history.operations.values();
+        let is_requested = operations.any(|record| record.spec.uncordon_on_failure);
+        match old {
+            Some(Cordon::Administrator) => {
+                self.violate("G4 foreign-cordon-removed", "an administrator had set it");
+            }
+            Some(Cordon::MarksFailure) if !is_requested && self.other_node_takes_pods(name) => {
+                let explanation = format!("nothing has succeeded on {name} since it failed");
+                self.violate("G4 failed-node-uncordoned", explanation);
+            }
+            _ => {}
+        }
+    }
+
+    fn other_node_takes_pods(&self, name: &str) -> bool {
+        self.store.list(Kind::Node).iter().any(|other| {
+            other.name() != name
+                && !self.machines[other.name()].is_tainted
+                && is_ready(other)
+                && !is_cordoned(other)
+                && self.is_noticed(self.history.nodes[other.name()].schedulable_since)
+        })
+    }
+
+    pub(super) fn note_failure(&mut self, name: &str) {
+        let is_released = self
+            .node(name)
+            .is_some_and(|node| claimant(&node).is_none());
+        let is_deleting = self.history.has_user_deletion;
+        let cordon = &mut self.history.node(name).cordon;
+        if is_released && !is_deleting && *cordon == Some(Cordon::Operator) {
+            *cordon = Some(Cordon::MarksFailure);
+        }
+    }
+
+    pub(super) fn permit_uncordon(&mut self, name: &str) {
+        let cordon = &mut self.history.node(name).cordon;
+        if *cordon == Some(Cordon::MarksFailure) {
+            *cordon = Some(Cordon::Operator);
+        }
+    }
+
+    pub(crate) fn note_user_deletion(&mut self) {
+        self.history.has_user_deletion = true;
+        for &(name, _) in self.scenario.shape.nodes() {
+            self.permit_uncordon(name);
+        }
+    }
+
+    /// Reports whether a Node still has a claim or a cordon of the operator.
+    pub(super) fn has_leftovers(&self, node: &Object) -> bool {
+        let cordon = self.history.nodes[node.name()].cordon;
+        claimant(node).is_some() || matches!(cordon, Some(Cordon::Operator | Cordon::MarksFailure))
+    }
+
+    /// Checks the Nodes after all operations have ended.
+    pub(super) fn check_leftovers(&mut self) {
+        for node in self.store.list(Kind::Node) {
+            let name = node.name();
+            if claimant(&node).is_some() {
+                self.violate("G4 claim-left", format!("{name} is still claimed"));
+            } else if self.has_leftovers(&node) {
+                self.check_remaining_cordon(name);
+            }
+        }
+    }
+
+    fn check_remaining_cordon(&mut self, name: &str) {
+        let records = || self.history.operations.values();
+        let is_named = records().any(|record| {
+            let entry = record.entry(name);
+            record.exists && text(&entry["message"]).contains("cordon")
+        });
+        let mut others = self.machines.iter().filter(|(other, _)| *other != name);
+        let is_only_place = !self.machines[name].is_tainted && others.all(|(_, it)| it.is_tainted);
+        let mut work = records().filter_map(|record| record.work.get(name));
+        let may_have_run = work.any(|work| work.command_started || work.job_deleted)
+            || self.machines[name].power == Power::Dead
+            || records().any(|record| record.entry(name)["reason"] == "NodeNotReady");
+        let has_failure = records().any(|record| record.exists && has_failed(record.entry(name)));
+        if !is_named {
+            let explanation = format!("{name} stays cordoned, and no status says so");
+            self.violate("G4 cordon-not-named", explanation);
+        } else if is_only_place {
+            let explanation = format!("{name} stays cordoned, and no other node takes its Pods");
+            self.violate("G4 only-node-left-cordoned", explanation);
+        } else if has_failure && !may_have_run {
+            let explanation = format!("{name} stays cordoned, although nothing ran there");
+            self.violate("G4 untouched-node-left-cordoned", explanation);
+        }
+    }
+}

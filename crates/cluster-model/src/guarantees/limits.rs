@@ -1,0 +1,165 @@
+//! G5: concurrency, failure limits, pauses, windows, protection, order and mutual exclusion.
+
+use api_types::NodeOpSpec;
+use api_types::names::ANNOTATION_REPLACED;
+use serde_json::Value;
+
+use super::{Action, Record, entries, has_failed, is_terminal};
+use crate::disturbance::Disturbance;
+use crate::scenario::{MAIN, Role};
+use crate::store::{Object, text};
+use crate::world::World;
+
+pub(super) fn selects(spec: &NodeOpSpec, node: &Object) -> bool {
+    let name = node.name().to_owned();
+    let labels = spec.node_selector.iter().flat_map(|it| &it.match_labels);
+    let matches = (labels.flatten()).all(|(key, value)| node.label(key) == Some(value));
+    (matches || spec.include_nodes.contains(&name)) && !spec.exclude_nodes.contains(&name)
+}
+
+/// Resolves a whole number or a percentage, rounded down.
+fn count(value: &Value, total: usize) -> Option<usize> {
+    match value {
+        Value::String(percent) => {
+            Some(percent.trim_end_matches('%').parse::<usize>().ok()? * total / 100)
+        }
+        _ => value.as_u64()?.try_into().ok(),
+    }
+}
+
+pub(super) fn concurrency(record: &Record) -> usize {
+    let default = if record.disrupts { 1 } else { usize::MAX };
+    count(&record.object["spec"]["concurrency"], record.selected.len()).unwrap_or(default)
+}
+
+impl World {
+    /// Reports whether the failures so far forbid starting another node.
+    fn has_too_many_failures(&self, record: &Record) -> bool {
+        let is_worker = |node: &str| self.machines[node].role == Role::Worker;
+        let (mut workers, mut control_plane) = (0, 0);
+        for (node, entry) in entries(&record.object).filter(|(_, entry)| has_failed(entry)) {
+            let never_ready = entry["reason"] == "NodeNotReady" && record.work[node].jobs == 0;
+            workers += usize::from(is_worker(node) && !never_ready);
+            control_plane += usize::from(!is_worker(node));
+        }
+        let total = record
+            .selected
+            .iter()
+            .filter(|node| is_worker(node))
+            .count();
+        let max = count(&record.object["spec"]["maxFailures"], total);
+        let max = max.or(record.spec.stop_on_failure.then_some(0));
+        max.is_some_and(|max| control_plane > 0 || workers > max)
+    }
+
+    /// Checks the status write that gives a node its slot. The write names the resource version
+    /// that the controller has read, so no edit can have escaped it.
+    pub(super) fn check_start(&mut self, operation: &str, node: &str) {
+        let record = self.history.operations[operation].clone();
+        let running = entries(&record.object).filter(|(_, entry)| entry["phase"] == "Running");
+        if running.count() > concurrency(&record) {
+            self.violate(
+                "G5 concurrency-exceeded",
+                format!("{node} gets a slot too many"),
+            );
+        }
+        if self.has_too_many_failures(&record) {
+            self.violate("G5 start-after-failures", format!("{node} starts"));
+        }
+        if record.paused_since.is_some() {
+            self.violate("G5 start-while-paused", format!("{node} starts"));
+        }
+        if record.window_closed_since.is_some() {
+            self.violate("G5 start-outside-window", format!("{node} starts"));
+        }
+        if record.object.name() == MAIN
+            && self.scenario.disturbances().all(Disturbance::keeps_order)
+        {
+            self.check_order(&record, node);
+        }
+    }
+
+    fn check_order(&mut self, record: &Record, node: &str) {
+        let role = self.machines[node].role;
+        for earlier in record.selected.iter().take_while(|other| *other != node) {
+            let entry = record.entry(earlier);
+            if is_terminal(entry) {
+                continue;
+            }
+            if self.machines[earlier].role != role {
+                let explanation = format!("{node} starts before {earlier} has finished");
+                self.violate("G5 worker-before-control-plane", explanation);
+            } else if entry["phase"] != "Running" {
+                self.violate("G5 out-of-order", format!("{node} starts before {earlier}"));
+            }
+        }
+    }
+
+    pub(super) fn check_limits(&mut self, action: Action, operation: &str, node: &str) {
+        let record = self.history.operations[operation].clone();
+        let nodes = self.machines.keys();
+        let busy = nodes
+            .filter(|other| self.is_working_on(operation, other))
+            .count();
+        if busy > record.max_concurrency {
+            self.violate(
+                "G5 concurrency-exceeded",
+                format!("it works on {busy} nodes"),
+            );
+        }
+        if record.disrupts && self.is_noticed(self.history.nodes[node].protected_since) {
+            let explanation = format!("{node} has the annotation do-not-disrupt");
+            self.violate(format!("G5 {action}-on-protected-node"), explanation);
+        }
+        // A pause lets a drained node run its command, and a closed window lets a node reboot.
+        if action != Action::Command && self.is_noticed(record.paused_since) {
+            self.violate(format!("G5 {action}-while-paused"), "spec.paused is true");
+        }
+        if action != Action::Reboot && self.is_noticed(record.window_closed_since) {
+            self.violate(format!("G5 {action}-outside-window"), "no window is open");
+        }
+        let mut others = self.history.operations.iter();
+        let rival = others.find(|(uid, other)| {
+            let since = other.work.get(node).and_then(|work| work.started_at);
+            // A plain command is checked from the cache, and so is the claim that precedes a drain.
+            let is_live = record.disrupts && (other.disrupts || action != Action::Claim);
+            *uid != operation
+                && (record.disrupts || other.disrupts)
+                && self.is_working_on(uid, node)
+                && (is_live || self.is_noticed(since))
+        });
+        if let Some((_, rival)) = rival {
+            let explanation = format!("{} works on {node} too", rival.object.name());
+            self.violate("G5 two-operations-on-one-node", explanation);
+        }
+    }
+
+    /// Checks that a finished operation has left out no node without a reason.
+    pub(super) fn check_nothing_left_out(&mut self, operation: &str) {
+        let record = &self.history.operations[operation];
+        let control_plane_failed = entries(&record.object).any(|(node, entry)| {
+            entry["phase"] == "Failed" && self.machines[node].role == Role::ControlPlane
+        });
+        // A protected node is left out, and a protected control-plane node stops an upgrade.
+        let has_protection = self.history.nodes.values().any(|it| it.was_protected);
+        let is_replaced = record.object.annotation(ANNOTATION_REPLACED).is_some();
+        if is_replaced
+            || has_protection
+            || control_plane_failed
+            || self.has_too_many_failures(record)
+        {
+            return;
+        }
+        let left_out = record.selected.iter().find(|name| {
+            let is_selected = self
+                .node(name)
+                .is_some_and(|node| selects(&record.spec, &node));
+            is_selected && !is_terminal(record.entry(name))
+        });
+        if let Some(node) = left_out {
+            let phase = text(&record.object["status"]["phase"]);
+            let explanation = format!("it is {phase} within its failure limit, without {node}");
+            self.violate("G5 stopped-early", explanation);
+        }
+    }
+}

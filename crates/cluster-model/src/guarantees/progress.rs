@@ -1,0 +1,170 @@
+//! G6: every operation and every deletion ends, waits are explained, and results are true.
+
+use super::{entries, has_failed, is_terminal};
+use crate::disturbance::Fault;
+use crate::kubelet::Purpose;
+use crate::machines::Power;
+use crate::scenario::MAIN;
+use crate::store::{Kind, Object, text};
+use crate::world::{Seconds, World};
+
+/// Longer than every timeout that applies in a scenario.
+const MAX_STALL: Seconds = 900;
+/// Ends a scenario whose nodes keep changing steps without finishing.
+const MAX_DURATION: Seconds = 4000;
+/// Time for which a step may show no message.
+const MAX_SILENCE: Seconds = 120;
+/// Time that the controller gets to remove what nobody owns.
+const CLEANUP: Seconds = 100;
+/// More requests than this in one simulated second are a busy loop.
+const MAX_REQUESTS: u32 = 2000;
+
+fn is_settled(operation: &Object) -> bool {
+    let status = &operation["status"];
+    is_terminal(status)
+        && !operation.is_terminating()
+        && operation.finalizers().is_empty()
+        && status["observedGeneration"] == operation["metadata"]["generation"]
+}
+
+impl World {
+    /// Counts a request. Returns false if the controller loops without waiting.
+    pub(crate) fn count_request(&mut self) -> bool {
+        let (second, count) = &mut self.history.requests;
+        *count = if *second == self.now { *count + 1 } else { 1 };
+        *second = self.now;
+        let is_calm = *count < MAX_REQUESTS;
+        if !is_calm {
+            self.violate(
+                "G6 busy-loop",
+                "the controller sends requests without a pause",
+            );
+        }
+        is_calm
+    }
+
+    /// Reports whether the scenario has ended, and makes the final checks if so.
+    pub(crate) fn is_over(&mut self) -> bool {
+        // Without a majority of the control plane, nothing can be expected of a controller.
+        if !self.control_plane_majority(|machine| machine.power != Power::Dead) {
+            return true;
+        }
+        // These checks are too slow for every second.
+        if !self.now.is_multiple_of(5) || self.api_up_since.is_none() {
+            return false;
+        }
+        self.check_waits_are_explained();
+        let kinds = [Kind::NodeOp, Kind::NodeOpUpgrade].into_iter();
+        let mut operations = kinds.flat_map(|kind| self.store.list(kind));
+        let unsettled = operations.find(|operation| !is_settled(operation));
+        let last_change = self.history.last_progress.max(self.script.last_disturbance);
+        if let Some(operation) = unsettled {
+            self.history.last_busy = self.now;
+            let is_stuck = self.now > last_change + MAX_STALL || self.now > MAX_DURATION;
+            if is_stuck {
+                self.check_stuck(&operation);
+            }
+            return is_stuck;
+        }
+        let may_reboot = self.pods.values().any(|pod| {
+            let is_alive = |node| self.machines[node].power != Power::Dead;
+            pod.purpose == Purpose::Reboot && !pod.has_ended() && is_alive(&pod.node)
+        });
+        let nodes = self.store.list(Kind::Node);
+        let has_leftovers = nodes.iter().any(|node| self.has_leftovers(node));
+        let quiet = if has_leftovers { CLEANUP } else { 10 };
+        let is_quiet = self.now >= last_change.max(self.history.last_busy) + quiet;
+        if may_reboot && self.now <= MAX_DURATION || !is_quiet || !self.script.is_idle() {
+            return false;
+        }
+        self.check_leftovers();
+        true
+    }
+
+    fn check_stuck(&mut self, operation: &Object) {
+        let name = operation.name();
+        let message = text(&operation["status"]["message"]);
+        if operation.is_terminating() {
+            return self.violate("G6 deletion-stuck", format!("{name} still exists"));
+        }
+        let operations = self.store.list(Kind::NodeOp);
+        let all = operations.iter().flat_map(entries);
+        let steps = all.filter_map(|(node, entry)| Some((node, entry["step"].as_str()?)));
+        // Other nodes queue behind one that has a slot.
+        let culprit = steps.min_by_key(|(_, step)| matches!(*step, "Preflight" | "Waiting"));
+        // Until the administrator lifts a quota or policy, an operation that names it may wait.
+        let is_denied =
+            self.has_fault(Fault::QuotaExceeded) || self.has_fault(Fault::HostPidDenied);
+        let mut records = self.history.operations.values();
+        let selects_nothing = records.any(|record| record.exists && record.selected.is_empty());
+        match culprit {
+            None if selects_nothing => {}
+            None | Some((_, "Waiting")) if is_denied && !message.is_empty() => {}
+            Some((node, step)) => {
+                let explanation = format!("{node} makes no progress; {name} says: {message}");
+                self.violate(format!("G6 stuck-in-{step}"), explanation);
+            }
+            None => self.violate(
+                "G6 stuck",
+                format!("{name} does not end; it says: {message}"),
+            ),
+        }
+    }
+
+    fn check_waits_are_explained(&mut self) {
+        let leads_since = self.api_up_since.max(Some(self.processes.last_start()));
+        let records = self.history.operations.values();
+        let mut live = records.filter(|record| record.exists && !record.object.is_terminating());
+        let silent = live.find_map(|record| {
+            record.work.iter().find_map(|(node, work)| {
+                let since = work.silent_since?.max(leads_since?);
+                // The message of the operation explains why nodes are queued.
+                let step = record.entry(node)["step"]
+                    .as_str()
+                    .filter(|it| *it != "Waiting")?;
+                (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
+            })
+        });
+        if let Some((node, step)) = silent {
+            let explanation = format!("the status does not say what {node} waits for");
+            self.violate(format!("G6 silent-wait-in-{step}"), explanation);
+        }
+    }
+
+    /// Checks that no command starts if its reboot Pod is bound to be rejected.
+    pub(super) fn check_reboot_is_admitted(&mut self, operation: &str, node: &str) {
+        let record = &self.history.operations[operation];
+        let denied_since = self.faults.started_at(Fault::HostPidDenied);
+        if record.spec.reboot_on_success && self.is_noticed(denied_since) {
+            let explanation = format!("the command starts on {node}, which cannot be rebooted");
+            self.violate("G6 command-before-rejected-reboot", explanation);
+        }
+    }
+
+    /// Compares a node's result with what happened to the machine.
+    pub(super) fn check_result(&mut self, operation: &str, node: &str) {
+        let record = &self.history.operations[operation];
+        let (entry, work) = (record.entry(node), &record.work[node]);
+        let reason = text(&entry["reason"]).to_owned();
+        if has_failed(entry) {
+            let is_expected = match self.scenario.events.as_slice() {
+                _ if record.object.name() != MAIN || self.scenario.starts_with_failure() => true,
+                [] => false,
+                [event] => event.disturbance.may_fail_a_node(event.moment),
+                _ => true,
+            };
+            if !is_expected {
+                let explanation = format!("nothing was wrong with {node} for long enough");
+                self.violate(format!("G6 needless-{reason}"), explanation);
+            }
+        } else if entry["phase"] == "Completed" && reason != "Skipped" {
+            let has_rebooted = self.machines[node].boot > work.boot;
+            if !work.command_succeeded || record.spec.reboot_on_success && !has_rebooted {
+                self.violate(
+                    "G6 false-success",
+                    format!("the work on {node} was not done"),
+                );
+            }
+        }
+    }
+}

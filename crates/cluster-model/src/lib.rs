@@ -1,0 +1,41 @@
+//! A model of a Kubernetes cluster that checks the controllers against `docs/guarantees.md`.
+//!
+//! The model knows only the public API. The controllers run unmodified on a paused clock and reach
+//! it through a [`kube::Client`], with real watches, caches and requeues.
+//!
+//! ```text
+//! Scenario ──▶ disturbances ──▶ World ◀── API server ◀── controllers
+//!                                 │  machines, kubelets, Jobs, workloads
+//!                                 ▼
+//!                            guarantees ──▶ Violation, with a story
+//! ```
+//!
+//! `docs/decisions/simulation.md` explains how to run and extend it.
+
+#![allow(
+    clippy::expect_used,
+    clippy::missing_panics_doc,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "only tests use this crate: what fails here is a test"
+)]
+
+mod admission;
+mod disturbance;
+mod guarantees;
+mod jobs;
+mod kubelet;
+mod machines;
+mod programs;
+mod run;
+mod scenario;
+mod search;
+mod server;
+mod store;
+mod workloads;
+mod world;
+
+pub use guarantees::Violation;
+pub use run::{Controllers, Process};
+pub use scenario::{Coverage, Scenario, random, table};
+pub use search::{Finding, search, shrink};

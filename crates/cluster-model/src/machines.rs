@@ -1,0 +1,284 @@
+//! Machines and their Nodes: boots, heartbeats, the node lifecycle controller, and etcd's quorum.
+
+use api_types::names::{ANNOTATION_CLAIMED_BY, LABEL_MANAGED};
+use serde_json::{Value, json};
+
+use crate::disturbance::Fault;
+use crate::scenario::{OLD_IMAGE, Role};
+use crate::store::{Kind, Object, text};
+use crate::world::{Actor, Seconds, World, timestamp};
+
+pub(crate) const HEARTBEAT_NAMESPACE: &str = "kube-node-lease";
+pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+/// Silence after which Kubernetes reports a node as not Ready (`node-monitor-grace-period`).
+pub(crate) const MONITOR_GRACE: Seconds = 50;
+const HEARTBEAT_INTERVAL: Seconds = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Power {
+    On,
+    Rebooting { until: Seconds },
+    Dead,
+}
+
+/// What the kubelet of a running machine reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    Ready,
+    NotReady {
+        until: Seconds,
+    },
+    /// Not Ready for four seconds out of twelve, forever.
+    Flapping,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Heartbeat {
+    Since(Seconds),
+    Stopped { last: Seconds },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Machine {
+    pub(crate) role: Role,
+    pub(crate) is_tainted: bool,
+    pub(crate) power: Power,
+    pub(crate) health: Health,
+    pub(crate) heartbeat: Heartbeat,
+    /// Number of the current boot.
+    pub(crate) boot: u32,
+    pub(crate) booted_image: String,
+    /// The image that the next boot uses.
+    pub(crate) active_image: String,
+}
+
+impl Machine {
+    pub(crate) fn boot_id(&self) -> String {
+        format!("boot-{}", self.boot)
+    }
+
+    pub(crate) fn last_heartbeat(&self, now: Seconds) -> Seconds {
+        match self.heartbeat {
+            Heartbeat::Since(since) => now - (now - since) % HEARTBEAT_INTERVAL,
+            Heartbeat::Stopped { last } => last,
+        }
+    }
+
+    /// Reports whether the machine runs this image and will boot it next.
+    pub(crate) fn is_up_to_date(&self, image: &str) -> bool {
+        self.booted_image == image && self.active_image == image
+    }
+}
+
+pub(crate) fn is_ready(node: &Object) -> bool {
+    node["status"]["conditions"][0]["status"] == "True"
+}
+
+pub(crate) fn is_cordoned(node: &Object) -> bool {
+    node["spec"]["unschedulable"] == true
+}
+
+/// Returns the UID of the NodeOp that has claimed the node.
+pub(crate) fn claimant(node: &Object) -> Option<&str> {
+    Some(node.annotation(ANNOTATION_CLAIMED_BY)?.rsplit_once('@')?.1)
+}
+
+/// Returns the tag of an image, which is also its version.
+pub(crate) fn version(image: &str) -> &str {
+    image.rsplit(':').next().unwrap()
+}
+
+impl World {
+    pub(crate) fn add_machines(&mut self) {
+        for &(name, role) in self.scenario.shape.nodes() {
+            let machine = Machine {
+                role,
+                is_tainted: role == Role::ControlPlane && self.scenario.shape.nodes().len() > 1,
+                power: Power::On,
+                health: Health::Ready,
+                heartbeat: Heartbeat::Since(0),
+                boot: 1,
+                booted_image: OLD_IMAGE.to_owned(),
+                active_image: OLD_IMAGE.to_owned(),
+            };
+            self.machines.insert(name.to_owned(), machine);
+            self.register_node(name);
+        }
+    }
+
+    pub(crate) fn machine(&mut self, name: &str) -> &mut Machine {
+        self.wake();
+        self.machines.get_mut(name).unwrap()
+    }
+
+    pub(crate) fn node(&self, name: &str) -> Option<Object> {
+        self.store.get(Kind::Node, name)
+    }
+
+    pub(crate) fn register_node(&mut self, name: &str) {
+        let machine = &self.machines[name];
+        let mut node = json!({
+            "apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": name, "labels": {
+                "kubernetes.io/hostname": name, LABEL_MANAGED: "true",
+                "version": version(&machine.booted_image),
+            }},
+            "spec": {},
+            "status": {"conditions": [self.ready_condition("True")], "nodeInfo": {
+                "bootID": machine.boot_id(), "kubeletVersion": "v1.37.0", "architecture": "amd64",
+                "operatingSystem": "linux", "containerRuntimeVersion": "", "kernelVersion": "",
+                "kubeProxyVersion": "", "machineID": "", "osImage": "", "systemUUID": "",
+            }},
+        });
+        if self.scenario.selected().contains(&name) {
+            node["metadata"]["labels"]["pool"] = json!("selected");
+        }
+        if machine.role == Role::ControlPlane {
+            node["metadata"]["labels"][CONTROL_PLANE] = json!("true");
+        }
+        if machine.is_tainted {
+            node["spec"]["taints"] = json!([{"key": CONTROL_PLANE, "effect": "NoSchedule"}]);
+        }
+        self.create(Kind::Node, node, Actor::Kubernetes);
+    }
+
+    fn ready_condition(&self, status: &str) -> Value {
+        json!({"type": "Ready", "status": status, "lastTransitionTime": timestamp(self.now)})
+    }
+
+    /// Restarts a machine. A worker is back before Kubernetes notices; a control-plane node is not.
+    pub(crate) fn reboot(&mut self, name: &str) {
+        let duration = match self.machines[name].role {
+            Role::ControlPlane => MONITOR_GRACE + 5,
+            Role::Worker => 20,
+        };
+        let until = self.now + duration;
+        self.power_off(name, Power::Rebooting { until });
+    }
+
+    pub(crate) fn power_off(&mut self, name: &str, power: Power) {
+        if self.machines[name].power != Power::Dead {
+            self.machine(name).power = power;
+            self.interrupt_pods(name);
+            self.update_connectivity();
+        }
+    }
+
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.control_plane_majority(|machine| machine.power == Power::On)
+    }
+
+    pub(crate) fn control_plane_majority(&self, counts: impl Fn(&Machine) -> bool) -> bool {
+        let members = || (self.machines.values()).filter(|it| it.role == Role::ControlPlane);
+        members().filter(|machine| counts(machine)).count() * 2 > members().count()
+    }
+
+    /// Derives whether the API server answers, and which kubelets reach it.
+    pub(crate) fn update_connectivity(&mut self) {
+        let has_quorum = self.has_quorum();
+        let is_up = has_quorum && !self.has_fault(Fault::ApiOutage);
+        if is_up != self.api_up_since.is_some() {
+            self.api_up_since = is_up.then_some(self.now);
+            self.wake();
+            self.tell(if is_up {
+                "the API server is back"
+            } else {
+                "the API server is down"
+            });
+            if !has_quorum {
+                self.crash_controllers();
+            }
+        }
+        let now = self.now;
+        for machine in self.machines.values_mut() {
+            machine.heartbeat = match (machine.heartbeat, is_up && machine.power == Power::On) {
+                (Heartbeat::Stopped { .. }, true) => Heartbeat::Since(now),
+                (Heartbeat::Since(_), false) => Heartbeat::Stopped {
+                    last: machine.last_heartbeat(now),
+                },
+                (unchanged, _) => unchanged,
+            };
+        }
+    }
+
+    pub(crate) fn run_machines(&mut self) {
+        let nodes = self.scenario.shape.nodes();
+        for &(name, _) in nodes {
+            if let Power::Rebooting { until } = self.machines[name].power
+                && self.is_due(until)
+            {
+                let machine = self.machine(name);
+                machine.power = Power::On;
+                machine.boot += 1;
+                machine.booted_image = machine.active_image.clone();
+                let line = format!("{name} has booted {}", version(&machine.booted_image));
+                self.tell(line);
+            }
+        }
+        self.update_connectivity();
+        if let Some(api_up_since) = self.api_up_since {
+            for &(name, _) in nodes {
+                self.report_node(name, api_up_since);
+            }
+        }
+    }
+
+    fn report_node(&mut self, name: &str, api_up_since: Seconds) {
+        let Some(node) = self.node(name) else { return };
+        let machine = &self.machines[name];
+        let ready = match (machine.heartbeat, machine.health) {
+            // After an outage, the node lifecycle controller gives every node a new grace period.
+            (Heartbeat::Stopped { last }, _) => {
+                if !self.is_due(last.max(api_up_since) + MONITOR_GRACE) {
+                    return;
+                }
+                "Unknown"
+            }
+            (_, Health::NotReady { until }) if !self.is_due(until) => "False",
+            (_, Health::Flapping) => {
+                self.is_due((self.now + 1).next_multiple_of(4));
+                if self.now % 12 < 4 { "False" } else { "True" }
+            }
+            _ => "True",
+        };
+        let changes = node["status"]["conditions"][0]["status"] != ready;
+        if !changes && text(&node["status"]["nodeInfo"]["bootID"]) == machine.boot_id() {
+            return;
+        }
+        // The version label is the node-labeller's.
+        let mut patch = json!({
+            "metadata": {"labels": {"version": version(&machine.booted_image)}},
+            "status": {"nodeInfo": {"bootID": machine.boot_id()}},
+        });
+        if changes {
+            patch["status"]["conditions"] = json!([self.ready_condition(ready)]);
+            if machine.health != Health::Flapping {
+                self.tell(format!("Node {name} shows Ready={ready}"));
+            }
+        }
+        self.patch(Kind::Node, name, &patch, Actor::Kubernetes);
+    }
+
+    /// Brings the heartbeat Leases up to date. They are written only when somebody reads them.
+    pub(crate) fn publish_heartbeats(&mut self) {
+        for (name, machine) in &self.machines {
+            let renewed = timestamp(machine.last_heartbeat(self.now));
+            let lease = json!({
+                "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+                "metadata": {"name": name, "namespace": HEARTBEAT_NAMESPACE},
+                "spec": {
+                    "holderIdentity": name, "leaseDurationSeconds": 40,
+                    "renewTime": text(&renewed).replace('Z', ".000000Z"),
+                },
+            });
+            let known = self.store.get(Kind::Lease, name);
+            if self.store.get(Kind::Node, name).is_none() {
+                if known.is_some() {
+                    self.store.remove(Kind::Lease, lease, self.now);
+                }
+            } else if known.is_none_or(|known| known["spec"] != lease["spec"]) {
+                self.store.put(Kind::Lease, lease, self.now);
+            }
+        }
+    }
+}

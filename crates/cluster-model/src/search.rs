@@ -1,0 +1,108 @@
+//! Runs many scenarios, and reduces each class of violation to its shortest story.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use parking_lot::Mutex;
+
+use crate::guarantees::Violation;
+use crate::run::{Controllers, Outcome, run};
+use crate::scenario::Scenario;
+
+/// The futures of unoptimized controllers are large.
+const STACK_BYTES: usize = 64 << 20;
+/// Lines of a story that are printed, counted from the violation.
+const MAX_LINES: usize = 120;
+
+/// A class of violation, with the simplest scenario that shows it.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// The violation in that scenario.
+    pub violation: Violation,
+    /// The names of all scenarios that show the class.
+    pub cases: Vec<String>,
+    scenario: Scenario,
+    story: Vec<(u64, String)>,
+}
+
+impl Finding {
+    fn new(scenario: &Scenario, outcome: &Outcome, violation: &Violation) -> Self {
+        Self {
+            violation: violation.clone(),
+            cases: Vec::new(),
+            scenario: scenario.clone(),
+            story: outcome.story[..violation.story_length].to_vec(),
+        }
+    }
+
+    fn size(&self) -> (usize, usize) {
+        (self.scenario.events.len(), self.story.len())
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (class, cases) = (&self.violation.class, self.cases.len());
+        writeln!(formatter, "{class}, in {cases} cases. The shortest:")?;
+        let target = self.scenario.target();
+        writeln!(formatter, "{} (the target is {target})", self.scenario)?;
+        for (at, line) in &self.story[self.story.len().saturating_sub(MAX_LINES)..] {
+            writeln!(formatter, "{at:>6} s  {line}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs the scenarios on all CPUs, and returns one finding per class. Starts no further scenario
+/// after a violation for which `stops` is true.
+pub fn search(
+    scenarios: &[Scenario],
+    controllers: Controllers,
+    stops: impl Fn(&Violation) -> bool + Sync,
+) -> Vec<Finding> {
+    let next = AtomicUsize::new(0);
+    let findings = Mutex::new(BTreeMap::<String, Finding>::new());
+    let work = || {
+        while let Some(scenario) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let outcome = run(scenario, controllers);
+            for violation in &outcome.violations {
+                let new = Finding::new(scenario, &outcome, violation);
+                let mut findings = findings.lock();
+                let known = findings.entry(violation.class.clone());
+                let known = known.or_insert_with(|| new.clone());
+                known.cases.push(scenario.to_string());
+                if new.size() < known.size() {
+                    let cases = std::mem::take(&mut known.cases);
+                    *known = Finding { cases, ..new };
+                }
+                if stops(violation) {
+                    next.store(scenarios.len(), Ordering::Relaxed);
+                }
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            let builder = thread::Builder::new().stack_size(STACK_BYTES);
+            builder.spawn_scoped(scope, work).unwrap();
+        }
+    });
+    findings.into_inner().into_values().collect()
+}
+
+/// Removes every disturbance from a finding that its violation does not need.
+pub fn shrink(mut finding: Finding, controllers: Controllers) -> Finding {
+    for index in (0..finding.scenario.events.len()).rev() {
+        let mut simpler = finding.scenario.clone();
+        simpler.events.remove(index);
+        let mut findings = search(&[simpler], controllers, |_| false).into_iter();
+        if let Some(found) = findings.find(|it| it.violation.class == finding.violation.class) {
+            let cases = finding.cases;
+            finding = Finding { cases, ..found };
+        }
+    }
+    finding
+}

@@ -1,0 +1,264 @@
+//! The state of the modeled cluster, and the one path by which API objects change.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use crate::disturbance::{Faults, Script};
+use crate::guarantees::History;
+use crate::kubelet::PodState;
+use crate::machines::Machine;
+use crate::run::Processes;
+use crate::scenario::Scenario;
+use crate::server::Watch;
+use crate::store::{Kind, Object, Store, text};
+use crate::workloads::Workload;
+
+/// Simulated time since the start of a scenario.
+pub(crate) type Seconds = u64;
+
+/// The namespace of all operations.
+pub(crate) const NAMESPACE: &str = "ops";
+/// The finalizer of a foreground deletion.
+pub(crate) const FOREGROUND: &str = "foregroundDeletion";
+/// 2027-01-15T08:00:00Z.
+pub(crate) const START: Timestamp = Timestamp::constant(1_800_000_000, 0);
+
+/// Returns a time as the API writes it.
+pub(crate) fn timestamp(at: Seconds) -> Value {
+    json!((START + SignedDuration::from_secs(at.cast_signed())).to_string())
+}
+
+/// The inverse of [`timestamp`].
+pub(crate) fn seconds(timestamp: &Value) -> Option<Seconds> {
+    let time: Timestamp = timestamp.as_str()?.parse().ok()?;
+    time.duration_since(START).as_secs().try_into().ok()
+}
+
+/// Who writes an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Actor<'a> {
+    /// A controller under test, with the field manager of its request.
+    Operator(&'a str),
+    Administrator,
+    /// A kubelet or a built-in controller.
+    Kubernetes,
+}
+
+/// How an object is deleted.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Deletion {
+    pub(crate) foreground: bool,
+    /// Overrides the grace period of a Pod.
+    pub(crate) grace: Option<Seconds>,
+}
+
+pub(crate) struct World {
+    pub(crate) scenario: Scenario,
+    pub(crate) now: Seconds,
+    pub(crate) store: Store,
+    pub(crate) watches: Vec<Watch>,
+    pub(crate) machines: BTreeMap<String, Machine>,
+    /// What really happens in each Pod, by name. The API may show it later, or never.
+    pub(crate) pods: BTreeMap<String, PodState>,
+    pub(crate) workloads: Vec<Workload>,
+    pub(crate) faults: Faults,
+    pub(crate) script: Script,
+    pub(crate) processes: Processes,
+    pub(crate) history: History,
+    /// Since when the API server answers. None during an outage.
+    pub(crate) api_up_since: Option<Seconds>,
+    pub(crate) story: Vec<(Seconds, String)>,
+    /// When [`World::tick`] has work next. Skipping idle seconds keeps long timeouts cheap.
+    next_tick: Cell<Seconds>,
+    next_id: u64,
+}
+
+impl World {
+    pub(crate) fn new(scenario: &Scenario) -> Self {
+        let mut world = Self {
+            scenario: scenario.clone(),
+            now: 0,
+            store: Store::default(),
+            watches: Vec::new(),
+            machines: BTreeMap::new(),
+            pods: BTreeMap::new(),
+            workloads: Vec::new(),
+            faults: Faults::default(),
+            script: Script::new(scenario),
+            processes: Processes::default(),
+            history: History::default(),
+            api_up_since: Some(0),
+            story: Vec::new(),
+            next_tick: Cell::new(0),
+            next_id: 0,
+        };
+        world.add_machines();
+        world.add_workloads();
+        world
+    }
+
+    /// Lets everything except the controllers under test act once.
+    pub(crate) fn tick(&mut self) {
+        if self.now < self.next_tick.get() {
+            return;
+        }
+        self.next_tick.set(Seconds::MAX);
+        self.run_script();
+        self.run_machines();
+        self.run_kubelets();
+        if self.api_up_since.is_some() {
+            self.run_job_controller();
+            self.run_garbage_collector();
+            self.run_workloads();
+        }
+        self.observe_machines();
+        self.deliver_watch_events();
+    }
+
+    /// Reports whether this time has come. If not, there will be a tick then.
+    pub(crate) fn is_due(&self, at: Seconds) -> bool {
+        if self.now < at {
+            self.next_tick.set(self.next_tick.get().min(at));
+        }
+        self.now >= at
+    }
+
+    /// Requests a tick in the next second, because something has changed.
+    pub(crate) fn wake(&self) {
+        self.next_tick.set(0);
+    }
+
+    /// Adds a line to the story that explains a violation.
+    pub(crate) fn tell(&mut self, line: impl Into<String>) {
+        self.story.push((self.now, line.into()));
+    }
+
+    pub(crate) fn new_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id
+    }
+
+    pub(crate) fn create(&mut self, kind: Kind, mut value: Value, actor: Actor<'_>) -> Object {
+        let metadata = &mut value["metadata"];
+        metadata["uid"] = json!(format!("uid-{}", self.new_id()));
+        metadata["creationTimestamp"] = timestamp(self.now);
+        metadata["generation"] = json!(1);
+        if kind == Kind::Pod {
+            value["status"] = json!({"phase": "Pending"});
+        }
+        let object = self.store.put(kind, value, self.now);
+        if kind == Kind::Pod {
+            let state = PodState::new(&object, self);
+            self.pods.insert(object.name().to_owned(), state);
+        }
+        self.written(kind, None, Some(&object), actor);
+        object
+    }
+
+    /// Applies a JSON merge patch. Returns none if there is no such object.
+    pub(crate) fn patch(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        patch: &Value,
+        actor: Actor<'_>,
+    ) -> Option<Object> {
+        let before = self.store.get(kind, name)?;
+        let mut value = before.to_value();
+        simulation::merge(&mut value, patch);
+        Some(self.update(kind, &before, value, actor))
+    }
+
+    /// Replaces an object, and removes it if that completes its deletion.
+    pub(crate) fn update(
+        &mut self,
+        kind: Kind,
+        before: &Object,
+        mut value: Value,
+        actor: Actor<'_>,
+    ) -> Object {
+        if kind == Kind::Node {
+            track_cordon_manager(before, &mut value, actor, self.now);
+        }
+        if value == **before {
+            return before.clone();
+        }
+        let starts_deletion =
+            value["metadata"]["deletionTimestamp"].is_string() && !before.is_terminating();
+        if starts_deletion || value["spec"] != before["spec"] {
+            let generation = before["metadata"]["generation"].as_u64().unwrap();
+            value["metadata"]["generation"] = json!(generation + 1);
+        }
+        let metadata = &value["metadata"];
+        if metadata["deletionGracePeriodSeconds"] == 0 && metadata["finalizers"][0].is_null() {
+            let last = self.store.remove(kind, value, self.now);
+            if kind == Kind::Pod {
+                self.pods.remove(last.name());
+            }
+            self.written(kind, Some(before), None, actor);
+            return last;
+        }
+        let after = self.store.put(kind, value, self.now);
+        self.written(kind, Some(before), Some(&after), actor);
+        after
+    }
+
+    /// Starts a deletion. A Pod that may be running stays until its kubelet confirms the end.
+    pub(crate) fn delete(&mut self, kind: Kind, object: &Object, how: Deletion, actor: Actor<'_>) {
+        let is_finished = matches!(text(&object["status"]["phase"]), "Succeeded" | "Failed");
+        let grace = if kind == Kind::Pod && !is_finished && object["spec"]["nodeName"].is_string() {
+            let own = object["spec"]["terminationGracePeriodSeconds"].as_u64();
+            how.grace.or(own).unwrap_or(30)
+        } else {
+            0
+        };
+        let pending = object["metadata"]["deletionGracePeriodSeconds"].as_u64();
+        if pending.is_some_and(|pending| pending <= grace) {
+            return;
+        }
+        let mut value = object.to_value();
+        value["metadata"]["deletionTimestamp"] = timestamp(self.now + grace);
+        value["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
+        if how.foreground {
+            let finalizers = [object.finalizers(), &[json!(FOREGROUND)]].concat();
+            value["metadata"]["finalizers"] = json!(finalizers);
+        }
+        self.update(kind, object, value, actor);
+    }
+
+    fn written(
+        &mut self,
+        kind: Kind,
+        before: Option<&Object>,
+        after: Option<&Object>,
+        actor: Actor<'_>,
+    ) {
+        self.wake();
+        self.check_write(kind, before, after, actor);
+        if let (Kind::NodeOp, Some(operation)) = (kind, after) {
+            self.note_progress(operation);
+        }
+    }
+}
+
+/// Maintains `managedFields` for `spec.unschedulable`: the manager whose write sets the field owns
+/// it, until the field is removed. The API server stores `false` as an absent field.
+fn track_cordon_manager(before: &Object, node: &mut Value, actor: Actor<'_>, now: Seconds) {
+    if node["spec"]["unschedulable"] != true {
+        for (parent, field) in [("spec", "unschedulable"), ("metadata", "managedFields")] {
+            node[parent].as_object_mut().unwrap().remove(field);
+        }
+    } else if before["spec"]["unschedulable"] != true {
+        let manager = match actor {
+            Actor::Operator(manager) => manager,
+            Actor::Administrator | Actor::Kubernetes => "kubectl",
+        };
+        node["metadata"]["managedFields"] = json!([{
+            "manager": manager, "operation": "Update", "apiVersion": "v1", "time": timestamp(now),
+            "fieldsType": "FieldsV1", "fieldsV1": {"f:spec": {"f:unschedulable": {}}},
+        }]);
+    }
+}

@@ -1,0 +1,63 @@
+//! Starts the real controllers against the model. No other file of this crate names them.
+
+use std::time::Duration;
+
+use clap::Parser as _;
+use cluster_model::Process;
+use futures::FutureExt as _;
+use futures::future::{LocalBoxFuture, join};
+use operator_runtime::api::Requests;
+use operator_runtime::metrics::Metrics;
+use operator_runtime::run::Runtime;
+
+#[allow(clippy::default_trait_access, reason = "names fewer of their types")]
+fn runtime(name: &'static str, process: &Process) -> Runtime {
+    let timeout = Duration::from_secs(30);
+    let mut requests = Requests::without_competitors(process.client.clone(), timeout);
+    requests.manager = name;
+    requests.now = process.now.clone();
+    Runtime {
+        requests,
+        readiness: Default::default(),
+        metrics: Metrics::new(name, "0"),
+        shutdown: Default::default(),
+    }
+}
+
+/// Runs both controllers. Their timeouts are short, because waiting costs real time.
+pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
+    thread_local! {
+        static NODEOP: nodeop_controller::args::Args = nodeop_controller::args::Args::parse_from([
+            "nodeop-controller",
+            "--agent-image=example.com/agent:v1",
+            "--pod-start-seconds=120",
+        ]);
+        static UPGRADE: upgrade_controller::args::Args = upgrade_controller::args::Args::parse_from([
+            "upgrade-controller",
+            "--preflight-deadline-seconds=240",
+            "--upgrade-deadline-seconds=480",
+        ]);
+    }
+    async move {
+        let nodeop = async {
+            let (runtime, args) = (
+                runtime("nodeop-controller", &process),
+                NODEOP.with(Clone::clone),
+            );
+            let ended = Box::pin(nodeop_controller::controller::run(runtime, args)).await;
+            panic!("the nodeop-controller ended: {ended:?}");
+        };
+        let upgrade = async {
+            if process.has_upgrades {
+                let (runtime, args) = (
+                    runtime("upgrade-controller", &process),
+                    UPGRADE.with(Clone::clone),
+                );
+                let ended = Box::pin(upgrade_controller::controller::run(runtime, args)).await;
+                panic!("the upgrade-controller ended: {ended:?}");
+            }
+        };
+        join(nodeop, upgrade).await;
+    }
+    .boxed_local()
+}

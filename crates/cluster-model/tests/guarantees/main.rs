@@ -1,0 +1,95 @@
+//! Runs the nodeop-controller and the upgrade-controller against the model of a cluster.
+//! `docs/decisions/simulation.md` describes the environment variables.
+
+#![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
+
+mod controllers;
+
+use std::env;
+use std::fmt::Write as _;
+
+use cluster_model::{Coverage, Scenario, Violation, random, search, shrink, table};
+use controllers::controllers;
+
+const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
+/// Number of random scenarios, unless `SIMULATION_TIMES` multiplies it.
+const RANDOM_SCENARIOS: u64 = 100;
+
+fn variable(name: &str) -> Option<String> {
+    env::var(format!("SIMULATION_{name}")).ok()
+}
+
+fn number(name: &str) -> Option<u64> {
+    variable(name).map(|value| value.parse().unwrap())
+}
+
+/// Returns the classes of the known violations. A trailing `?` marks one that is not always found.
+fn known_violations() -> impl Iterator<Item = &'static str> {
+    let lines = KNOWN_VIOLATIONS.lines();
+    let classes = lines.map(|line| line.split('#').next().unwrap().trim());
+    classes.filter(|class| !class.is_empty())
+}
+
+fn scenarios() -> Vec<Scenario> {
+    let coverage = match variable("TABLE").as_deref() {
+        Some("full") => Coverage::Full,
+        _ => Coverage::Rotating,
+    };
+    let mut scenarios = table(controllers, coverage);
+    println!("{} cases in the table", scenarios.len());
+    let first = number("SEED").unwrap_or(0);
+    let seeds = first..first + RANDOM_SCENARIOS * number("TIMES").unwrap_or(1);
+    let combined: Vec<_> = seeds.map(|seed| random(&scenarios, seed)).collect();
+    scenarios.extend(combined);
+    if let Some(patterns) = variable("CASE") {
+        scenarios.retain(|scenario| {
+            let name = scenario.to_string();
+            patterns.split(',').all(|pattern| name.contains(pattern))
+        });
+    }
+    // So that any prefix is a sample of the whole.
+    fastrand::Rng::with_seed(0).shuffle(&mut scenarios);
+    if let Some(limit) = number("LIMIT") {
+        scenarios.truncate(limit.try_into().unwrap());
+    }
+    assert!(!scenarios.is_empty(), "no case matches SIMULATION_CASE");
+    scenarios
+}
+
+#[test]
+fn the_guarantees_hold_under_every_disturbance() {
+    let scenarios = scenarios();
+    println!("running {} scenarios", scenarios.len());
+    let prefix = variable("GUARANTEE");
+    let is_reported = |violation: &Violation| match &prefix {
+        Some(prefix) => violation.class.starts_with(prefix),
+        None => known_violations().all(|known| known.trim_end_matches('?') != violation.class),
+    };
+    let fails_fast = variable("FAIL_FAST").is_some();
+    let findings = search(&scenarios, controllers, |found| {
+        fails_fast && is_reported(found)
+    });
+
+    let mut report = String::new();
+    for finding in &findings {
+        let examples = finding.cases[..finding.cases.len().min(8)].join("\n    ");
+        let (class, cases) = (&finding.violation.class, finding.cases.len());
+        println!("{class}: {cases} cases, such as\n    {examples}");
+        if is_reported(&finding.violation) {
+            writeln!(report, "{}", shrink(finding.clone(), controllers)).unwrap();
+        }
+    }
+    let is_complete = ["CASE", "LIMIT", "FAIL_FAST"]
+        .iter()
+        .all(|it| variable(it).is_none());
+    for known in known_violations().filter(|known| is_complete && !known.ends_with('?')) {
+        if findings.iter().all(|found| found.violation.class != known) {
+            writeln!(
+                report,
+                "{known} no longer occurs; remove it from known-violations.txt"
+            )
+            .unwrap();
+        }
+    }
+    assert!(report.is_empty(), "\n{report}");
+}
