@@ -1,6 +1,7 @@
 //! `kubectl kairos images`: shows the newest images for the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::ensure;
@@ -10,7 +11,7 @@ use kube::ResourceExt as _;
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
 use crate::rbac::Permissions;
-use crate::registry;
+use crate::registry::Registry;
 use crate::summary::abbreviate_names;
 use crate::tags::System;
 use crate::terminal::{note, print};
@@ -25,29 +26,44 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 /// Arguments of `images`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImagesArguments {
-    /// The registry, with the path before the names of the images. A registry without TLS needs
-    /// http:// before its name.
+    /// Registry and path of the Kairos images. Prefix it with http:// if it has no TLS.
     #[arg(long, value_name = "REGISTRY", default_value = "quay.io/kairos")]
     registry: String,
-    /// Show only images with the same minor version of Kubernetes as the nodes, or with the next
-    /// one.
+    /// PEM file with CA certificates to trust in addition to those of the system.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Show only images with the same Kubernetes minor version as the nodes, or with the next one.
     #[arg(long, value_name = "MINOR")]
     kubernetes: Option<Minor>,
-    /// Print only the names of the images, for scripts.
+    /// Print only the image names, for scripts.
     #[arg(short, long, value_parser = ["name"])]
     output: Option<String>,
 }
 
-/// A minor version of Kubernetes.
+/// A Kubernetes minor version, relative to that of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Minor {
     Same,
     Next,
 }
 
-/// Returns nodes, version of Kubernetes and newest image, each as a row, and what was not found.
-async fn find(nodes: &[Node], arguments: &ImagesArguments) -> (Vec<[String; 3]>, Vec<String>) {
-    let (mut found, mut missing) = (Vec::new(), Vec::new());
+/// The images for the nodes of a cluster.
+#[derive(Debug, Default)]
+struct Search {
+    /// Nodes, Kubernetes version and image.
+    found: Vec<[String; 3]>,
+    /// Why there is no image for some nodes. Never empty if `found` is.
+    missing: Vec<String>,
+}
+
+async fn search(nodes: &[Node], registry: &Registry, wanted: Option<Minor>) -> Search {
+    let Search {
+        mut found,
+        mut missing,
+    } = Search::default();
+    if nodes.is_empty() {
+        missing.push("the cluster has no nodes".to_owned());
+    }
     let mut systems: BTreeMap<System, Vec<String>> = BTreeMap::new();
     let mut unknown: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
@@ -60,58 +76,66 @@ async fn find(nodes: &[Node], arguments: &ImagesArguments) -> (Vec<[String; 3]>,
     for (why, nodes) in unknown {
         missing.push(format!("{}: {why}", abbreviate_names(&nodes, nodes.len())));
     }
-    let mut known: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (system, nodes) in systems {
-        let nodes = abbreviate_names(&nodes, nodes.len());
-        let registry = arguments.registry.trim_end_matches('/');
-        let image = format!("{registry}/{}", system.flavor);
-        if !known.contains_key(&image) {
-            let tags = registry::tags(&image).await.unwrap_or_else(|why| {
-                missing.push(format!("{why:#}; --registry names another registry"));
-                Vec::new()
-            });
-            known.insert(image.clone(), tags);
+    let mut tags_by_flavor = BTreeMap::new();
+    let flavors: BTreeSet<_> = systems.keys().map(|system| &system.flavor).collect();
+    for flavor in flavors {
+        match registry.tags(flavor).await {
+            Ok(tags) if tags.is_empty() => {
+                missing.push(format!(
+                    "{} has no tags; check --registry",
+                    registry.image(flavor)
+                ));
+            }
+            Ok(tags) => drop(tags_by_flavor.insert(flavor, tags)),
+            Err(why) => missing.push(format!("{why:#}")),
         }
-        let tags = &known[&image];
-        if tags.is_empty() {
+    }
+    for (system, nodes) in &systems {
+        let Some(tags) = tags_by_flavor.get(&system.flavor) else {
             continue;
-        }
-        let image = image.trim_start_matches("http://");
+        };
+        let (nodes, image) = (
+            abbreviate_names(nodes, nodes.len()),
+            registry.image(&system.flavor),
+        );
         for (minor, number) in [
             (Minor::Same, system.minor()),
             (Minor::Next, system.minor() + 1),
         ] {
-            if arguments.kubernetes.is_some_and(|wanted| wanted != minor) {
+            if wanted.is_some_and(|wanted| wanted != minor) {
                 continue;
             }
             let kubernetes = format!("1.{number}");
-            let Some(tag) = system.newest(tags, number) else {
-                missing.push(format!(
-                    "{nodes}: none of the {} tags of {image} is for {} with {} {kubernetes}, and as new as the node",
-                    tags.len(),
-                    system.build,
-                    system.distribution
-                ));
-                continue;
-            };
-            found.push([nodes.clone(), kubernetes, format!("{image}:{tag}")]);
+            match system.newest(tags, number) {
+                Some(tag) => found.push([nodes.clone(), kubernetes, format!("{image}:{tag}")]),
+                None => missing.push(format!(
+                    "{nodes}: {image} has no {} image with {} {kubernetes} that is at least as \
+                     new as the node",
+                    system.build, system.distribution
+                )),
+            }
         }
     }
-    (found, missing)
+    Search { found, missing }
 }
 
-/// Prints the newest images. Fails if there is none.
+/// Prints the newest images. Fails with the reasons if there are none.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &ImagesArguments,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PERMISSIONS).await?;
     let nodes = connection.nodes().await?;
-    let (found, missing) = find(&nodes, arguments).await;
+    let registry = Registry::new(&arguments.registry, arguments.ca_file.as_deref())?;
+    let Search { found, missing } = search(&nodes, &registry, arguments.kubernetes).await;
+    ensure!(
+        !found.is_empty(),
+        "no images found:\n  {}",
+        missing.join("\n  ")
+    );
     for line in missing {
         note(&line);
     }
-    ensure!(!found.is_empty(), "there is no image to show");
     if arguments.output.is_some() {
         let names: BTreeSet<String> = found.into_iter().map(|[_, _, image]| image).collect();
         print(&names.into_iter().collect::<Vec<String>>())?;
@@ -124,10 +148,7 @@ pub(crate) async fn run(
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
-    use crate::cli::{Cli, Command};
     use crate::registry::tests::registry;
     use crate::tags::tests::node;
 
@@ -146,12 +167,8 @@ mod tests {
             hadron("worker-3", "v1.37.1-k3s1"),
             Node::default(),
         ];
-        let registry = format!("--registry={address}/kairos");
-        let words = ["kubectl-kairos", "images", &registry];
-        let Command::Images(arguments) = Cli::parse_from(words).command else {
-            panic!("not the command images")
-        };
-        let (found, missing) = find(&nodes, &arguments).await;
+        let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
+        let Search { found, missing } = search(&nodes, &registry, None).await;
         let found: Vec<String> = found.iter().map(|row| row.join(" ")).collect();
         let image = format!("{}/kairos/hadron", address.trim_start_matches("http://"));
         let expected = [
@@ -166,9 +183,21 @@ mod tests {
              and that the node-labeller is running"
                 .to_owned(),
             format!(
-                "worker-3: none of the 3 tags of {image} is for standard-amd64-generic with k3s 1.38, and as new as the node"
+                "worker-3: {image} has no standard-amd64-generic image with k3s 1.38 that is at \
+                 least as new as the node"
             ),
         ];
         assert_eq!(missing, expected);
+    }
+
+    #[tokio::test]
+    async fn an_empty_result_always_has_a_reason() {
+        let (address, _) = registry(&[]).await;
+        let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
+        let node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
+        for (nodes, expected) in [(vec![], "has no nodes"), (vec![node], "has no tags")] {
+            let result = search(&nodes, &registry, None).await;
+            assert!(result.missing.concat().contains(expected), "{result:?}");
+        }
     }
 }

@@ -1,0 +1,145 @@
+//! Tests that `images` reaches registries the way Docker does. These tests run the binary, because
+//! credentials and proxies come from its environment.
+
+#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+use tokio::process::Command;
+use tokio_rustls::TlsAcceptor;
+
+const TAG: &str = "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1";
+/// `ann:secret` in Base64.
+const LOGIN: &str = "YW5uOnNlY3JldA==";
+
+/// Acts as an API server with one node and as a registry that requires a password.
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    let request = read_request(&mut stream).await;
+    let (status, body) = if request.starts_with("GET /api/v1/nodes") {
+        let labels = [
+            ("flavor", "hadron"),
+            ("flavor-release", "v0.5.1"),
+            ("variant", "standard"),
+            ("arch", "amd64"),
+            ("model", "generic"),
+            ("release", "v4.3.0"),
+            ("software-version-prefix", "k3s"),
+            ("software-version", "v1.37.1-k3s1"),
+        ];
+        let labels = labels.map(|(name, value)| (format!("kairos.io/{name}"), value));
+        let node = json!({"metadata": {"name": "worker-1", "labels": Value::from_iter(labels)}});
+        ("200 OK", json!({"metadata": {}, "items": [node]}))
+    } else if request.contains(LOGIN) {
+        ("200 OK", json!({"name": "kairos/hadron", "tags": [TAG]}))
+    } else {
+        ("401 -\r\nwww-authenticate: Basic realm=\"r\"", json!({}))
+    };
+    let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
+    stream.write_all(response.as_bytes()).await.unwrap();
+    stream.shutdown().await.ok();
+}
+
+async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> String {
+    let mut request = String::new();
+    while !request.ends_with("\r\n\r\n") {
+        request.push(stream.read_u8().await.unwrap().into());
+    }
+    request
+}
+
+/// Starts the API server, and a proxy that is the only way to reach `registry.invalid`. Writes a
+/// kubeconfig and `ca.pem` to `home`, and returns the URL of the proxy.
+async fn start_servers(home: &Path) -> String {
+    let certified = rcgen::generate_simple_self_signed(["registry.invalid".to_owned()]).unwrap();
+    fs::write(home.join("ca.pem"), certified.cert.pem()).unwrap();
+    let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
+    let config = ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![certified.cert.der().clone()], key.into());
+    let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
+
+    let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let [api_url, proxy_url] =
+        [&api, &proxy].map(|on| format!("http://{}", on.local_addr().unwrap()));
+    let kubeconfig = json!({
+        "current-context": "a",
+        "clusters": [{"name": "a", "cluster": {"server": api_url}}],
+        "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+    });
+    fs::write(home.join("kubeconfig"), kubeconfig.to_string()).unwrap();
+    tokio::spawn(async move {
+        loop {
+            respond(api.accept().await.unwrap().0).await;
+        }
+    });
+    tokio::spawn(async move {
+        loop {
+            let (mut stream, _) = proxy.accept().await.unwrap();
+            let request = read_request(&mut stream).await;
+            assert!(
+                request.starts_with("CONNECT registry.invalid:443 "),
+                "{request}"
+            );
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            if let Ok(stream) = tls.accept(stream).await {
+                respond(stream).await;
+            }
+        }
+    });
+    proxy_url
+}
+
+#[tokio::test]
+async fn a_registry_is_reached_through_a_proxy_with_a_private_ca_and_docker_credentials() {
+    let home = tempfile::tempdir().unwrap();
+    let proxy = start_servers(home.path()).await;
+    let images = async |flags: &[&str]| {
+        let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+            .args([
+                "images",
+                "--kubeconfig=kubeconfig",
+                "--registry=registry.invalid/kairos",
+            ])
+            .args(flags)
+            .current_dir(home.path())
+            .env_clear()
+            .env("DOCKER_CONFIG", home.path())
+            .env("HTTPS_PROXY", &proxy)
+            .output();
+        let output = output.await.unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let log_in = |auth: &str| {
+        let config = json!({"auths": {"registry.invalid": {"auth": auth}}});
+        fs::write(home.path().join("config.json"), config.to_string()).unwrap();
+    };
+
+    let untrusted = images(&[]).await;
+    assert!(
+        untrusted.contains("invalid peer certificate"),
+        "{untrusted}"
+    );
+    assert!(untrusted.contains("--ca-file"), "{untrusted}");
+
+    let anonymous = images(&["--ca-file=ca.pem"]).await;
+    let expected = "requires a login; run `docker login registry.invalid`";
+    assert!(anonymous.contains(expected), "{anonymous}");
+
+    log_in("YW5uOndyb25n");
+    let rejected = images(&["--ca-file=ca.pem"]).await;
+    assert!(rejected.contains("rejected your credentials"), "{rejected}");
+
+    log_in(LOGIN);
+    let found = images(&["--ca-file=ca.pem"]).await;
+    assert!(
+        found.contains(&format!("registry.invalid/kairos/hadron:{TAG}")),
+        "{found}"
+    );
+}
