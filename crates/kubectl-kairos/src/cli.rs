@@ -1,9 +1,9 @@
 //! The command-line interface.
 
-use crate::commands::{images, logs, retry, rollback, run, status, upgrade};
+use crate::commands::{images, logs, pause, retry, rollback, run, status, upgrade};
 use crate::flags::ConnectionFlags;
 
-/// Upgrades Kairos nodes, runs commands on them, and shows the status of both.
+/// Upgrades Kairos nodes, runs commands on them, and shows the status of operations and builds.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kubectl-kairos", bin_name = "kubectl kairos", version)]
 pub(crate) struct Cli {
@@ -19,24 +19,81 @@ pub(crate) struct Cli {
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the newest Kairos images for the nodes' Kubernetes minor version and the next one.
+    #[command(after_help = "Examples:
+  # Find images to upgrade to
+  kubectl kairos images
+
+  # Print only the image names for the next Kubernetes minor version, from a mirror
+  kubectl kairos images --registry registry.example.com/kairos --kubernetes next -o name")]
     Images(images::ImagesArguments),
-    /// Upgrade nodes to a Kairos image, and follow the upgrade.
+    /// Upgrade nodes to a Kairos image, and watch the upgrade.
+    #[command(after_help = "Examples:
+  # Show the node order and any blockers, and check the image, without upgrading
+  kubectl kairos upgrade registry.example.com/kairos:v2 --preview
+
+  # Upgrade all nodes, one at a time
+  kubectl kairos upgrade registry.example.com/kairos:v2 --name to-v2
+
+  # Upgrade one site, a quarter of its nodes at a time, and return immediately
+  kubectl kairos upgrade registry.example.com/kairos:v2 -l site=a --concurrency 25% --detach")]
     Upgrade(upgrade::UpgradeArguments),
-    /// Show each node of an operation. `kubectl get nodeopupgrades,nodeops` lists the operations.
+    /// Show an operation or a build in detail, or list all of them and the node versions.
+    #[command(after_help = "Examples:
+  # List the operations and builds of all namespaces, and the versions that the nodes run
+  kubectl kairos status -A
+
+  # Watch an upgrade until it finishes
+  kubectl kairos status to-v2 --watch
+
+  # Show the steps and files of a build
+  kubectl kairos status osartifact/my-iso")]
     Status(status::StatusArguments),
+    /// Pause an operation, so that no further node starts or reboots.
+    #[command(after_help = "Examples:
+  # Pause an upgrade
+  kubectl kairos pause to-v2")]
+    Pause(pause::PauseArguments),
+    /// Resume a paused operation.
+    #[command(after_help = "Examples:
+  # Resume an upgrade
+  kubectl kairos resume to-v2")]
+    Resume(pause::PauseArguments),
     /// Retry a finished operation on the nodes that did not succeed.
+    #[command(after_help = "Examples:
+  # Retry a failed upgrade
+  kubectl kairos retry to-v2")]
     Retry(retry::RetryArguments),
     /// Roll nodes back to the image that they ran before their last upgrade.
+    #[command(after_help = "Examples:
+  # Roll back two nodes, one at a time
+  kubectl kairos rollback worker-1 worker-2")]
     Rollback(rollback::RollbackArguments),
     /// Run a command on nodes, and print the output of each node.
+    #[command(after_help = "Examples:
+  # Print the kernel version of every node
+  kubectl kairos run -- uname -r
+
+  # Run one of the nodes' own binaries, one node at a time until one fails
+  kubectl kairos run --chroot --concurrency 1 --stop-on-failure -- systemctl is-active k3s
+
+  # Run a shell pipeline on some nodes
+  kubectl kairos run -l site=a -- 'df -h /host/usr/local | tail -n 1'")]
     Run(run::RunArguments),
-    /// Print the output of an operation's nodes.
+    /// Print the logs of an operation's nodes or of a build's steps.
+    #[command(after_help = "Examples:
+  # Print the log of an upgrade on one node
+  kubectl kairos logs to-v2 worker-1
+
+  # Stream the logs of a build until it finishes
+  kubectl kairos logs osartifact/my-iso --follow")]
     Logs(logs::LogsArguments),
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
+    use std::collections::BTreeMap;
+
+    use clap::{CommandFactory as _, Parser as _};
 
     use super::*;
 
@@ -69,6 +126,53 @@ mod tests {
                     .any(|flag| flag.get_id() == argument.get_id());
                 let name = subcommand.get_name();
                 assert!(!is_taken, "{name} {}", argument.get_id());
+            }
+        }
+    }
+
+    #[test]
+    fn every_subcommand_has_examples_that_parse() {
+        for subcommand in Cli::command().get_subcommands() {
+            let name = subcommand.get_name();
+            let help = subcommand.get_after_help().map(ToString::to_string);
+            let help = help.unwrap_or_default();
+            assert!(help.contains(&format!("  kubectl kairos {name}")), "{name}");
+            for example in help
+                .lines()
+                .filter_map(|line| line.strip_prefix("  kubectl "))
+            {
+                let (example, _) = example.split_once(" > ").unwrap_or((example, ""));
+                let parsed = Cli::try_parse_from(shlex::split(example).unwrap());
+                assert!(parsed.is_ok(), "{example}: {parsed:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_flag_has_the_same_syntax_in_every_subcommand() {
+        let mut root = Cli::command();
+        root.build();
+        let (mut syntax_by_long, mut long_by_short) = (BTreeMap::new(), BTreeMap::new());
+        for flag in root
+            .get_subcommands()
+            .flat_map(clap::Command::get_arguments)
+        {
+            let Some(long) = flag.get_long() else {
+                continue;
+            };
+            let value_type = flag.get_value_parser().type_id();
+            let syntax = (flag.get_short(), flag.get_num_args(), value_type);
+            assert_eq!(
+                *syntax_by_long.entry(long).or_insert(syntax),
+                syntax,
+                "--{long}"
+            );
+            if let Some(short) = flag.get_short() {
+                assert_eq!(
+                    *long_by_short.entry(short).or_insert(long),
+                    long,
+                    "-{short}"
+                );
             }
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod images;
 pub(crate) mod logs;
+pub(crate) mod pause;
 pub(crate) mod retry;
 pub(crate) mod rollback;
 pub(crate) mod run;

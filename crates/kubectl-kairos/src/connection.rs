@@ -8,21 +8,26 @@ use anyhow::anyhow;
 use http::{HeaderValue, header};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Node;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams};
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
+};
 use kube::config::{InferConfigError, KubeConfigOptions};
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
 use operator_runtime::client::{Clients, configuration, deadline};
 use operator_runtime::shutdown;
 use serde_json::Value;
 
-use crate::explain::{explain, is_missing_object};
+use crate::explain::{explain, is_missing_object, may_have_succeeded};
 use crate::flags::ConnectionFlags;
+use crate::operation::Operation;
 use crate::rbac::Permissions;
 
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// User agent of the plugin. The API server also uses it as field manager of created objects.
 const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
+/// Field manager of patches. Flux reverts fields whose manager starts with `kubectl`.
+const PATCH_MANAGER: &str = "kairos-plugin";
 /// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
@@ -134,10 +139,34 @@ impl Connection {
         let (client, resource) = (&self.clients.without_retry, ApiResource::erase::<K>(&()));
         let api: Api<DynamicObject> =
             Api::namespaced_with(client.clone(), &self.namespace, &resource);
-        let what = format!("create a {} in namespace {}", resource.kind, self.namespace);
+        let what = format!(
+            "create the {} in namespace {}",
+            resource.kind, self.namespace
+        );
         let object = serde_json::from_value(manifest.clone())?;
-        self.call(what, api.create(&PostParams::default(), &object))
+        let parameters = PostParams::default();
+        let call = Box::pin(api.create(&parameters, &object));
+        deadline(REQUEST_TIMEOUT, what, call)
             .await
+            .map_err(|error| {
+                if may_have_succeeded(&error) {
+                    let list = self.command(&format!("kubectl get {}", resource.plural));
+                    anyhow!(
+                        "{error}; it may have been created anyway, so check {list} before you retry"
+                    )
+                } else {
+                    explain(&error, &self.permissions, &self.server, &self.namespace)
+                }
+            })
+    }
+
+    /// Applies a JSON merge patch to an operation.
+    pub(crate) async fn patch(&self, operation: &Operation, patch: &Value) -> anyhow::Result<()> {
+        let api = self.dynamic(&operation.kind.api_resource());
+        let (parameters, patch) = (PatchParams::apply(PATCH_MANAGER), Patch::Merge(patch));
+        let call = api.patch(operation.name(), &parameters, &patch);
+        self.call(format!("patch {operation}"), call).await?;
+        Ok(())
     }
 
     /// Creates an object, runs `work`, and deletes the object afterwards, even after a signal.
@@ -230,5 +259,25 @@ mod tests {
             connection.command("kubectl kairos status op"),
             "`kubectl kairos status op --context prod --namespace team`"
         );
+    }
+
+    #[tokio::test]
+    async fn a_create_with_an_unknown_outcome_warns_against_running_the_command_twice() {
+        let manifest = json!({"metadata": {"generateName": "run-"}});
+        for (code, expected) in [(504, true), (500, true), (422, false)] {
+            let connection = crate::testing::connection(PERMISSIONS, code, "").await;
+            let error = connection.create::<api_types::NodeOp>(&manifest).await;
+            let error = error.unwrap_err().to_string();
+            assert_eq!(
+                error.contains("check `kubectl get nodeops`"),
+                expected,
+                "{error}"
+            );
+        }
+        let config = Config::new("http://127.0.0.1:1".parse().unwrap());
+        let closed = Connection::new(config, &ConnectionFlags::default(), PERMISSIONS).unwrap();
+        let error = closed.create::<api_types::NodeOp>(&manifest).await;
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("is reachable"), "{error}");
     }
 }

@@ -1,5 +1,9 @@
 //! Adds a remedy to API errors. Pure.
 
+use std::error::Error;
+use std::io;
+use std::iter::successors;
+
 use anyhow::anyhow;
 use kube::core::Status;
 use operator_runtime::client::ApiError;
@@ -39,6 +43,19 @@ pub(crate) fn is_missing_object(status: &Status) -> bool {
     status.code == 404 && details.is_some_and(|details| !details.name.is_empty())
 }
 
+/// Reports whether the API server may have carried out a write despite this error.
+pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
+    if let Some(status) = error.status() {
+        return status.code >= 500;
+    }
+    let mut causes = successors(error.source(), |&cause| cause.source());
+    let was_never_sent = causes.any(|cause| {
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        kind == Some(io::ErrorKind::ConnectionRefused)
+    });
+    !was_never_sent
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -74,6 +91,7 @@ mod tests {
             limit: Duration::from_secs(30),
         };
         insta::assert_snapshot!(explained(&error));
+        assert!(may_have_succeeded(&error));
     }
 
     #[test]

@@ -1,48 +1,114 @@
-//! Finds operations by NAME or KIND/NAME.
+//! Looks up operations and OSArtifacts by NAME or KIND/NAME.
+
+use anyhow::Context as _;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 
 use crate::connection::Connection;
+use crate::inventory::Inventory;
+use crate::object::{Object, ObjectKind};
 use crate::operation::{Kind, Operation};
 
-/// Returns the kinds that KIND/NAME may mean, and the name. KIND may include its API group, as
-/// kubectl prints it.
-fn parse(text: &str) -> anyhow::Result<(&'static [Kind], &str)> {
-    let Some((kind, name)) = text.split_once('/') else {
-        return Ok((&[Kind::Upgrade, Kind::NodeOp], text));
+/// Returns those of `kinds` that NAME or KIND/NAME may refer to, and the name. KIND may include its
+/// API group, as kubectl prints it.
+fn parse<'a>(text: &'a str, kinds: &[ObjectKind]) -> anyhow::Result<(Vec<ObjectKind>, &'a str)> {
+    let Some((prefix, name)) = text.split_once('/') else {
+        return Ok((kinds.to_vec(), text));
     };
-    match kind.split('.').next() {
-        Some("nodeopupgrade" | "nodeopupgrades") => Ok((&[Kind::Upgrade], name)),
-        Some("nodeop" | "nodeops") => Ok((&[Kind::NodeOp], name)),
-        _ => anyhow::bail!(
-            "\"{kind}\" is not a kind of operation; write nodeop/NAME or nodeopupgrade/NAME"
-        ),
-    }
+    let resource = prefix.split('.').next().unwrap_or(prefix).to_lowercase();
+    let singular = resource.strip_suffix('s').unwrap_or(&resource);
+    let kind = kinds.iter().find(|kind| kind.resource() == singular);
+    let kind = kind.with_context(|| {
+        let forms = kinds.iter().map(|kind| format!("{}/NAME", kind.resource()));
+        let forms = forms.collect::<Vec<_>>().join(" or ");
+        format!("this command does not support \"{prefix}\"; use {forms}")
+    })?;
+    Ok((vec![*kind], name))
 }
 
-/// Returns the operation with this name, or none if there is no such object.
+/// Returns the object with this kind and name, or `None` if it does not exist.
 pub(crate) async fn by_kind(
     connection: &Connection,
-    kind: Kind,
+    kind: ObjectKind,
     name: &str,
-) -> anyhow::Result<Option<Operation>> {
+) -> anyhow::Result<Option<Object>> {
     let api = connection.dynamic(&kind.api_resource());
     let what = format!("get {}/{name}", kind.resource());
     let found = connection.call_if_exists(what, api.get(name)).await?;
-    found.map(|object| Operation::new(kind, object)).transpose()
+    found.map(|object| Object::new(kind, object)).transpose()
 }
 
-/// Returns the operation. An upgrade and its NodeOp have the same name; this returns the upgrade.
-pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
-    let (kinds, name) = parse(text)?;
-    for &kind in kinds {
+/// Returns the first object of `kinds` that has this name.
+pub(crate) async fn object(
+    connection: &Connection,
+    text: &str,
+    kinds: &[ObjectKind],
+) -> anyhow::Result<Object> {
+    let (kinds, name) = parse(text, kinds)?;
+    anyhow::ensure!(!name.is_empty(), "the name must not be empty");
+    for &kind in &kinds {
         if let Some(found) = by_kind(connection, kind, name).await? {
             return Ok(found);
         }
     }
+    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.resource()).collect();
     anyhow::bail!(
-        "there is no operation {text} in namespace {}; {} lists all operations",
+        "no {} named {name} in namespace {}; list them with {}",
+        kinds.join(" or "),
         connection.namespace(),
-        connection.command("kubectl get nodeopupgrades,nodeops -A")
+        connection.command("kubectl kairos status --all-namespaces")
     )
+}
+
+/// Returns the NodeOpUpgrade or, failing that, the NodeOp with this name.
+pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
+    let found = object(connection, text, ObjectKind::OPERATIONS).await?;
+    found.into_operation()
+}
+
+/// The namespaces that a list covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Namespace,
+    Cluster,
+}
+
+/// Lists the objects of a kind. Each is parsed separately, so an unreadable one affects only itself.
+pub(crate) async fn list(
+    connection: &Connection,
+    kind: ObjectKind,
+    scope: Scope,
+) -> anyhow::Result<Vec<anyhow::Result<Object>>> {
+    let resource = kind.api_resource();
+    let api = match scope {
+        Scope::Namespace => connection.dynamic(&resource),
+        Scope::Cluster => Api::all_with(connection.client().clone(), &resource),
+    };
+    let (what, all) = (format!("list {}", resource.plural), ListParams::default());
+    let objects = connection.call(what, api.list(&all)).await?.items;
+    let parsed = objects.into_iter().map(|object| Object::new(kind, object));
+    Ok(parsed.collect())
+}
+
+/// Returns the nodes of the cluster, and the spec that selects those of the operation.
+pub(crate) async fn inventory(
+    connection: &Connection,
+    operation: &Operation,
+) -> anyhow::Result<Inventory> {
+    let nodes = connection.nodes().await?;
+    // After a retry or an edit, only the NodeOp of an upgrade says which nodes are left.
+    let node_op = match &operation.status.node_op_name {
+        Some(name) if operation.kind == Kind::Upgrade => {
+            let api = connection.dynamic(&Kind::NodeOp.api_resource());
+            connection.call("get the NodeOp", api.get(name)).await.ok()
+        }
+        _ => None,
+    };
+    let spec = node_op
+        .as_ref()
+        .map_or(&operation.spec, |found| &found.data["spec"]);
+    let nodes = nodes.into_iter().map(|node| (node.name_any(), node));
+    Ok(Inventory::new(nodes.collect(), spec))
 }
 
 #[cfg(test)]
@@ -57,7 +123,7 @@ mod tests {
             ("404 page not found", "install kairos-operator"),
             (
                 r#"{"code": 404, "details": {"name": "a"}}"#,
-                "there is no operation a",
+                "no nodeopupgrade or nodeop named a",
             ),
         ] {
             let connection = testing::connection(PERMISSIONS, 404, response).await;
@@ -66,14 +132,35 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn an_unreadable_object_does_not_hide_the_others() {
+        let response = r#"{"metadata": {}, "items": [
+            {"metadata": {"name": "bad"}, "status": {"phase": 5}},
+            {"metadata": {"name": "good"}, "status": {"phase": "Ready"}}]}"#;
+        let connection = testing::connection(PERMISSIONS, 200, response).await;
+        let listed = list(&connection, ObjectKind::Artifact, Scope::Namespace).await;
+        let [bad, good] = &listed.unwrap()[..] else {
+            panic!("not two objects")
+        };
+        let error = bad.as_ref().unwrap_err().to_string();
+        assert!(error.contains("osartifact/bad"), "{error}");
+        assert_eq!(good.as_ref().unwrap().name(), "good");
+    }
+
     #[test]
     fn a_name_may_be_prefixed_with_its_kind() {
-        let both = [Kind::Upgrade, Kind::NodeOp];
-        assert_eq!(parse("a").unwrap(), (&both[..], "a"));
-        assert_eq!(parse("nodeop/a").unwrap(), (&both[1..], "a"));
-        let printed = "nodeopupgrade.operator.kairos.io/a";
-        assert_eq!(parse(printed).unwrap(), (&both[..1], "a"));
-        let error = parse("pod/a").unwrap_err().to_string();
-        assert!(error.contains("nodeop/NAME"), "{error}");
+        let all = ObjectKind::ALL;
+        assert_eq!(parse("a", all).unwrap(), (all.to_vec(), "a"));
+        for (text, kind) in [
+            ("nodeopupgrade.operator.kairos.io/a", all[0]),
+            ("nodeop/a", all[1]),
+            ("OSArtifacts/a", all[2]),
+        ] {
+            assert_eq!(parse(text, all).unwrap(), (vec![kind], "a"));
+        }
+        for text in ["pod/a", "osartifact/a"] {
+            let error = parse(text, ObjectKind::OPERATIONS).unwrap_err().to_string();
+            assert!(error.contains("nodeop/NAME"), "{error}");
+        }
     }
 }

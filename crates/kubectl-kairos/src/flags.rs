@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
 /// The flags with which kubectl selects cluster and namespace.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
@@ -39,5 +41,30 @@ impl ConnectionFlags {
             .filter_map(|(flag, value)| Some([flag.to_owned(), value?]))
             .flatten()
             .collect()
+    }
+}
+
+/// The flags that control how an operation moves through the nodes.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RolloutFlags {
+    /// Label selector of the nodes, such as `site=a,!canary`. Defaults to all nodes.
+    #[arg(short = 'l', long, value_name = "LABELS")]
+    pub selector: Option<String>,
+    /// Number of nodes at a time, or a percentage such as 25%; 0 means all. Defaults to 1 for
+    /// `upgrade` and to 0 for `run`. Control-plane nodes are always upgraded one at a time.
+    #[arg(long, value_name = "NODES")]
+    concurrency: Option<String>,
+    /// Start no further node after a failure. Defaults to true for `upgrade` and to false for `run`.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    pub stop_on_failure: Option<bool>,
+}
+
+impl RolloutFlags {
+    /// Returns the value of `spec.concurrency`. The API server validates it.
+    pub(crate) fn concurrency(&self) -> Option<IntOrString> {
+        let text = self.concurrency.as_ref()?;
+        let number = text.parse().map(IntOrString::Int);
+        Some(number.unwrap_or_else(|_| IntOrString::String(text.clone())))
     }
 }

@@ -1,6 +1,5 @@
-//! Follows an operation, and shows each change as a line.
+//! Polls an operation or a build, riding out outages of the API server.
 
-use std::mem;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -9,114 +8,152 @@ use tokio::time::sleep;
 
 use crate::connection::Connection;
 use crate::find;
+use crate::object::{Object, ObjectKind};
 use crate::operation::{Kind, Operation};
-use crate::progress::{changes, missing_status};
+use crate::progress::{Verbosity, changes, missing_status};
 use crate::terminal::note;
 
-/// Interval at which the operation is read.
+/// Interval between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which the API server may not answer. Upgrades restart it, and a cluster may have only
-/// one.
+/// How long the API server may be unavailable. Upgrades restart it, and a cluster may have only one.
 const MAX_OUTAGE: Duration = Duration::from_mins(30);
 
-/// Which changes of an operation are shown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verbosity {
-    /// Every step of each node.
-    Steps,
-    /// Failures and waits, because something else shows the rest.
-    Problems,
-    /// None.
-    Silent,
+/// The result of one read.
+pub(crate) enum Poll {
+    Found(Object),
+    /// The read failed, and the next one may succeed.
+    Unavailable(anyhow::Error),
 }
 
-/// Reads an operation again and again.
-pub(crate) struct Follower<'a> {
+/// Reads one object repeatedly.
+pub(crate) struct Poller<'a> {
     connection: &'a Connection,
-    kind: Kind,
+    kind: ObjectKind,
     name: &'a str,
-    shown: Verbosity,
-    started: Instant,
     last_response: Option<Instant>,
-    last: Option<Operation>,
+    /// When the object last had a status, or else when polling started.
+    last_reconciled: Instant,
 }
 
-impl<'a> Follower<'a> {
-    /// Returns a follower that has read nothing yet.
-    pub(crate) fn new(
-        connection: &'a Connection,
-        kind: Kind,
-        name: &'a str,
-        shown: Verbosity,
-    ) -> Self {
+impl<'a> Poller<'a> {
+    pub(crate) fn new(connection: &'a Connection, kind: ObjectKind, name: &'a str) -> Self {
         Self {
             connection,
             kind,
             name,
-            shown,
-            started: Instant::now(),
             last_response: None,
+            last_reconciled: Instant::now(),
+        }
+    }
+
+    /// Reads the object, after a pause unless this is the first read. An error of the first read
+    /// is final, such as a missing permission. Later errors are final only after a long outage.
+    pub(crate) async fn poll(&mut self) -> anyhow::Result<Poll> {
+        if self.last_response.is_some() {
+            sleep(INTERVAL).await;
+        }
+        let found = find::by_kind(self.connection, self.kind, self.name).await;
+        let last = self.last_response;
+        let found = match found {
+            Err(error) if last.is_some_and(|last| last.elapsed() < MAX_OUTAGE) => {
+                return Ok(Poll::Unavailable(error));
+            }
+            found => found?,
+        };
+        self.last_response = Some(Instant::now());
+        let deleted = || format!("{}/{} was deleted", self.kind.resource(), self.name);
+        let object = found.with_context(deleted)?;
+        if object.is_reconciled() {
+            self.last_reconciled = Instant::now();
+        }
+        Ok(Poll::Found(object))
+    }
+
+    /// Polls until a read succeeds. Reports an outage once on stderr.
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Object> {
+        let mut is_reported = false;
+        loop {
+            match self.poll().await? {
+                Poll::Found(object) => return Ok(object),
+                Poll::Unavailable(error) if !is_reported => {
+                    note(&format!("{error}; retrying"));
+                    is_reported = true;
+                }
+                Poll::Unavailable(_) => {}
+            }
+        }
+    }
+
+    /// Fails if the object cannot finish until an administrator intervenes.
+    pub(crate) fn ensure_progress(&self, object: &Object) -> anyhow::Result<()> {
+        if let Object::Operation(operation) = object
+            && !operation.is_finished()
+            && let Some(why) = operation.blocker()
+        {
+            bail!("{operation} is blocked: {why}");
+        }
+        if let Some(why) = missing_status(object, self.last_reconciled.elapsed().as_secs()) {
+            bail!(why);
+        }
+        Ok(())
+    }
+}
+
+/// Polls an operation on behalf of a command with output of its own, and logs changes on stderr.
+pub(crate) struct Follower<'a> {
+    poller: Poller<'a>,
+    verbosity: Verbosity,
+    last: Option<Operation>,
+}
+
+impl<'a> Follower<'a> {
+    pub(crate) fn new(
+        connection: &'a Connection,
+        kind: Kind,
+        name: &'a str,
+        verbosity: Verbosity,
+    ) -> Self {
+        Self {
+            poller: Poller::new(connection, ObjectKind::Operation(kind), name),
+            verbosity,
             last: None,
         }
     }
 
-    /// Returns the operation after a pause, and shows what has changed. Fails if it does not go on
-    /// until somebody changes something.
+    /// Returns the next state of the operation. Fails if it is blocked.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Operation> {
-        let operation = self.read().await?;
-        if self.shown != Verbosity::Silent {
-            let only_problems = self.shown == Verbosity::Problems;
-            let last = self.last.as_ref();
-            for line in changes(last, &operation, only_problems, Timestamp::now()) {
-                note(&line);
-            }
+        let object = self.poller.next().await?;
+        let progress = self.poller.ensure_progress(&object);
+        let operation = object.into_operation()?;
+        let last = self.last.replace(operation.clone());
+        for line in changes(last.as_ref(), &operation, self.verbosity, Timestamp::now()) {
+            note(&line);
         }
-        if !operation.is_finished() {
-            if let Some(why) = operation.blocker() {
-                bail!("{operation} waits: {why}");
-            }
-            if let Some(why) = missing_status(&operation, self.started.elapsed().as_secs()) {
-                bail!(why);
-            }
-        }
-        self.last = Some(operation.clone());
-        Ok(operation)
+        progress.map(|()| operation)
     }
+}
 
-    /// Returns the operation when it has ended.
-    pub(crate) async fn end(&mut self) -> anyhow::Result<Operation> {
-        loop {
-            let operation = self.next().await?;
-            if operation.is_finished() {
-                return Ok(operation);
-            }
-        }
-    }
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
-    /// Reads the operation. The first error is final, for example a missing right. Later ones are
-    /// so only after a long outage.
-    async fn read(&mut self) -> anyhow::Result<Operation> {
-        let mut is_reported = false;
-        loop {
-            if self.last_response.is_some() {
-                sleep(INTERVAL).await;
+    use super::*;
+    use crate::commands::status::PERMISSIONS;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn only_an_error_of_the_first_read_is_final() {
+        let requests = AtomicUsize::new(0);
+        let connection = testing::connection_to(PERMISSIONS, move |_, _| {
+            match requests.fetch_add(1, Ordering::Relaxed) {
+                0 | 2 => ("500 -".to_owned(), String::new()),
+                _ => ("200 OK".to_owned(), r#"{"metadata": {}}"#.to_owned()),
             }
-            let found = find::by_kind(self.connection, self.kind, self.name).await;
-            let may_recover = self
-                .last_response
-                .is_some_and(|last| last.elapsed() < MAX_OUTAGE);
-            match found {
-                Err(error) if may_recover => {
-                    if !mem::replace(&mut is_reported, true) {
-                        note(&format!("{error}; trying again"));
-                    }
-                }
-                found => {
-                    self.last_response = Some(Instant::now());
-                    let deleted = || format!("{}/{} was deleted", self.kind.resource(), self.name);
-                    return found?.with_context(deleted);
-                }
-            }
-        }
+        })
+        .await;
+        let mut poller = Poller::new(&connection, ObjectKind::Artifact, "my");
+        assert!(poller.poll().await.is_err());
+        assert!(matches!(poller.poll().await, Ok(Poll::Found(_))));
+        assert!(matches!(poller.poll().await, Ok(Poll::Unavailable(_))));
     }
 }

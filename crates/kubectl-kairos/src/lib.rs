@@ -3,16 +3,27 @@
 //! The plugin creates the same objects that users could write by hand and reports their status.
 //! The controllers do all the work, so interrupting the plugin does not affect an upgrade.
 //!
-//! `cli` parses the command line, and each module in `commands` implements one subcommand. I/O is
-//! confined to those modules and to `connection`, `find`, `follow`, `pod_logs`, `registry` and
-//! `terminal`. All other modules are pure: they turn objects into text or into other objects.
+//! `cli` parses the command line, and each module in `commands` implements one subcommand.
+//!
+//! | modules | purpose |
+//! | --- | --- |
+//! | `connection`, `find`, `follow`, `pod_logs` | API requests: timeouts, lookup, polling, logs |
+//! | `registry` | lists image tags |
+//! | `terminal`, `watch` | output: plain lines or the live view |
+//! | `object`, `operation`, `artifact`, `inventory` | what statuses and Nodes mean |
+//! | `view`, `overview`, `progress`, `summary`, `preview`, `text` | turn objects into lines |
+//! | `manifest`, `selector`, `tags`, `rbac`, `explain` | build objects, names and remedies |
+//!
+//! The modules in the last three rows are pure: they have no client and no clock.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::Parser as _;
 use cli::{Cli, Command};
+use commands::pause::Action;
 
+mod artifact;
 mod cli;
 mod commands;
 mod connection;
@@ -20,8 +31,11 @@ mod explain;
 mod find;
 mod flags;
 mod follow;
+mod inventory;
 mod manifest;
+mod object;
 mod operation;
+mod overview;
 mod pod_logs;
 mod preview;
 mod progress;
@@ -34,6 +48,8 @@ mod terminal;
 #[cfg(test)]
 mod testing;
 mod text;
+mod view;
+mod watch;
 
 /// Parses the command line of this process and runs the subcommand. Errors go to stderr.
 pub async fn run() -> ExitCode {
@@ -43,6 +59,8 @@ pub async fn run() -> ExitCode {
         Command::Images(arguments) => commands::images::run(flags, &arguments).await,
         Command::Upgrade(arguments) => commands::upgrade::run(flags, &arguments).await,
         Command::Status(arguments) => commands::status::run(flags, &arguments).await,
+        Command::Pause(arguments) => commands::pause::run(flags, &arguments, Action::Pause).await,
+        Command::Resume(arguments) => commands::pause::run(flags, &arguments, Action::Resume).await,
         Command::Retry(arguments) => commands::retry::run(flags, &arguments).await,
         Command::Rollback(arguments) => commands::rollback::run(flags, &arguments).await,
         Command::Run(arguments) => commands::run::run(flags, &arguments).await,

@@ -3,17 +3,17 @@
 use std::fmt;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use api_types::conditions::{reasons, types};
+use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ApiResource, DynamicObject};
+use kube::api::ApiResource;
 use operator_runtime::conditions;
 use serde_json::Value;
 
-use crate::text::{Severity, duration, one_line};
+use crate::text::{Severity, duration, plural};
 
 /// Kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,23 +68,6 @@ const BLOCKING_REASONS: [&str; 8] = [
 ];
 
 impl Operation {
-    /// Returns the operation that an object describes.
-    pub(crate) fn new(kind: Kind, mut object: DynamicObject) -> anyhow::Result<Self> {
-        let mut fields = object.data["status"].take();
-        sanitize_strings(&mut fields);
-        let status: Option<NodeOpUpgradeStatus> =
-            serde_json::from_value(fields).with_context(|| {
-                let name = object.metadata.name.as_deref().unwrap_or_default();
-                format!("failed to read the status of {}/{name}", kind.resource())
-            })?;
-        Ok(Self {
-            kind,
-            spec: object.data["spec"].take(),
-            metadata: object.metadata,
-            status: status.unwrap_or_default(),
-        })
-    }
-
     /// Returns the name of the object.
     pub(crate) fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
@@ -104,6 +87,20 @@ impl Operation {
     pub(crate) fn unfinished_nodes(&self) -> i64 {
         let counts = self.counts();
         counts.total - counts.completed - counts.failed
+    }
+
+    /// Returns how many selected nodes have no status entry, because they have not started.
+    pub(crate) fn nodes_without_entry(&self) -> usize {
+        let total = usize::try_from(self.counts().total).unwrap_or(0);
+        total.saturating_sub(self.status.node_statuses.len())
+    }
+
+    /// Returns the name of the NodeOpUpgrade that created this NodeOp.
+    pub(crate) fn parent_upgrade(&self) -> Option<&String> {
+        let labels = self.metadata.labels.as_ref()?;
+        labels
+            .get(LABEL_NODEOPUPGRADE)
+            .filter(|_| self.kind == Kind::NodeOp)
     }
 
     /// Returns the next step after a failure. `retry` is the command that retries the operation. If
@@ -150,35 +147,45 @@ impl Operation {
         let Some(counts) = &self.status.summary else {
             return vec!["its nodes are not known yet".to_owned()];
         };
-        let done = format!("{} of {} nodes done", counts.completed, counts.total);
+        let done = format!(
+            "{} of {} done",
+            counts.completed,
+            plural(counts.total, "node")
+        );
         let failed = (counts.failed > 0).then(|| format!("{} failed", counts.failed));
         [done].into_iter().chain(failed).collect()
     }
 
-    /// Returns the elapsed time. Once a node is done, also the time per node, and the remaining
-    /// time that follows from it.
+    /// Returns the elapsed time. Once a node has succeeded, also the estimated time left and the
+    /// time per node.
     pub(crate) fn progress(&self, now: Timestamp) -> Vec<String> {
         let Some(started) = &self.status.start_time else {
             return Vec::new();
         };
         let finished = self.status.completion_time.as_ref();
-        let elapsed = finished
-            .map_or(now, |finished| finished.0)
-            .duration_since(started.0);
-        let elapsed = elapsed.as_secs();
+        let since_start = |time: Timestamp| time.duration_since(started.0).as_secs();
+        let elapsed = since_start(finished.map_or(now, |finished| finished.0));
         let mut parts = vec![duration(elapsed)];
         let counts = self.counts();
-        // Skipped nodes take hardly any time.
-        let done = counts.completed - counts.skipped + counts.failed;
-        if done <= 0 || elapsed <= 0 {
+        // Skipped nodes take hardly any time, and failures alone say nothing about the pace.
+        let succeeded = counts.completed - counts.skipped;
+        if succeeded <= 0 {
             return parts;
         }
+        // The pace is measured up to the latest result, so the estimate counts down until the next.
+        let nodes = self.status.node_statuses.values();
+        let results = nodes.filter(|node| node.phase.is_terminal());
+        let latest = results.filter_map(|node| node.since.as_ref()).max();
+        let measured = latest.map_or(elapsed, |latest| since_start(latest.0));
+        let results = succeeded + counts.failed.max(0);
+        let estimate = |nodes: i64| measured.saturating_mul(nodes) / results;
         let left = counts.pending + counts.running;
-        if left > 0 && !self.is_finished() {
-            let rest = elapsed.saturating_mul(left) / done;
-            parts.push(format!("about {} left", duration(rest)));
+        // A slow node does not make the nodes after it any faster.
+        let remaining = (estimate(left) - (elapsed - measured)).max(estimate(left - 1));
+        if remaining > 0 && !self.is_finished() && self.wait_message().is_none() {
+            parts.push(format!("about {} left", duration(remaining)));
         }
-        parts.push(format!("{} per node", duration(elapsed / done)));
+        parts.push(format!("{} per node", duration(estimate(1))));
         parts
     }
 
@@ -189,20 +196,9 @@ impl Operation {
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed".to_owned()),
             Some(UpgradePhase::Completed) => (Severity::Success, "Completed".to_owned()),
             Some(_) if self.spec["paused"] == true => (Severity::Warning, "Paused".to_owned()),
-            Some(phase) => (Severity::Normal, format!("{phase:?}")),
+            Some(phase) => (Severity::Active, format!("{phase:?}")),
         };
         severity.paint(&word)
-    }
-}
-
-/// Reduces each string to one line without escape codes, because messages may contain command
-/// output.
-fn sanitize_strings(value: &mut Value) {
-    match value {
-        Value::String(text) => *text = one_line(text),
-        Value::Array(values) => values.iter_mut().for_each(sanitize_strings),
-        Value::Object(fields) => fields.values_mut().for_each(sanitize_strings),
-        _ => {}
     }
 }
 
@@ -215,6 +211,16 @@ impl fmt::Display for Operation {
 /// Returns the state of a node in one word: its result, or else its step. A command that has failed
 /// and will be retried does not look like one that runs.
 pub(crate) fn node_state(node: &NodeStatus) -> (Severity, String) {
+    let is_blocked = matches!(
+        node.reason,
+        Some(
+            NodeReason::DrainBlocked
+                | NodeReason::ImagePullFailed
+                | NodeReason::NodeNotReady
+                | NodeReason::ControlPlaneNotReady
+                | NodeReason::PodNotStarting
+        )
+    );
     match (node.phase, node.step) {
         (NodePhase::Failed, _) => (Severity::Error, "Failed".to_owned()),
         (NodePhase::Completed, _) if node.reason == Some(NodeReason::Skipped) => {
@@ -224,8 +230,10 @@ pub(crate) fn node_state(node: &NodeStatus) -> (Severity, String) {
         _ if node.reason == Some(NodeReason::Retrying) => {
             (Severity::Warning, "Retrying".to_owned())
         }
-        (_, Some(step)) => (Severity::Normal, format!("{step:?}")),
-        (phase, None) => (Severity::Normal, format!("{phase:?}")),
+        (NodePhase::Pending, Some(step)) => (Severity::Inactive, format!("{step:?}")),
+        (_, Some(step)) if is_blocked => (Severity::Warning, format!("{step:?}")),
+        (_, Some(step)) => (Severity::Active, format!("{step:?}")),
+        (phase, None) => (Severity::Active, format!("{phase:?}")),
     }
 }
 
@@ -277,5 +285,49 @@ mod tests {
         let failed = operation("Failed", &[("worker-1".to_owned(), worker)]);
         let node = &failed.status.node_statuses["worker-1"];
         assert_eq!(node.message.as_deref(), Some("all is lost"));
+    }
+
+    /// Returns an operation that started at 0, with one node that finished at 60 and three to go.
+    fn after_one_node(result: &str) -> Operation {
+        let mut running = operation("Running", &[("worker-1".to_owned(), node(result, ""))]);
+        running.status.start_time = Some(Time(at(0)));
+        let counts = running.status.summary.get_or_insert_default();
+        (counts.total, counts.running, counts.pending) = (4, 1, 2);
+        running
+    }
+
+    #[test]
+    fn the_estimate_counts_down_until_the_current_node_is_overdue() {
+        let running = after_one_node("Completed");
+        for (now, expected) in [(60, "3m0s"), (90, "2m30s"), (500, "2m0s")] {
+            let expected = [format!("about {expected} left"), "1m0s per node".to_owned()];
+            assert_eq!(running.progress(at(now))[1..], expected);
+        }
+    }
+
+    #[test]
+    fn there_is_no_estimate_before_a_node_has_succeeded_or_while_the_operation_waits() {
+        assert_eq!(after_one_node("Failed").progress(at(204)), ["3m24s"]);
+        let mut paused = after_one_node("Completed");
+        let known = &mut paused.status.conditions;
+        conditions::set(
+            known,
+            types::PROGRESSING,
+            false,
+            reasons::PAUSED,
+            "",
+            None,
+            at(0),
+        );
+        assert_eq!(paused.progress(at(204)), ["3m24s", "1m0s per node"]);
+    }
+
+    #[test]
+    fn one_node_is_singular() {
+        let done = operation(
+            "Completed",
+            &[("worker-1".to_owned(), node("Completed", ""))],
+        );
+        assert_eq!(done.totals(), ["1 of 1 node done"]);
     }
 }

@@ -1,55 +1,168 @@
-//! Prints the logs of an operation's Pods.
+//! Prints the Pod logs of operations and builds, each line prefixed with its node or step.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
 
 use api_types::names::{CONTAINER_NAME, LABEL_NODEOP};
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::names::cut_with_hash;
+use tokio::time::sleep;
 
+use crate::artifact::Artifact;
 use crate::connection::Connection;
+use crate::object::Object;
 use crate::operation::Operation;
 use crate::terminal::{note, print};
 
 /// Maximum length of a label value.
-pub(crate) const MAX_LABEL_BYTES: usize = 63;
+const MAX_LABEL_BYTES: usize = 63;
 /// Label that Kubernetes sets on the Pods of a Job.
 const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
+/// Longer lines are split.
+const MAX_LINE_BYTES: u64 = 1024 * 1024;
+/// How often a log is reopened without new output. The client drops a stream after two minutes of
+/// silence, which is common in builds, so this allows for two hours.
+const MAX_RECONNECTS: usize = 60;
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
-/// Prints the output of the commands on the nodes that `is_wanted` selects, each line after the
-/// name of its node. Returns the number of logs.
-pub(crate) async fn print_output(
-    connection: &Connection,
-    operation: &Operation,
-    is_wanted: impl Fn(&str) -> bool,
-) -> anyhow::Result<usize> {
-    let label = cut_with_hash(operation.name(), MAX_LABEL_BYTES);
-    let which = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
-    let api: Api<Pod> = connection.api();
-    let pods = connection.call("list Pods", api.list(&which)).await?.items;
-    let parameters = LogParams {
-        container: Some(CONTAINER_NAME.to_owned()),
-        ..LogParams::default()
-    };
-    let logs = logs(operation, &pods);
-    let wanted = logs.iter().filter(|(node, _)| is_wanted(node));
-    let mut count = 0;
-    for (node, pod) in wanted {
-        count += 1;
-        let what = format!("read the log of Pod {pod}");
-        match connection.call(what, api.logs(pod, &parameters)).await {
-            Ok(text) => {
-                let lines = text.lines().map(|line| format!("{node}: {line}"));
-                print(&lines.collect::<Vec<String>>())?;
-            }
-            Err(why) => note(&format!("the output of {node} is missing: {why:#}")),
-        }
-    }
-    Ok(count)
+/// The log of one container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source {
+    /// Name of the node or step.
+    pub label: String,
+    pod: String,
+    container: String,
 }
 
-/// Returns node and Pod of each command that has started, the oldest first. A node has several if
+/// Whether to wait for further output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Snapshot,
+    /// Stream until the container exits.
+    Follow,
+}
+
+/// What became of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Printed,
+    Empty,
+    /// The cause has been reported on stderr.
+    Unreadable,
+}
+
+/// Returns the logs of all containers that have started, oldest first.
+pub(crate) async fn sources(
+    connection: &Connection,
+    object: &Object,
+) -> anyhow::Result<Vec<Source>> {
+    match object {
+        Object::Operation(operation) => of_operation(connection, operation).await,
+        Object::Artifact(artifact) => Ok(of_artifact(artifact)),
+    }
+}
+
+/// Returns the logs of the commands that have started, oldest first.
+pub(crate) async fn of_operation(
+    connection: &Connection,
+    operation: &Operation,
+) -> anyhow::Result<Vec<Source>> {
+    let label = cut_with_hash(operation.name(), MAX_LABEL_BYTES);
+    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
+    let api: Api<Pod> = connection.api();
+    let pods = connection
+        .call("list Pods", api.list(&selector))
+        .await?
+        .items;
+    let sources = logs(operation, &pods)
+        .into_iter()
+        .map(|(node, pod)| Source {
+            label: node.to_owned(),
+            pod,
+            container: CONTAINER_NAME.to_owned(),
+        });
+    Ok(sources.collect())
+}
+
+/// Returns the logs of the steps that have started. Each step is a container of the builder Pod.
+fn of_artifact(artifact: &Artifact) -> Vec<Source> {
+    let pod = artifact.phase().and(artifact.status.builder_pod.as_ref());
+    let steps = artifact.status.steps.iter();
+    let started = steps.filter(|step| step.started_at.is_some());
+    let sources = started.filter_map(|step| {
+        Some(Source {
+            label: step.name.clone(),
+            pod: pod?.clone(),
+            container: step.name.clone(),
+        })
+    });
+    sources.collect()
+}
+
+/// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
+pub(crate) async fn print_log(
+    connection: &Connection,
+    source: &Source,
+    mode: Mode,
+) -> anyhow::Result<Outcome> {
+    let Source {
+        label,
+        pod,
+        container,
+    } = source;
+    let api: Api<Pod> = connection.api();
+    let parameters = LogParams {
+        container: Some(container.clone()),
+        follow: mode == Mode::Follow,
+        ..LogParams::default()
+    };
+    let (mut printed, mut reconnects) = (0_u64, 0);
+    let error = loop {
+        let what = format!("read the log of Pod {pod}");
+        let stream = match connection
+            .call(what, api.log_stream(pod, &parameters))
+            .await
+        {
+            Ok(stream) => stream,
+            Err(error) => break error,
+        };
+        let mut stream = pin!(stream);
+        let mut read = 0;
+        let error = loop {
+            let mut line = Vec::new();
+            match (&mut stream)
+                .take(MAX_LINE_BYTES)
+                .read_until(b'\n', &mut line)
+                .await
+            {
+                Ok(0) if printed == 0 => return Ok(Outcome::Empty),
+                Ok(0) => return Ok(Outcome::Printed),
+                Ok(_) => read += 1,
+                Err(error) => break error,
+            }
+            // A reopened log starts from the beginning.
+            if read > printed {
+                let line = String::from_utf8_lossy(&line);
+                print(&[format!("{label}: {}", line.trim_end_matches(['\r', '\n']))])?;
+                (printed, reconnects) = (read, 0);
+            }
+        };
+        reconnects += 1;
+        if mode == Mode::Snapshot || reconnects > MAX_RECONNECTS {
+            break anyhow::Error::new(error)
+                .context(format!("failed to read the log of Pod {pod}"));
+        }
+        sleep(RECONNECT_DELAY).await;
+    };
+    note(&format!("{label}: {error:#}"));
+    Ok(Outcome::Unreadable)
+}
+
+/// Returns the node and Pod of each command that has started, the oldest first. A node has several if
 /// its command was retried. The status names the Job of each node, because an earlier operation of
 /// the same name may have left Pods.
 fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)> {

@@ -1,45 +1,66 @@
-//! Shows the progress of an operation as lines. Pure.
+//! Turns changes of an operation or a build into log lines. Pure.
 
 use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::jiff::Timestamp;
 
+use crate::artifact::Artifact;
+use crate::object::Object;
 use crate::operation::{Operation, node_message, node_state};
 
 /// Time that a controller may take to write the first status. Another replica may have to take over
 /// first.
 const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
 
+/// Which changes of an operation are logged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verbosity {
+    /// The phase, the totals and every step of each node.
+    Steps,
+    /// Only failures and waits, because the command has other output.
+    Problems,
+    Silent,
+}
+
 /// Returns a line for each change: of a node, of the totals, and of what the operation waits for.
-/// `only_problems` leaves only failures and what nodes wait for.
 pub(crate) fn changes(
     before: Option<&Operation>,
     after: &Operation,
-    only_problems: bool,
+    verbosity: Verbosity,
     now: Timestamp,
 ) -> Vec<String> {
     let mut lines = Vec::new();
+    if verbosity == Verbosity::Silent {
+        return lines;
+    }
+    let only_problems = verbosity == Verbosity::Problems;
     for (name, node) in &after.status.node_statuses {
-        let former = before.and_then(|before| before.status.node_statuses.get(name));
-        let now = words(node);
+        let previous = before.and_then(|before| before.status.node_statuses.get(name));
+        let current = describe(node);
         let is_shown = if only_problems {
-            node.phase != NodePhase::Completed && node.reason.is_some() && !now.1.is_empty()
+            node.phase != NodePhase::Completed && node.reason.is_some() && !current.1.is_empty()
         } else {
             is_active(node) || node.phase.is_terminal()
         };
-        if !is_shown || former.map(words).as_ref() == Some(&now) {
+        if !is_shown || previous.map(describe).as_ref() == Some(&current) {
             continue;
         }
-        lines.push(match now {
+        lines.push(match current {
             (word, "") => format!("{name}: {word}"),
             (word, message) => format!("{name}: {word}: {message}"),
         });
     }
-    if !only_problems && before.is_some_and(|before| results(before) != results(after)) {
+    if !only_problems
+        && before.is_some_and(|before| finished_nodes(before) != finished_nodes(after))
+    {
         let totals = [after.totals(), after.progress(now)].concat();
         lines.push(totals.join(", "));
     }
+    if !only_problems && before.map(Operation::phase_label) != Some(after.phase_label()) {
+        let position = if after.is_finished() { lines.len() } else { 0 };
+        lines.insert(position, format!("{after}: {}", after.phase_label()));
+    }
     let wait = after.wait_message();
-    // Before the first node begins, neither a node nor the output shows this.
+    // Before the first node starts, neither a node nor the output shows this.
     let is_shown = !only_problems || after.status.node_statuses.is_empty();
     if is_shown && before.and_then(Operation::wait_message) != wait {
         lines.extend(wait.map(str::to_owned));
@@ -48,15 +69,15 @@ pub(crate) fn changes(
 }
 
 /// Returns the state of a node in one word, and its message for a log.
-fn words(node: &NodeStatus) -> (String, &str) {
+fn describe(node: &NodeStatus) -> (String, &str) {
     let (_, word) = node_state(node);
-    // Each Pod that ends would make a line.
+    // Otherwise every evicted Pod would produce a line.
     let drains = node.step == Some(NodeStep::Draining) && node.reason == Some(NodeReason::Draining);
     let message = if drains { "" } else { node_message(node) };
     (word, message)
 }
 
-/// Reports whether something is done on the node, or it says what it waits for.
+/// Reports whether the node is in progress, or says what it is waiting for.
 fn is_active(node: &NodeStatus) -> bool {
     match node.phase {
         NodePhase::Running | NodePhase::Preflight => true,
@@ -65,19 +86,36 @@ fn is_active(node: &NodeStatus) -> bool {
     }
 }
 
-/// Returns the number of nodes that have a result.
-fn results(operation: &Operation) -> i64 {
+/// Returns the number of nodes that are finished.
+fn finished_nodes(operation: &Operation) -> i64 {
     let counts = operation.counts();
     counts.completed + counts.failed
 }
 
-/// Returns a message if no controller has written a status `seconds` after the operation was
-/// created.
-pub(crate) fn missing_status(operation: &Operation, seconds: u64) -> Option<String> {
-    let is_missing = operation.status.phase.is_none() && seconds >= MAX_SECONDS_WITHOUT_STATUS;
-    is_missing.then(|| {
-        format!("{operation} has had no status for {seconds} s; check that the controllers run")
-    })
+/// Returns a line if the phase, the step or the message of a build has changed.
+pub(crate) fn artifact_changes(before: Option<&Artifact>, after: &Artifact) -> Vec<String> {
+    let line = |artifact: &Artifact| match artifact.message() {
+        "" => artifact.headline(),
+        message => format!("{}: {message}", artifact.headline()),
+    };
+    let current = line(after);
+    let has_changed = before.map(line).as_ref() != Some(&current);
+    has_changed.then_some(current).into_iter().collect()
+}
+
+/// Prefixes each line with the time in RFC 3339 format, like `kubectl logs --timestamps`.
+pub(crate) fn timestamped(lines: &[String], now: Timestamp) -> Vec<String> {
+    lines
+        .iter()
+        .map(|line| format!("{now:.0} {line}"))
+        .collect()
+}
+
+/// Returns a message if no controller has reconciled the object after waiting for `seconds`.
+pub(crate) fn missing_status(object: &Object, seconds: u64) -> Option<String> {
+    let is_missing = !object.is_reconciled() && seconds >= MAX_SECONDS_WITHOUT_STATUS;
+    is_missing
+        .then(|| format!("{object} has no current status; check that its controller is running"))
 }
 
 #[cfg(test)]
@@ -87,14 +125,14 @@ mod tests {
     use operator_runtime::conditions;
 
     use super::*;
-    use crate::testing::{at, node, operation};
+    use crate::testing::{artifact, at, node, operation, plain};
 
     fn running_operation() -> Operation {
         let mut nodes = vec![
             ("control-1".to_owned(), node("Completed", "")),
             (
                 "worker-1".to_owned(),
-                node("Draining", "1 Pod waits for its budget team/web"),
+                node("Draining", "1 Pod waits for PDB team/web"),
             ),
             (
                 "worker-2".to_owned(),
@@ -116,30 +154,33 @@ mod tests {
         nodes.insert("worker-3".to_owned(), node("Failed", "all is lost"));
         let (name, reason) = (types::PROGRESSING, reasons::HEALTH_CHECK);
         let known = &mut after.status.conditions;
-        conditions::set(known, name, false, reason, "Ceph is ill", None, at(0));
+        conditions::set(known, name, false, reason, "Ceph is unhealthy", None, at(0));
         assert_eq!(
-            changes(Some(&before), &after, false, at(600)),
+            changes(Some(&before), &after, Verbosity::Steps, at(600)),
             [
                 "worker-1: Running",
                 "worker-3: Failed: all is lost",
-                "Ceph is ill"
+                "Ceph is unhealthy"
             ]
         );
         assert_eq!(
-            changes(Some(&before), &after, true, at(600)),
+            changes(Some(&before), &after, Verbosity::Problems, at(600)),
             ["worker-3: Failed: all is lost"]
         );
-        assert!(changes(Some(&after), &after, false, at(600)).is_empty());
+        assert!(changes(Some(&after), &after, Verbosity::Steps, at(600)).is_empty());
     }
 
     #[test]
-    fn the_log_of_a_command_says_why_no_node_has_begun() {
+    fn the_log_of_a_command_says_why_no_node_has_started() {
         let before = operation("Pending", &[]);
         let mut after = before.clone();
         let (name, reason) = (types::PROGRESSING, reasons::RECONCILE_FAILED);
         let known = &mut after.status.conditions;
-        conditions::set(known, name, false, reason, "no rights", None, at(0));
-        assert_eq!(changes(Some(&before), &after, true, at(0)), ["no rights"]);
+        conditions::set(known, name, false, reason, "forbidden", None, at(0));
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Problems, at(0)),
+            ["forbidden"]
+        );
     }
 
     #[test]
@@ -147,11 +188,13 @@ mod tests {
         let before = running_operation();
         let mut after = before.clone();
         let nodes = &mut after.status.node_statuses;
-        nodes.insert("worker-1".to_owned(), node("Completed", ""));
+        let mut done = node("Completed", "");
+        done.since = Some(Time(at(900)));
+        nodes.insert("worker-1".to_owned(), done);
         let counts = after.status.summary.get_or_insert_default();
         (counts.completed, counts.running) = (2, 0);
         assert_eq!(
-            changes(Some(&before), &after, false, at(900)),
+            changes(Some(&before), &after, Verbosity::Steps, at(900)),
             [
                 "worker-1: Completed",
                 "2 of 20 nodes done, 1 failed, 15m0s, about 1h25m left, 5m0s per node"
@@ -165,13 +208,13 @@ mod tests {
         let counts = operation.status.summary.get_or_insert_default();
         (counts.completed, counts.skipped, counts.pending) = (11, 10, 7);
         assert_eq!(
-            operation.progress(at(600)),
-            ["10m0s", "about 40m0s left", "5m0s per node"]
+            operation.progress(at(60)),
+            ["1m0s", "about 4m0s left", "30s per node"]
         );
     }
 
     #[test]
-    fn a_log_leaves_out_waits_that_are_normal() {
+    fn a_log_omits_routine_waits() {
         let before = running_operation();
         let mut after = before.clone();
         after.status.message = Some("1 of 20 nodes completed".to_owned());
@@ -182,18 +225,37 @@ mod tests {
         nodes.insert("worker-3".to_owned(), node("Waiting", ""));
         nodes.insert("worker-4".to_owned(), node("Preflight", ""));
         assert_eq!(
-            changes(Some(&before), &after, false, at(600)),
+            changes(Some(&before), &after, Verbosity::Steps, at(600)),
             ["worker-1: Draining", "worker-4: Preflight"]
         );
     }
 
     #[test]
     fn a_controller_that_writes_no_status_is_named() {
-        let mut new = operation("Running", &[]);
-        assert_eq!(missing_status(&new, 60), None);
-        new.status.phase = None;
-        assert_eq!(missing_status(&new, 59), None);
-        let said = missing_status(&new, 60).unwrap();
-        assert!(said.contains("check that the controllers run"), "{said}");
+        let object = |status| Object::Artifact(Box::new(artifact(&status)));
+        let pending = object(serde_json::json!({"phase": "Pending"}));
+        assert_eq!(missing_status(&pending, 60), None);
+        let mut operation = operation("Running", &[]);
+        operation.status.phase = None;
+        for new in [
+            Object::Operation(Box::new(operation)),
+            object(serde_json::json!({})),
+        ] {
+            assert_eq!(missing_status(&new, 59), None);
+            let message = missing_status(&new, 60).unwrap();
+            assert!(message.contains("its controller is running"), "{message}");
+        }
+    }
+
+    #[test]
+    fn each_step_of_a_build_is_logged_once_with_a_timestamp() {
+        let building = |step| artifact(&serde_json::json!({"phase": "Building", "step": step}));
+        let (first, second) = (building("1/6 prepare"), building("2/6 pull"));
+        assert!(artifact_changes(Some(&first), &first).is_empty());
+        let lines = timestamped(&artifact_changes(Some(&first), &second), at(0));
+        assert_eq!(
+            plain(&lines),
+            "2027-01-15T08:00:00Z osartifact/my: Building, 2/6 pull"
+        );
     }
 }

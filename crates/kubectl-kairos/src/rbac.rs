@@ -45,7 +45,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::commands::{images, logs, retry, rollback, run, status, upgrade};
+    use crate::commands::{images, logs, pause, retry, rollback, run, status, upgrade};
 
     /// The chart's ClusterRole for users.
     const USER_ROLE: &str =
@@ -56,7 +56,9 @@ mod tests {
         let all = [
             images::PERMISSIONS,
             logs::PERMISSIONS,
+            pause::PERMISSIONS,
             retry::PERMISSIONS,
+            status::OVERVIEW_PERMISSIONS,
             rollback::PERMISSIONS,
             run::PERMISSIONS,
             status::PERMISSIONS,
@@ -115,6 +117,12 @@ mod tests {
           - operator.kairos.io
           resources:
           - nodeopupgrades
+          verbs:
+          - get
+        - apiGroups:
+          - build.kairos.io
+          resources:
+          - osartifacts
           verbs:
           - get
         - apiGroups:

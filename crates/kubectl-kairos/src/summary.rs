@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use crate::operation::{Operation, node_message, node_state};
-use crate::text::Severity;
+use crate::text::{Severity, plural};
 
 /// Maximum number of node names in a line. The rest are counted.
 const MAX_NAMES: usize = 8;
@@ -22,7 +22,7 @@ pub(crate) fn groups(operation: &Operation) -> Vec<String> {
             .push(name);
     }
     let lines = groups.iter().map(|((severity, word, message), names)| {
-        let nodes = if names.len() == 1 { "node" } else { "nodes" };
+        let nodes = plural(names.len(), "node");
         let word = severity.paint(word);
         let why = if message.is_empty() {
             String::new()
@@ -34,7 +34,7 @@ pub(crate) fn groups(operation: &Operation) -> Vec<String> {
         } else {
             abbreviate_names(names, names.len())
         };
-        format!("{} {nodes} {word} ({shown}){why}", names.len())
+        format!("{nodes} {word} ({shown}){why}")
     });
     let left = operation.unfinished_nodes();
     let not_started = (left > 0).then(|| format!("{left} not started"));

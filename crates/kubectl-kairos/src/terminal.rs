@@ -3,7 +3,10 @@
 use std::borrow::Cow;
 use std::io::{self, Write as _};
 
-use console::{colors_enabled, colors_enabled_stderr, strip_ansi_codes};
+use console::{Term, colors_enabled, colors_enabled_stderr, strip_ansi_codes};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+
+use crate::view::Viewport;
 
 /// Writes lines to stdout.
 pub(crate) fn print(lines: &[String]) -> io::Result<()> {
@@ -19,6 +22,46 @@ pub(crate) fn print(lines: &[String]) -> io::Result<()> {
 pub(crate) fn note(line: &str) {
     let line = strip_colors_unless(line, colors_enabled_stderr());
     writeln!(io::stderr().lock(), "{line}").ok();
+}
+
+/// Reports whether stdout is a terminal that can move its cursor.
+pub(crate) fn is_interactive() -> bool {
+    !ProgressDrawTarget::stdout().is_hidden()
+}
+
+/// Returns the number of columns of the terminal.
+pub(crate) fn width() -> usize {
+    Term::stdout().size().1.into()
+}
+
+/// Lines on stdout that are redrawn in place, and erased when this is dropped. It changes no
+/// terminal mode, so nothing has to be restored after a signal.
+pub(crate) struct LiveView(ProgressBar);
+
+impl LiveView {
+    /// Returns `None` unless stdout is interactive.
+    pub(crate) fn open() -> Option<Self> {
+        let style = ProgressStyle::with_template("{msg}").ok()?;
+        let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
+        let bar = bar.with_style(style).with_finish(ProgressFinish::AndClear);
+        is_interactive().then_some(Self(bar))
+    }
+
+    /// Returns the current size of the terminal, which the user may change at any time.
+    pub(crate) fn viewport() -> Viewport {
+        let (height, width) = Term::stdout().size();
+        Viewport::Live {
+            width: width.into(),
+            height: height.into(),
+        }
+    }
+
+    /// Replaces the lines on the screen.
+    pub(crate) fn draw(&self, lines: &[String]) {
+        let text = lines.join("\n");
+        self.0
+            .set_message(strip_colors_unless(&text, colors_enabled()).into_owned());
+    }
 }
 
 fn strip_colors_unless(line: &str, has_colors: bool) -> Cow<'_, str> {

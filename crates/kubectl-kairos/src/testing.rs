@@ -1,14 +1,17 @@
 //! Fixtures and a stub HTTP server for tests.
 
 use api_types::nodeop::NodeStatus;
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::Config;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
+use crate::artifact::Artifact;
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
+use crate::object::{Object, ObjectKind};
 use crate::operation::{Kind, Operation};
 use crate::rbac::Permissions;
 
@@ -67,7 +70,34 @@ pub(crate) fn operation(phase: &str, nodes: &[(String, NodeStatus)]) -> Operatio
         "spec": {"command": ["run"]},
         "status": status,
     });
-    Operation::new(Kind::NodeOp, serde_json::from_value(object).unwrap()).unwrap()
+    let kind = ObjectKind::Operation(Kind::NodeOp);
+    let object = Object::new(kind, serde_json::from_value(object).unwrap());
+    object.unwrap().into_operation().unwrap()
+}
+
+/// Returns an OSArtifact with this status.
+pub(crate) fn artifact(status: &Value) -> Artifact {
+    let metadata = json!({
+        "name": "my", "namespace": "team", "uid": "u", "generation": 1,
+        "creationTimestamp": at(0).to_string(),
+    });
+    let object = json!({"metadata": metadata, "spec": {}, "status": status});
+    match Object::new(
+        ObjectKind::Artifact,
+        serde_json::from_value(object).unwrap(),
+    ) {
+        Ok(Object::Artifact(artifact)) => *artifact,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns a Ready Node that runs this Kairos version, with its name.
+pub(crate) fn cluster_node(name: &str, version: &str) -> (String, Node) {
+    let node = json!({
+        "metadata": {"name": name, "labels": {"kairos.io/release": version}},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    });
+    (name.to_owned(), serde_json::from_value(node).unwrap())
 }
 
 /// Returns lines without colors.
@@ -81,7 +111,16 @@ pub(crate) async fn connection(
     code: u16,
     response: &'static str,
 ) -> Connection {
-    let address = serve(move |_, _| (code.to_string() + " -", response.to_owned())).await;
+    let respond = move |_: &str, _: &str| (code.to_string() + " -", response.to_owned());
+    connection_to(permissions, respond).await
+}
+
+/// Returns a connection to a server that [`serve`] starts.
+pub(crate) async fn connection_to(
+    permissions: Permissions,
+    respond: impl Fn(&str, &str) -> (String, String) + Send + 'static,
+) -> Connection {
+    let address = serve(respond).await;
     let config = Config::new(format!("http://{address}").parse().unwrap());
     Connection::new(config, &ConnectionFlags::default(), permissions).unwrap()
 }

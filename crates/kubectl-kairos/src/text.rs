@@ -1,7 +1,9 @@
 //! Formats text: colors, tables, durations. Pure. Strings always contain color codes;
 //! [`crate::terminal`] strips them if the output does not support colors.
 
-use console::{Alignment, Style, measure_text_width, pad_str, strip_ansi_codes};
+use std::fmt::Display;
+
+use console::{Alignment, Style, measure_text_width, pad_str, strip_ansi_codes, truncate_str};
 
 /// Severity of a state. Determines its color and rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -10,8 +12,10 @@ pub(crate) enum Severity {
     Error,
     /// Something may need attention.
     Warning,
-    /// Everything is normal.
-    Normal,
+    /// Something is in progress.
+    Active,
+    /// Something has not started, or is of secondary interest.
+    Inactive,
     /// Something has succeeded.
     Success,
 }
@@ -22,7 +26,8 @@ impl Severity {
         let style = match self {
             Self::Error => Style::new().red(),
             Self::Warning => Style::new().yellow(),
-            Self::Normal => return text.to_owned(),
+            Self::Active => Style::new().cyan(),
+            Self::Inactive => Style::new().dim(),
             Self::Success => Style::new().green(),
         };
         style.force_styling(true).apply_to(text).to_string()
@@ -39,28 +44,103 @@ const GAP: &str = "   ";
 /// Text of an empty cell.
 const EMPTY_CELL: &str = "-";
 
-/// Returns a table as lines.
+/// The last column of a table wraps in place if it is at least this wide.
+const MIN_WRAPPED_COLUMN: usize = 40;
+/// Indentation of a last cell that has moved below its row.
+const OVERFLOW_INDENT: usize = 2;
+
+/// Limits for wrapping text.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wrap {
+    /// Terminal cells per line.
+    pub width: usize,
+    /// Longer text is cut off with an ellipsis.
+    pub max_lines: usize,
+}
+
+impl Wrap {
+    /// Keeps any text on one line.
+    pub(crate) const NEVER: Self = Self {
+        width: usize::MAX,
+        max_lines: usize::MAX,
+    };
+
+    /// Breaks text at spaces. A word that is longer than a line stays whole.
+    pub(crate) fn lines(self, text: &str) -> Vec<String> {
+        let mut lines: Vec<String> = Vec::new();
+        for word in text.split_whitespace() {
+            let is_last_line = lines.len() >= self.max_lines;
+            let Some(line) = lines.last_mut() else {
+                lines.push(word.to_owned());
+                continue;
+            };
+            let longer = format!("{line} {word}");
+            if measure_text_width(&longer) <= self.width {
+                *line = longer;
+            } else if is_last_line {
+                *line = truncate_str(&longer, self.width, "…").into_owned();
+                break;
+            } else {
+                lines.push(word.to_owned());
+            }
+        }
+        lines
+    }
+}
+
+/// Returns a table with one line per row.
 pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
+    wrapped_table(headings, rows, Wrap::NEVER)
+}
+
+/// Returns a table whose last column is wrapped. If that column is too narrow to be readable, a
+/// cell that does not fit moves below its row.
+pub(crate) fn wrapped_table(
+    headings: &[&str],
+    rows: impl IntoIterator<Item = Vec<String>>,
+    wrap: Wrap,
+) -> Vec<String> {
     let mut table = vec![headings.iter().map(|&heading| heading.to_owned()).collect()];
     table.extend(rows);
-    let mut widths = vec![0; headings.len()];
+    let mut widths = vec![0; headings.len().saturating_sub(1)];
     for row in &mut table {
+        for cell in row.iter_mut().filter(|cell| cell.is_empty()) {
+            EMPTY_CELL.clone_into(cell);
+        }
         for (width, cell) in widths.iter_mut().zip(row) {
-            if cell.is_empty() {
-                EMPTY_CELL.clone_into(cell);
-            }
             *width = measure_text_width(cell).max(*width);
         }
     }
-    let line = |row: Vec<String>| {
-        let cells: Vec<_> = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| pad_str(cell, *width, Alignment::Left, None))
-            .collect();
-        cells.join(GAP).trim_end().to_owned()
-    };
-    table.into_iter().map(line).collect()
+    let offset: usize = widths.iter().map(|width| width + GAP.len()).sum();
+    let available = wrap.width.saturating_sub(offset);
+    let mut lines = Vec::new();
+    for mut row in table {
+        let last = row.pop().unwrap_or_default();
+        let cells = row.iter().zip(&widths);
+        let cells = cells.map(|(cell, width)| pad_str(cell, *width, Alignment::Left, None) + GAP);
+        let start: String = cells.collect();
+        if measure_text_width(&last) <= available {
+            lines.push(start + &last);
+            continue;
+        }
+        let indent = if available >= MIN_WRAPPED_COLUMN {
+            offset
+        } else {
+            OVERFLOW_INDENT
+        };
+        let width = wrap.width.saturating_sub(indent);
+        let mut rest = Wrap { width, ..wrap }.lines(&last).into_iter();
+        let first = if indent == offset { rest.next() } else { None };
+        lines.push((start + &first.unwrap_or_default()).trim_end().to_owned());
+        lines.extend(rest.map(|line| " ".repeat(indent) + &line));
+    }
+    lines
+}
+
+/// Returns a count with its noun, such as "1 node" or "2 nodes".
+pub(crate) fn plural<T: Copy + Display + PartialEq + From<u8>>(count: T, noun: &str) -> String {
+    let suffix = if count == T::from(1) { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
 }
 
 /// Returns a duration like kubectl, in its two largest units.

@@ -117,15 +117,16 @@ async fn a_failing_agent_stops_after_the_first_node(site: &Site) {
 async fn the_plugin_upgrades_node_by_node(site: &Site) {
     let line = format!("upgrade {EXAMPLE_IMAGE} --name {EXAMPLE_NAME} -l kairos.io/managed=true");
     let words: Vec<&str> = line.split(' ').collect();
-    let [result, progress] = kairos(&site.world.cluster, site.world.name(), TIMEOUT, &words).await;
-    let expected = format!(
-        "nodeopupgrade/{EXAMPLE_NAME} created\n\
-         3 nodes Completed ({}): Upgraded v3.6.0-k3sv1.34.1+k3s1\n",
+    let [progress, _] = kairos(&site.world.cluster, site.world.name(), TIMEOUT, &words).await;
+    let created = format!("nodeopupgrade/{EXAMPLE_NAME} created\n");
+    assert!(progress.starts_with(&created), "{progress}");
+    let summary = format!(
+        "\n3 nodes Completed ({}): Upgraded v3.6.0-k3sv1.34.1+k3s1\n",
         NODES.join(", ")
     );
-    assert_eq!(result, expected, "{progress}");
+    assert!(progress.ends_with(&summary), "{progress}");
     let has_times =
-        |line: &str| line.starts_with("2 of 3 nodes done, ") && line.ends_with(" per node");
+        |line: &str| line.contains("Z 2 of 3 nodes done, ") && line.ends_with(" per node");
     assert!(progress.lines().any(has_times), "{progress}");
     let status = site.world.ended(EXAMPLE_NAME).await;
     assert_eq!(status.phase, Some(UpgradePhase::Completed), "{status:#?}");

@@ -56,7 +56,7 @@ async fn the_plugin_follows_an_upgrade_through_the_reboot_of_each_node() {
             world.reboot_when_permitted(node).await;
         }
     };
-    let ([_, progress], ()) = tokio::join!(plugin, reboots);
+    let ([progress, _], ()) = tokio::join!(plugin, reboots);
     for node in &nodes {
         let result = format!("{node}: Completed");
         assert!(progress.contains(&result), "{progress}");

@@ -1,14 +1,20 @@
-//! `kubectl kairos logs OPERATION [NODE]`: prints the output of nodes.
+//! `kubectl kairos logs NAME [NODE|STEP]`: prints the logs of an operation or a build.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::bail;
+use futures::channel::mpsc;
+use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 
 use crate::connection::Connection;
 use crate::find;
 use crate::flags::ConnectionFlags;
-use crate::pod_logs::print_output;
+use crate::follow::Poller;
+use crate::object::{Object, ObjectKind};
+use crate::pod_logs::{self, Mode, Outcome, Source};
 use crate::rbac::Permissions;
+use crate::terminal::note;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -16,38 +22,103 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
         ("nodeopupgrades.operator.kairos.io", "get"),
+        ("osartifacts.build.kairos.io", "get"),
         ("pods", "list"),
         ("pods/log", "get"),
     ],
 };
 
+/// Maximum number of node logs that are followed at once. The others wait.
+const MAX_STREAMS: usize = 50;
+
 /// Arguments of `logs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// Name of the operation.
-    operation: String,
-    /// Show only the output of this node.
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME.
+    #[arg(value_name = "NAME")]
+    object: String,
+    /// Print only the log of this node, or of this step of a build.
+    #[arg(value_name = "NODE|STEP")]
     node: Option<String>,
+    /// Stream the logs until it finishes, and exit with 1 if it fails.
+    #[arg(short, long)]
+    follow: bool,
 }
 
-/// Prints the output of the operation's commands.
+/// Prints the logs. Exits with 1 if one cannot be read, for a failed build, and with `--follow` for
+/// a failed operation.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &LogsArguments,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let operation = find::operation(&connection, &arguments.operation).await?;
-    let is_wanted = |node: &str| {
-        arguments
-            .node
-            .as_deref()
-            .is_none_or(|wanted| wanted == node)
+    let object = find::object(&connection, &arguments.object, ObjectKind::ALL).await?;
+    let (mode, streams) = match (arguments.follow, &object) {
+        (false, _) => (Mode::Snapshot, 1),
+        (true, Object::Operation(_)) => (Mode::Follow, MAX_STREAMS),
+        // Steps run one after the other, and their logs should read that way.
+        (true, Object::Artifact(_)) => (Mode::Follow, 1),
     };
-    let count = print_output(&connection, &operation, is_wanted).await?;
-    let status = connection.command(&format!("kubectl kairos status {}", operation.name()));
-    ensure!(
-        count > 0,
-        "{operation} has no output there; {status} shows its nodes. Logs are deleted a day after an operation ends"
-    );
-    Ok(ExitCode::SUCCESS)
+    let (sender, receiver) = mpsc::channel(streams);
+    let printing = receiver
+        .map(async |source| pod_logs::print_log(&connection, &source, mode).await)
+        .buffer_unordered(streams)
+        .try_collect::<Vec<Outcome>>();
+    let discovering = discover(&connection, object, arguments, sender);
+    let (object, outcomes) = tokio::try_join!(discovering, printing)?;
+    if let Object::Artifact(artifact) = &object
+        && artifact.has_failed()
+    {
+        bail!("{artifact} failed: {}", artifact.message());
+    }
+    if outcomes.is_empty() {
+        let status = connection.command(&format!("kubectl kairos status {object}"));
+        let filter = arguments.node.as_ref().map(|name| format!(" for {name}"));
+        bail!(
+            "{object} has no logs{}: no command has started, or its Pod was deleted; see {status}",
+            filter.unwrap_or_default()
+        );
+    }
+    if outcomes.iter().all(|outcome| *outcome == Outcome::Empty) {
+        note(&format!("the logs of {object} are empty"));
+    }
+    Ok(match mode {
+        _ if outcomes.contains(&Outcome::Unreadable) => ExitCode::FAILURE,
+        Mode::Follow => object.exit_code(),
+        Mode::Snapshot => ExitCode::SUCCESS,
+    })
+}
+
+/// Sends each requested log once, with `--follow` until the object finishes. Returns its last state.
+async fn discover(
+    connection: &Connection,
+    mut object: Object,
+    arguments: &LogsArguments,
+    mut sender: mpsc::Sender<Source>,
+) -> anyhow::Result<Object> {
+    let name = object.name().to_owned();
+    let mut poller = Poller::new(connection, object.kind(), &name);
+    let mut sent = BTreeSet::new();
+    let mut sources = pod_logs::sources(connection, &object).await?;
+    loop {
+        for source in sources {
+            let is_wanted = arguments
+                .node
+                .as_ref()
+                .is_none_or(|name| *name == source.label);
+            if is_wanted && sent.insert(source.clone()) {
+                sender.send(source).await?;
+            }
+        }
+        if !arguments.follow || object.is_finished() {
+            return Ok(object);
+        }
+        poller.ensure_progress(&object)?;
+        object = poller.next().await?;
+        sources = match pod_logs::sources(connection, &object).await {
+            // The API server may be restarting. The next round lists the Pods again.
+            Err(_) if !object.is_finished() => Vec::new(),
+            sources => sources?,
+        };
+    }
 }

@@ -4,10 +4,9 @@
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
-use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase};
 use kube::ResourceExt as _;
-use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -27,13 +26,11 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     ],
 };
 
-/// Field manager of the annotation. Flux reverts fields whose manager starts with `kubectl`.
-const MANAGER: &str = "kairos-plugin";
-
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArguments {
-    /// Name of the operation.
+    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME.
+    #[arg(value_name = "NAME")]
     operation: String,
 }
 
@@ -48,8 +45,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         counts.completed < counts.total || counts.failed > 0,
         "{operation} has succeeded on all nodes, so there is nothing to retry"
     );
-    let labels = operation.metadata.labels.as_ref();
-    if let Some(upgrade) = labels.and_then(|labels| labels.get(LABEL_NODEOPUPGRADE)) {
+    if let Some(upgrade) = operation.parent_upgrade() {
         bail!("{operation} belongs to an upgrade; retry nodeopupgrade/{upgrade} instead");
     }
     Ok(())
@@ -91,14 +87,10 @@ pub(crate) async fn run(
     check(&operation)?;
     let name = match operation.kind {
         Kind::Upgrade => {
-            let api = connection.dynamic(&operation.kind.api_resource());
-            let (name, annotation) = (operation.name(), annotation(&operation));
-            let (parameters, patch) = (PatchParams::apply(MANAGER), Patch::Merge(&annotation));
-            let call = api.patch(name, &parameters, &patch);
             connection
-                .call(format!("annotate {operation}"), call)
+                .patch(&operation, &annotation(&operation))
                 .await?;
-            name.to_owned()
+            operation.name().to_owned()
         }
         Kind::NodeOp => {
             let created = connection.create::<NodeOp>(&node_op(&operation)?).await?;
@@ -108,12 +100,13 @@ pub(crate) async fn run(
     let started = format!("{}/{name}", operation.kind.resource());
     let follow = connection.command(&format!("kubectl kairos status {started} --watch"));
     terminal::print(&[format!("{started} retries the nodes that did not succeed")])?;
-    terminal::note(&format!("{follow} follows it"));
+    terminal::note(&format!("to watch it: {follow}"));
     Ok(ExitCode::SUCCESS)
 }
 
 #[cfg(test)]
 mod tests {
+    use api_types::names::LABEL_NODEOPUPGRADE;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;

@@ -13,11 +13,14 @@ use serde_json::{Value, json};
 
 use crate::connection::Connection;
 use crate::flags::ConnectionFlags;
+use crate::inventory::is_ready;
 use crate::manifest::{DryRunFlags, manifest};
+use crate::object::ObjectKind;
 use crate::operation::Kind;
 use crate::rbac::Permissions;
 use crate::selector;
 use crate::terminal;
+use crate::watch::watch;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -99,7 +102,7 @@ pub(crate) async fn run(
     check(&known, &names)?;
     let name = connection.create::<NodeOp>(&manifest).await?.name_any();
     terminal::print(&[format!("nodeop/{name} created")])?;
-    super::upgrade::follow(&connection, Kind::NodeOp, &name).await
+    watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await
 }
 
 /// Returns the image of the nodeop-controller.
@@ -140,13 +143,6 @@ fn check(known: &[Node], names: &[&str]) -> anyhow::Result<()> {
         );
     }
     Ok(())
-}
-
-/// Reports whether the node is Ready.
-fn is_ready(node: &Node) -> bool {
-    let status = node.status.iter();
-    let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|found| found.type_ == "Ready" && found.status == "True")
 }
 
 #[cfg(test)]

@@ -9,11 +9,12 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
-use crate::flags::ConnectionFlags;
-use crate::follow::{Follower, Verbosity};
+use crate::flags::{ConnectionFlags, RolloutFlags};
+use crate::follow::Follower;
 use crate::manifest::{DryRunFlags, manifest};
 use crate::operation::Kind;
-use crate::pod_logs::print_output;
+use crate::pod_logs::{self, Mode};
+use crate::progress::Verbosity;
 use crate::rbac::Permissions;
 use crate::selector;
 use crate::summary::groups;
@@ -37,21 +38,14 @@ const READY_SECONDS: i32 = 60;
 /// Arguments of `run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArguments {
-    /// Label selector of the nodes, such as `kairos.io/managed=true`. Defaults to all nodes.
-    #[arg(short = 'l', long, value_name = "LABELS")]
-    selector: Option<String>,
+    #[command(flatten)]
+    rollout: RolloutFlags,
     /// Run the node's own binaries, with its root file system at / instead of /host.
     #[arg(long)]
     chroot: bool,
     /// Container image. Defaults to the operator's default image, usually busybox.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
-    /// Number of nodes at once: a number, or a percentage such as 25%. If not set or 0: all nodes.
-    #[arg(long, value_name = "NODES")]
-    concurrency: Option<String>,
-    /// Start no further node once a node has failed.
-    #[arg(long)]
-    stop_on_failure: bool,
     /// Number of times to retry a failed command on the same node.
     #[arg(long, value_name = "TIMES", default_value_t = 0)]
     retries: u16,
@@ -76,22 +70,16 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
     }
     let spec = json!({
         "command": command,
-        "nodeSelector": arguments.selector.as_deref().map(selector::parse).transpose()?,
+        "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "image": arguments.image,
-        "concurrency": arguments.concurrency.as_deref().map(concurrency),
-        "stopOnFailure": arguments.stop_on_failure.then_some(true),
+        "concurrency": arguments.rollout.concurrency(),
+        "stopOnFailure": arguments.rollout.stop_on_failure,
         "backoffLimit": arguments.retries,
         "nodeReadyTimeoutSeconds": READY_SECONDS,
     });
     let metadata = json!({"generateName": "run-", "namespace": namespace});
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
-}
-
-/// Returns an `IntOrString`. The API server validates it.
-pub(crate) fn concurrency(text: &str) -> Value {
-    text.parse::<i32>()
-        .map_or_else(|_| json!(text), |number| json!(number))
 }
 
 /// Runs the command on the nodes.
@@ -125,8 +113,11 @@ async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode>
             .map(|(name, _)| name.clone())
             .collect();
         if finished.len() > shown.len() {
-            let is_new = |node: &str| finished.contains(node) && !shown.contains(node);
-            print_output(connection, &operation, is_new).await?;
+            for source in pod_logs::of_operation(connection, &operation).await? {
+                if finished.contains(&source.label) && !shown.contains(&source.label) {
+                    pod_logs::print_log(connection, &source, Mode::Snapshot).await?;
+                }
+            }
             shown = finished;
         }
         if operation.is_finished() {

@@ -1,166 +1,143 @@
-//! `kubectl kairos status OPERATION`: shows an operation with each of its nodes.
+//! `kubectl kairos status [NAME]`: shows one operation or build in detail, or all of them.
 
 use std::process::ExitCode;
 
 use k8s_openapi::jiff::Timestamp;
 
 use crate::connection::Connection;
-use crate::find;
+use crate::find::{self, Scope};
 use crate::flags::ConnectionFlags;
-use crate::operation::{Operation, age, node_message, node_state};
-use crate::preview;
+use crate::inventory::Inventory;
+use crate::object::{Object, ObjectKind};
+use crate::overview;
 use crate::progress::missing_status;
 use crate::rbac::Permissions;
-use crate::terminal;
-use crate::text::table;
+use crate::terminal::{self, note, print};
+use crate::text::Wrap;
+use crate::view::{self, Viewport};
+use crate::watch::{next_step, watch};
 
-/// RBAC permissions of the command.
+/// RBAC permissions of the command with a name. Listing nodes is optional.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "status",
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
         ("nodeopupgrades.operator.kairos.io", "get"),
+        ("osartifacts.build.kairos.io", "get"),
+    ],
+};
+
+/// RBAC permissions of the command without a name.
+pub(crate) const OVERVIEW_PERMISSIONS: Permissions = Permissions {
+    command: "status-overview",
+    rules: &[
+        ("nodeops.operator.kairos.io", "list"),
+        ("nodeopupgrades.operator.kairos.io", "list"),
+        ("osartifacts.build.kairos.io", "list"),
+        ("nodes", "list"),
     ],
 };
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArguments {
-    /// Name of the operation.
-    operation: String,
-    /// Follow the operation until it ends. The exit code shows whether it succeeded.
-    #[arg(short, long)]
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Without it, all are listed.
+    #[arg(value_name = "NAME")]
+    object: Option<String>,
+    /// Watch until it finishes, and exit with 1 if it fails.
+    #[arg(short, long, requires = "object")]
     watch: bool,
+    /// List the operations and builds of all namespaces.
+    #[arg(short = 'A', long, conflicts_with = "object")]
+    all_namespaces: bool,
 }
 
-/// Returns one operation with each of its nodes: failed nodes first, then nodes being worked on.
-/// `retry` is the command for another attempt.
-fn details(operation: &Operation, retry: &str, now: Timestamp) -> Vec<String> {
-    let mut head = vec![format!("{operation}: {}", operation.phase_label())];
-    head.extend(operation.totals());
-    let left = operation.unfinished_nodes();
-    if operation.is_finished() && left > 0 {
-        head.push(format!("{left} not started"));
-    }
-    head.extend(operation.progress(now));
-    let mut lines = vec![head.join(", ")];
-    let advice = operation.advice(retry);
-    if advice.is_none() {
-        lines.extend(operation.status.message.clone());
-    }
-    let created = operation.metadata.creation_timestamp.as_ref();
-    let seconds = created.map_or(0, |created| now.duration_since(created.0).as_secs());
-    lines.extend(missing_status(operation, seconds.unsigned_abs()));
-    if let Some(preview) = &operation.status.preview {
-        lines.push(String::new());
-        lines.extend(preview::lines(preview));
-    }
-    let mut nodes: Vec<_> = operation.status.node_statuses.iter().collect();
-    if !nodes.is_empty() {
-        nodes.sort_by_key(|(_, node)| node_state(node).0);
-        let rows = nodes.into_iter().map(|(name, node)| {
-            let (severity, word) = node_state(node);
-            let since = node.since.as_ref().or(node.last_updated.as_ref());
-            let message = node_message(node).to_owned();
-            vec![
-                name.clone(),
-                severity.paint(&word),
-                age(since, now),
-                message,
-            ]
-        });
-        lines.push(String::new());
-        lines.extend(table(&["NODE", "STATE", "SINCE", "MESSAGE"], rows));
-    }
-    if let Some(advice) = advice {
-        lines.extend([String::new(), advice]);
-    }
-    lines
-}
-
-/// Prints the state of an operation.
+/// Prints the status. Exits with 1 for a failed build, and with `--watch` for a failed operation.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &StatusArguments,
 ) -> anyhow::Result<ExitCode> {
+    let Some(name) = &arguments.object else {
+        let connection = Connection::open(flags, OVERVIEW_PERMISSIONS).await?;
+        let scope = if arguments.all_namespaces {
+            Scope::Cluster
+        } else {
+            Scope::Namespace
+        };
+        return print_overview(&connection, scope).await;
+    };
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let operation = find::operation(&connection, &arguments.operation).await?;
+    let object = find::object(&connection, name, ObjectKind::ALL).await?;
     if arguments.watch {
-        return super::upgrade::follow(&connection, operation.kind, operation.name()).await;
+        return watch(&connection, object.kind(), object.name()).await;
     }
-    let retry = connection.command(&format!("kubectl kairos retry {}", operation.name()));
-    terminal::print(&details(&operation, &retry, Timestamp::now()))?;
-    Ok(ExitCode::SUCCESS)
+    let (inventory, exit_code) = match &object {
+        Object::Operation(operation) => {
+            // The status is useful without the nodes, which not every user may list.
+            let inventory = find::inventory(&connection, operation).await;
+            (inventory.unwrap_or_default(), ExitCode::SUCCESS)
+        }
+        Object::Artifact(artifact) => (Inventory::default(), artifact.exit_code()),
+    };
+    let viewport = if terminal::is_interactive() {
+        Viewport::Terminal {
+            width: terminal::width(),
+        }
+    } else {
+        Viewport::Pipe
+    };
+    let now = Timestamp::now();
+    let mut lines = view::render(&object, &inventory, viewport, now);
+    let created = object.metadata().creation_timestamp.as_ref();
+    let age = created.map_or(0, |created| now.duration_since(created.0).as_secs());
+    let advice = missing_status(&object, age.try_into().unwrap_or(0));
+    if let Some(advice) = advice.or_else(|| next_step(&connection, &object)) {
+        lines.extend([String::new(), advice]);
+    }
+    print(&lines)?;
+    Ok(exit_code)
 }
 
-#[cfg(test)]
-mod tests {
-    use api_types::nodeopupgrade::NodeOpUpgradeStatus;
-    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-
-    use super::*;
-    use crate::testing::{at, node, operation, plain};
-
-    fn running_operation() -> Operation {
-        let nodes = [
-            ("control-1".to_owned(), node("Completed", "")),
-            ("worker-1".to_owned(), node("Waiting", "")),
-            (
-                "worker-2".to_owned(),
-                node("Draining", "1 Pod waits for its budget team/web"),
+/// Prints all operations and builds, and the versions that the nodes run. If a list fails, prints
+/// the others before it returns the error.
+async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result<ExitCode> {
+    let wrap = if terminal::is_interactive() {
+        Wrap {
+            width: terminal::width(),
+            max_lines: 2,
+        }
+    } else {
+        Wrap::NEVER
+    };
+    let lists = ObjectKind::ALL
+        .iter()
+        .map(|&kind| find::list(connection, kind, scope));
+    let (lists, nodes) = tokio::join!(futures::future::join_all(lists), connection.nodes());
+    let (mut objects, mut first_error) = (Vec::new(), None);
+    for list in lists {
+        let list = list.unwrap_or_else(|error| {
+            first_error.get_or_insert(error);
+            Vec::new()
+        });
+        for parsed in list {
+            match parsed {
+                Ok(object) => objects.push(object),
+                Err(error) => note(&format!("warning: {error:#}")),
+            }
+        }
+    }
+    if !objects.is_empty() {
+        print(&overview::objects(&objects, scope, wrap, Timestamp::now()))?;
+        print(&[String::new()])?;
+    } else if first_error.is_none() {
+        note(&match scope {
+            Scope::Cluster => "No operations or builds found.\n".to_owned(),
+            Scope::Namespace => format!(
+                "No operations or builds found in namespace {}; add -A for all namespaces.\n",
+                connection.namespace()
             ),
-            (
-                "worker-3".to_owned(),
-                node("Failed", "command exited with 7"),
-            ),
-        ];
-        let mut operation = operation("Running", &nodes);
-        operation.status.start_time = Some(Time(at(10)));
-        operation.status.message = Some("2 nodes are left".to_owned());
-        operation
+        });
     }
-
-    #[test]
-    fn a_failed_operation_shows_each_message_once_and_how_to_go_on() {
-        let nodes = [
-            ("control-1".to_owned(), node("Completed", "")),
-            ("worker-1".to_owned(), node("Failed", "it did not boot")),
-        ];
-        let mut operation = operation("Failed", &nodes);
-        operation.status.summary.get_or_insert_default().total = 4;
-        operation.status.message = Some("worker-1: it did not boot".to_owned());
-        let shown =
-            |operation: &Operation| plain(&details(operation, "kubectl kairos retry op", at(610)));
-        insta::assert_snapshot!(shown(&operation), @r"
-        nodeop/op: Failed, 1 of 4 nodes done, 1 failed, 2 not started
-
-        NODE        STATE       SINCE   MESSAGE
-        worker-1    Failed      9m10s   it did not boot
-        control-1   Completed   9m10s   -
-
-        to retry the nodes that did not succeed: kubectl kairos retry op
-        ");
-
-        // Without a failed node, only the message says why.
-        operation.status.node_statuses.clear();
-        operation.status.summary.get_or_insert_default().failed = 0;
-        operation.status.message = Some("the backup failed".to_owned());
-        assert!(shown(&operation).ends_with("\n\nthe backup failed"));
-    }
-
-    #[test]
-    fn an_operation_without_a_status_names_no_number_of_nodes() {
-        let mut operation = running_operation();
-        operation.status = NodeOpUpgradeStatus::default();
-        let shown = plain(&details(&operation, "", at(610)));
-        assert!(
-            shown.starts_with("nodeop/op: New, its nodes are not known yet"),
-            "{shown}"
-        );
-    }
-
-    #[test]
-    fn one_operation_shows_its_nodes_and_failures_come_first() {
-        insta::assert_snapshot!(plain(&details(&running_operation(), "", at(610))));
-    }
+    print(&overview::versions(&nodes?, wrap))?;
+    first_error.map_or(Ok(ExitCode::SUCCESS), Err)
 }

@@ -1,4 +1,4 @@
-//! `kubectl kairos upgrade IMAGE`: upgrades nodes and follows the upgrade.
+//! `kubectl kairos upgrade IMAGE`: upgrades nodes and watches the upgrade.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -6,22 +6,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow};
 use api_types::rollout::Preview;
 use api_types::{NodeOp, NodeOpUpgrade};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::commands::run::concurrency;
 use crate::connection::Connection;
-use crate::flags::ConnectionFlags;
-use crate::follow::{Follower, Verbosity};
+use crate::flags::{ConnectionFlags, RolloutFlags};
+use crate::follow::Follower;
 use crate::manifest::{DryRunFlags, manifest};
+use crate::object::ObjectKind;
 use crate::operation::Kind;
 use crate::preview;
+use crate::progress::Verbosity;
 use crate::rbac::Permissions;
 use crate::selector;
-use crate::summary::groups;
 use crate::terminal;
+use crate::text::duration;
+use crate::watch::watch;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -54,16 +57,8 @@ pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
     /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1.
     image: String,
-    /// Label selector of the nodes. Defaults to all nodes that run Kairos.
-    #[arg(short = 'l', long, value_name = "LABELS")]
-    selector: Option<String>,
-    /// Number of nodes at once: a number, or a percentage such as 25%. 0 means all workers at once.
-    /// Control-plane nodes are always upgraded one at a time.
-    #[arg(long, value_name = "NODES", default_value = "1")]
-    concurrency: String,
-    /// Start no further node once a node has failed. If not set: true.
-    #[arg(long, value_name = "BOOL")]
-    stop_on_failure: Option<bool>,
+    #[command(flatten)]
+    rollout: RolloutFlags,
     /// Also upgrade the recovery system.
     #[arg(long)]
     recovery: bool,
@@ -80,7 +75,7 @@ pub(crate) struct UpgradeArguments {
     /// Name of the NodeOpUpgrade.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Return immediately. `kubectl kairos status NAME --watch` follows the upgrade later.
+    /// Return immediately. `kubectl kairos status NAME --watch` watches the upgrade later.
     #[arg(long)]
     detach: bool,
     #[command(flatten)]
@@ -94,9 +89,9 @@ pub(crate) fn node_op_upgrade(
 ) -> anyhow::Result<Value> {
     let spec = json!({
         "image": arguments.image,
-        "nodeSelector": arguments.selector.as_deref().map(selector::parse).transpose()?,
-        "concurrency": concurrency(&arguments.concurrency),
-        "stopOnFailure": arguments.stop_on_failure,
+        "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
+        "concurrency": arguments.rollout.concurrency().unwrap_or(IntOrString::Int(1)),
+        "stopOnFailure": arguments.rollout.stop_on_failure,
         "upgradeRecovery": arguments.recovery.then_some(true),
         "force": arguments.force.then_some(true),
         "paused": arguments.preview.then_some(true),
@@ -117,7 +112,7 @@ pub(crate) fn node_op_upgrade(
     Ok(manifest::<NodeOpUpgrade>(fields))
 }
 
-/// Creates the upgrade and follows it until it finishes.
+/// Creates the upgrade and watches it until it finishes.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &UpgradeArguments,
@@ -136,32 +131,7 @@ pub(crate) async fn run(
     if arguments.detach {
         return Ok(ExitCode::SUCCESS);
     }
-    follow(&connection, Kind::Upgrade, &name).await
-}
-
-/// Follows an operation until it finishes. The exit code shows whether it succeeded.
-pub(crate) async fn follow(
-    connection: &Connection,
-    kind: Kind,
-    name: &str,
-) -> anyhow::Result<ExitCode> {
-    let pause = format!(
-        "kubectl patch {} {name} --field-manager=kairos-plugin --type=merge -p '{{\"spec\": {{\"paused\": true}}}}'",
-        kind.resource()
-    );
-    let pause = connection.command(&pause);
-    terminal::note(&format!(
-        "Ctrl-C ends only this output; {pause} keeps further nodes from starting"
-    ));
-    let operation = Follower::new(connection, kind, name, Verbosity::Steps)
-        .end()
-        .await?;
-    terminal::print(&groups(&operation))?;
-    let retry = connection.command(&format!("kubectl kairos retry {name}"));
-    if let Some(advice) = operation.advice(&retry) {
-        terminal::note(&advice);
-    }
-    Ok(operation.exit_code())
+    watch(&connection, ObjectKind::Operation(Kind::Upgrade), &name).await
 }
 
 /// Creates a paused upgrade, prints its preview, and deletes it. Kubernetes deletes its NodeOps
@@ -218,10 +188,7 @@ async fn run_preflight(
         return Ok(ExitCode::SUCCESS);
     };
     let check_timeout = Duration::from_secs(seconds) + MAX_PREFLIGHT_DELAY;
-    terminal::note(&format!(
-        "\none node of each group pulls the image and checks it, which takes {} min at most; Ctrl-C ends this",
-        check_timeout.as_secs() / 60
-    ));
+    terminal::note("\npulling and checking the image on one node of each group; Ctrl-C cancels");
     let check = connection.create::<NodeOp>(&node_op).await?.name_any();
     let mut follower = Follower::new(connection, Kind::NodeOp, &check, Verbosity::Problems);
     let started = Instant::now();
@@ -240,7 +207,8 @@ async fn run_preflight(
     };
     terminal::print(&preview::results(&checked))?;
     if !checked.is_finished() {
-        terminal::note("the preview no longer waits for the nodes without a result");
+        let waited = duration(started.elapsed().as_secs().cast_signed());
+        terminal::note(&format!("stopped waiting for the check after {waited}"));
     }
     Ok(checked.exit_code())
 }
@@ -282,5 +250,11 @@ mod tests {
         insta::assert_snapshot!(render(
             "image:1 --name to-1 -l site=a --concurrency 3 --stop-on-failure=false --recovery --force"
         ));
+    }
+
+    #[test]
+    fn stop_on_failure_needs_no_value() {
+        let yaml = render("--stop-on-failure image:1");
+        assert!(yaml.contains("stopOnFailure: true"), "{yaml}");
     }
 }

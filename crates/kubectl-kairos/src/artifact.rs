@@ -1,0 +1,106 @@
+//! The status of an OSArtifact. Pure.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use api_types::osartifact::{ArtifactPhase, OSArtifactStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::Value;
+
+use crate::text::Severity;
+
+/// An OSArtifact. The spec is untyped, so that the status of an invalid one can still be shown.
+#[derive(Clone, Debug)]
+pub(crate) struct Artifact {
+    pub metadata: ObjectMeta,
+    pub spec: Value,
+    pub status: OSArtifactStatus,
+}
+
+impl Artifact {
+    pub(crate) fn name(&self) -> &str {
+        self.metadata.name.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the phase, or `None` until the controller has seen the current spec. Right after an
+    /// edit, the status still describes the previous build.
+    pub(crate) fn phase(&self) -> Option<ArtifactPhase> {
+        let observed = self.status.observed_generation;
+        let is_stale = observed.is_some() && observed < self.metadata.generation;
+        self.status.phase.filter(|_| !is_stale)
+    }
+
+    /// Returns the status message, which may be empty.
+    pub(crate) fn message(&self) -> &str {
+        self.status.message.as_deref().unwrap_or_default()
+    }
+
+    /// Reports whether the build has succeeded or failed.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.has_failed() || self.phase() == Some(ArtifactPhase::Ready)
+    }
+
+    /// Reports whether the build or an exporter has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.phase() == Some(ArtifactPhase::Error)
+    }
+
+    /// Returns 1 if the build has failed, otherwise 0.
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        ExitCode::from(u8::from(self.has_failed()))
+    }
+
+    /// Returns the phase as one colored word.
+    pub(crate) fn phase_label(&self) -> String {
+        let (severity, word) = match self.phase() {
+            None => (Severity::Warning, "New"),
+            Some(ArtifactPhase::Pending) => (Severity::Warning, "Pending"),
+            Some(ArtifactPhase::Building) => (Severity::Active, "Building"),
+            Some(ArtifactPhase::Exporting) => (Severity::Active, "Exporting"),
+            Some(ArtifactPhase::Ready) => (Severity::Success, "Ready"),
+            Some(ArtifactPhase::Error) => (Severity::Error, "Error"),
+        };
+        severity.paint(word)
+    }
+
+    /// Returns a line for each problem that does not fail the build, such as a default password.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let warnings = self.status.warnings.iter();
+        warnings.map(|warning| {
+            format!(
+                "{} {}",
+                Severity::Warning.paint("warning:"),
+                warning.message
+            )
+        })
+    }
+
+    /// Returns the phase, followed by the current step until the build is finished.
+    pub(crate) fn headline(&self) -> String {
+        match self.status.step.as_ref().filter(|_| !self.is_finished()) {
+            Some(step) => format!("{self}: {}, {step}", self.phase_label()),
+            None => format!("{self}: {}", self.phase_label()),
+        }
+    }
+}
+
+impl fmt::Display for Artifact {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "osartifact/{}", self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::testing::artifact;
+
+    #[test]
+    fn the_result_of_the_previous_build_does_not_count_after_an_edit() {
+        let mut edited = artifact(&json!({"phase": "Error", "observedGeneration": 1}));
+        assert!(edited.is_finished());
+        edited.metadata.generation = Some(2);
+        assert!(!edited.is_finished());
+    }
+}

@@ -1,0 +1,520 @@
+//! Renders the status of one operation or build for a pipe, a terminal or the live view. Pure.
+
+use api_types::conditions::{reasons, types};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, VALUE_TRUE};
+use api_types::nodeop::{NodePhase, NodeStatus};
+use api_types::nodeopupgrade::UpgradePhase;
+use console::truncate_str;
+use indicatif::HumanBytes;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::conditions;
+
+use crate::artifact::Artifact;
+use crate::inventory::{Inventory, has_control_plane_label, is_ready, kairos_version};
+use crate::object::Object;
+use crate::operation::{Operation, age, node_message, node_state};
+use crate::preview;
+use crate::text::{Severity, Wrap, duration, plural, table, wrapped_table};
+
+/// A watch collapses the table if the operation has more nodes than this.
+const MAX_EXPANDED_NODES: usize = 20;
+/// Lines that one message may take in the live view.
+const MAX_LIVE_MESSAGE_LINES: usize = 3;
+/// Lines that the live view needs below the status: a blank line, the footer and the cursor.
+const FOOTER_LINES: usize = 3;
+
+/// Where the status is shown. Sizes are in terminal cells.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Viewport {
+    /// A pipe or file: every node on one line, without a progress bar.
+    Pipe,
+    /// A terminal: every node, with wrapped messages.
+    Terminal { width: usize },
+    /// The live view, which must fit on the screen to be redrawn.
+    Live { width: usize, height: usize },
+    /// What a watch leaves on the screen: collapsed like the live view, but with every failure.
+    Final { width: usize },
+}
+
+impl Viewport {
+    fn wrap(self) -> Wrap {
+        match self {
+            Self::Pipe => Wrap::NEVER,
+            Self::Terminal { width } | Self::Final { width } => Wrap {
+                width,
+                ..Wrap::NEVER
+            },
+            Self::Live { width, .. } => Wrap {
+                width,
+                max_lines: MAX_LIVE_MESSAGE_LINES,
+            },
+        }
+    }
+
+    /// Returns the number of lines available for the status.
+    fn height(self) -> usize {
+        match self {
+            Self::Live { height, .. } => height.saturating_sub(FOOTER_LINES),
+            _ => usize::MAX,
+        }
+    }
+
+    /// Wraps a message for the live view. Elsewhere the terminal wraps it, which keeps commands in
+    /// the message intact for copying.
+    fn paragraph(self, text: &str) -> Vec<String> {
+        match self {
+            Self::Live { .. } => self.wrap().lines(text),
+            _ if text.is_empty() => Vec::new(),
+            _ => vec![text.to_owned()],
+        }
+    }
+}
+
+/// Returns the status of an object.
+pub(crate) fn render(
+    object: &Object,
+    inventory: &Inventory,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    match object {
+        Object::Operation(operation) => render_operation(operation, inventory, viewport, now),
+        Object::Artifact(artifact) => render_artifact(artifact, viewport, now),
+    }
+}
+
+/// Returns one frame of the live view: the status and a footer, clipped to the viewport.
+pub(crate) fn frame(
+    object: &Object,
+    inventory: &Inventory,
+    footer: &str,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let mut lines = render(object, inventory, viewport, now);
+    lines.truncate(viewport.height());
+    lines.extend([String::new(), footer.to_owned()]);
+    let clip = |line: &String| truncate_str(line, viewport.wrap().width, "…").into_owned();
+    lines.iter().map(clip).collect()
+}
+
+/// What a row shows when the table is collapsed, in the order in which rows are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Failed,
+    Active,
+    Queued,
+    Done,
+}
+
+/// One node of an operation.
+struct Row<'a> {
+    name: &'a str,
+    node: Option<&'a Node>,
+    /// `None` if the node has not started.
+    status: Option<&'a NodeStatus>,
+}
+
+impl Row<'_> {
+    fn progress(&self) -> Progress {
+        match self.status.map(|status| status.phase) {
+            Some(NodePhase::Failed) => Progress::Failed,
+            Some(NodePhase::Running | NodePhase::Preflight) => Progress::Active,
+            Some(NodePhase::Pending) | None => Progress::Queued,
+            Some(NodePhase::Completed) => Progress::Done,
+        }
+    }
+
+    fn cells(&self, operation: &Operation, now: Timestamp) -> Vec<String> {
+        let version = self.node.and_then(kairos_version).unwrap_or_default();
+        let mut cells = vec![self.name.to_owned(), version.to_owned()];
+        cells.extend(match self.status {
+            Some(status) => {
+                let (severity, word) = node_state(status);
+                let since = status.since.as_ref().or(status.last_updated.as_ref());
+                let message = node_message(status).to_owned();
+                let time = match age(since, now) {
+                    age if status.phase.is_terminal() && since.is_some() => format!("{age} ago"),
+                    age => age,
+                };
+                [severity.paint(&word), time, message]
+            }
+            None => [
+                Severity::Inactive.paint("NotStarted"),
+                String::new(),
+                why_not_started(operation, self.node),
+            ],
+        });
+        cells
+    }
+}
+
+fn render_operation(
+    operation: &Operation,
+    inventory: &Inventory,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let mut lines = header(operation, viewport, now);
+    if let Some(preview) = &operation.status.preview {
+        lines.push(String::new());
+        lines.extend(preview::lines(preview));
+    }
+    let started = operation.status.node_statuses.iter();
+    let started = started.map(|(name, status)| (name, inventory.node(name), Some(status)));
+    let not_started = inventory.not_started(operation).into_iter();
+    let mut rows: Vec<Row<'_>> = started
+        .chain(not_started.map(|(name, node)| (name, Some(node), None)))
+        .map(|(name, node, status)| Row { name, node, status })
+        .collect();
+    if rows.is_empty() {
+        return lines;
+    }
+    // Failures first. The other rows keep their place while the operation advances.
+    rows.sort_by_key(|row| {
+        let is_worker = !row.node.is_some_and(has_control_plane_label);
+        (row.progress() != Progress::Failed, is_worker, row.name)
+    });
+    lines.push(String::new());
+    let height = viewport.height().saturating_sub(lines.len());
+    let is_watch = matches!(viewport, Viewport::Live { .. } | Viewport::Final { .. });
+    let table = |rows: &[Row<'_>], shown| node_table(operation, rows, shown, viewport, now);
+    if !is_watch || rows.len() <= MAX_EXPANDED_NODES {
+        let expanded = table(&rows, rows.len());
+        if expanded.len() <= height {
+            lines.extend(expanded);
+            return lines;
+        }
+    }
+    rows.sort_by_key(Row::progress);
+    let important = rows.partition_point(|row| row.progress() <= Progress::Active);
+    let mut candidates = (0..=important.min(height))
+        .rev()
+        .map(|shown| table(&rows, shown));
+    lines.extend(
+        candidates
+            .find(|table| table.len() <= height)
+            .unwrap_or_default(),
+    );
+    lines
+}
+
+/// Returns the phase and totals, the progress bar, and what the operation is waiting for.
+fn header(operation: &Operation, viewport: Viewport, now: Timestamp) -> Vec<String> {
+    let mut headline = vec![format!("{operation}: {}", operation.phase_label())];
+    headline.extend(operation.totals());
+    let unfinished = operation.unfinished_nodes();
+    if operation.is_finished() && unfinished > 0 {
+        headline.push(format!("{unfinished} not started"));
+    }
+    let times = operation.progress(now);
+    let mut lines = if let Viewport::Pipe = viewport {
+        vec![[headline, times].concat().join(", ")]
+    } else {
+        let bar = progress_bar(operation, (viewport.wrap().width / 3).min(40));
+        let bar = format!("{bar}  {}", times.join(", "));
+        vec![headline.join(", "), bar.trim_end().to_owned()]
+    };
+    // Otherwise the message only repeats the totals and the rows.
+    let progressing = conditions::find(&operation.status.conditions, types::PROGRESSING);
+    let is_routine = progressing
+        .is_some_and(|found| [reasons::RUNNING, reasons::DRAIN_BLOCKED].contains(&&*found.reason));
+    // The rows and the advice below them explain a failure.
+    if !is_routine && operation.status.phase != Some(UpgradePhase::Failed) {
+        lines.extend(viewport.paragraph(operation.message()));
+    }
+    lines
+}
+
+/// Returns a bar with the completed, failed and running nodes, followed by the percentage of nodes
+/// that are finished. Each segment has its own glyph, so the bar is readable without colors.
+fn progress_bar(operation: &Operation, width: usize) -> String {
+    let counts = operation.counts();
+    let scale = |nodes: i64, full: usize| {
+        let [nodes, total] = [nodes, counts.total].map(|count| usize::try_from(count).unwrap_or(0));
+        let scaled = nodes.min(total).saturating_mul(full).checked_div(total);
+        scaled.unwrap_or(0)
+    };
+    let finished = counts.completed.saturating_add(counts.failed);
+    let (mut bar, mut filled) = (String::new(), 0);
+    for (end, glyph, severity) in [
+        (scale(counts.completed, width), "█", Severity::Success),
+        (scale(finished, width), "▓", Severity::Error),
+        (
+            scale(finished.saturating_add(counts.running), width),
+            "▒",
+            Severity::Active,
+        ),
+        (width, "░", Severity::Inactive),
+    ] {
+        bar += &severity.paint(&glyph.repeat(end.saturating_sub(filled)));
+        filled = filled.max(end);
+    }
+    format!("{bar} {:3}%", scale(finished, 100))
+}
+
+/// Returns the table of the first `shown` rows, and a line that counts all other nodes.
+fn node_table(
+    operation: &Operation,
+    rows: &[Row<'_>],
+    shown: usize,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let (shown, hidden) = rows.split_at(shown);
+    let mut lines = Vec::new();
+    if !shown.is_empty() {
+        let headings = ["NODE", "VERSION", "STEP", "TIME", "MESSAGE"];
+        let cells = shown.iter().map(|row| row.cells(operation, now));
+        lines = wrapped_table(&headings, cells, viewport.wrap());
+    }
+    let named = rows.iter().filter(|row| row.status.is_none()).count();
+    let unnamed = operation.nodes_without_entry().saturating_sub(named);
+    let count = |wanted| hidden.iter().filter(|row| row.progress() == wanted).count();
+    let counts = [
+        (count(Progress::Failed), "failed"),
+        (count(Progress::Active), "in progress"),
+        (count(Progress::Queued) + unnamed, "not started"),
+        (count(Progress::Done), "done"),
+    ];
+    let counts = counts.iter().filter(|(count, _)| *count > 0);
+    let counts: Vec<String> = counts
+        .map(|(count, state)| format!("{count} {state}"))
+        .collect();
+    if !counts.is_empty() {
+        let nodes = plural(hidden.len() + unnamed, "node");
+        let line = format!("{nodes} not shown: {}", counts.join(", "));
+        lines.push(Severity::Inactive.paint(&line));
+    }
+    lines
+}
+
+/// Returns what a node without a status entry is waiting for.
+fn why_not_started(operation: &Operation, node: Option<&Node>) -> String {
+    let annotation = node.and_then(|node| node.annotations().get(ANNOTATION_DO_NOT_DISRUPT));
+    if annotation.is_some_and(|value| value == VALUE_TRUE) {
+        return "annotated do-not-disrupt".to_owned();
+    }
+    if operation.is_finished() {
+        return String::new();
+    }
+    if !node.is_some_and(is_ready) {
+        return "the node is not Ready".to_owned();
+    }
+    // The header has the full message.
+    match conditions::find(&operation.status.conditions, types::PROGRESSING) {
+        Some(found) if found.status != "True" => format!("queued: {}", found.reason),
+        _ => "queued".to_owned(),
+    }
+}
+
+fn render_artifact(artifact: &Artifact, viewport: Viewport, now: Timestamp) -> Vec<String> {
+    let status = &artifact.status;
+    let mut lines = vec![artifact.headline()];
+    lines.extend(viewport.paragraph(artifact.message()));
+    lines.extend(
+        artifact
+            .warnings()
+            .flat_map(|warning| viewport.paragraph(&warning)),
+    );
+    let is_built = conditions::is_true(&status.conditions, types::BUILT);
+    if !status.steps.is_empty() {
+        let rows = status.steps.iter().enumerate().map(|(index, step)| {
+            let is_last = index + 1 == status.steps.len();
+            let (severity, state) = match step.finished_at {
+                _ if is_last && artifact.has_failed() && !is_built => (Severity::Error, "Failed"),
+                Some(_) => (Severity::Success, "Completed"),
+                None => (Severity::Active, "Running"),
+            };
+            let end = step.finished_at.as_ref().map(|finished| finished.0);
+            let end = end.or((!artifact.is_finished()).then_some(now));
+            let time = step.started_at.as_ref().zip(end);
+            let time = time.map(|(start, end)| duration(end.duration_since(start.0).as_secs()));
+            vec![
+                step.name.clone(),
+                severity.paint(state),
+                time.unwrap_or_default(),
+            ]
+        });
+        lines.push(String::new());
+        lines.extend(table(&["STEP", "STATE", "TIME"], rows));
+    }
+    // Until a build is complete, the files are those of the previous one.
+    if is_built && !status.artifacts.is_empty() {
+        let rows = status.artifacts.iter().map(|file| {
+            let size = HumanBytes(file.bytes.unsigned_abs()).to_string();
+            vec![file.file.clone(), size, file.sha256.clone()]
+        });
+        lines.push(String::new());
+        lines.extend(wrapped_table(
+            &["FILE", "SIZE", "SHA256"],
+            rows,
+            viewport.wrap(),
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::nodeopupgrade::NodeOpUpgradeStatus;
+    use console::measure_text_width;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{artifact, at, cluster_node, node, operation, plain};
+
+    const BLOCKED: &str = "PodDisruptionBudget team/web allows no eviction of team/web-0, and has \
+                           not for five minutes; scale the Deployment up";
+
+    /// Returns an operation in which the first nodes are in these states, and its cluster.
+    fn cluster(phase: &str, states: &[(&str, &str)], total: usize) -> (Operation, Inventory) {
+        let name = |index: usize| format!("worker-{index}");
+        let entries = states.iter().enumerate();
+        let entries = entries.map(|(index, (state, message))| (name(index), node(state, message)));
+        let mut operation = operation(phase, &entries.collect::<Vec<_>>());
+        operation.status.start_time = Some(Time(at(0)));
+        let counts = operation.status.summary.get_or_insert_default();
+        counts.pending += i64::try_from(total - states.len()).unwrap();
+        counts.total = i64::try_from(total).unwrap();
+        let nodes = (0..total).map(|index| cluster_node(&name(index), "v4.1.2"));
+        (operation, Inventory::new(nodes.collect(), &json!({})))
+    }
+
+    fn running(total: usize) -> (Operation, Inventory) {
+        let failed = ("Failed", "command exited with 7");
+        cluster(
+            "Running",
+            &[("Completed", ""), ("Draining", BLOCKED), failed],
+            total,
+        )
+    }
+
+    fn show((operation, inventory): &(Operation, Inventory), viewport: Viewport) -> String {
+        plain(&render_operation(operation, inventory, viewport, at(70)))
+    }
+
+    #[test]
+    fn every_node_is_listed_with_its_version_and_failures_come_first() {
+        insta::assert_snapshot!(show(&running(5), Viewport::Pipe));
+    }
+
+    #[test]
+    fn messages_wrap_in_their_column_or_move_below_it_on_a_narrow_terminal() {
+        let [narrow, wide] = [80, 120].map(|width| show(&running(5), Viewport::Terminal { width }));
+        insta::assert_snapshot!(format!("{narrow}\n\n{wide}"));
+    }
+
+    #[test]
+    fn a_large_cluster_collapses_to_failed_nodes_and_those_in_progress() {
+        let (width, height) = (160, 500);
+        insta::assert_snapshot!(show(&running(300), Viewport::Live { width, height }));
+        let listed = show(&running(300), Viewport::Terminal { width });
+        assert!(listed.contains("worker-299"), "{listed}");
+    }
+
+    #[test]
+    fn a_frame_fits_any_terminal_and_the_final_one_has_every_failure() {
+        let states = [[("Failed", BLOCKED); 30], [("Draining", BLOCKED); 30]].concat();
+        let many = cluster("Running", &states, 100);
+        for (operation, inventory) in [&many, &running(5)] {
+            let object = Object::Operation(Box::new(operation.clone()));
+            for (width, height) in [(1, 3), (20, 8), (40, 12), (80, 24), (160, 50)] {
+                let viewport = Viewport::Live { width, height };
+                let lines = frame(&object, inventory, BLOCKED, viewport, at(70));
+                assert!(lines.len() < height, "{}", plain(&lines));
+                assert!(lines.iter().all(|line| measure_text_width(line) <= width));
+                let counts_the_rest = plain(&lines).contains("nodes not shown");
+                assert!(counts_the_rest || width < 80 || inventory.len() == 5);
+            }
+        }
+        let last = show(&many, Viewport::Final { width: 80 });
+        assert_eq!(last.matches("Failed").count(), 30, "{last}");
+    }
+
+    #[test]
+    fn without_permission_to_list_nodes_those_that_have_not_started_are_counted() {
+        let shown = show(&(running(5).0, Inventory::default()), Viewport::Pipe);
+        assert!(
+            shown.ends_with("2 nodes not shown: 2 not started"),
+            "{shown}"
+        );
+    }
+
+    #[test]
+    fn a_node_that_has_not_started_says_what_it_is_waiting_for() {
+        let (mut waiting, _) = cluster("Pending", &[], 1);
+        let (_, mut node) = cluster_node("worker-0", "v4.1.2");
+        assert_eq!(why_not_started(&waiting, Some(&node)), "queued");
+        let (known, reason) = (&mut waiting.status.conditions, reasons::WINDOW_CLOSED);
+        conditions::set(known, types::PROGRESSING, false, reason, "", None, at(0));
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "queued: WindowClosed"
+        );
+        node.status = None;
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "the node is not Ready"
+        );
+        let annotations = node.annotations_mut();
+        annotations.insert(ANNOTATION_DO_NOT_DISRUPT.to_owned(), VALUE_TRUE.to_owned());
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "annotated do-not-disrupt"
+        );
+    }
+
+    #[test]
+    fn a_failed_operation_shows_each_message_once() {
+        let mut failed = cluster("Failed", &[("Failed", "it did not boot")], 3);
+        failed.0.status.message = Some("worker-0: it did not boot".to_owned());
+        let shown = show(&failed, Viewport::Pipe);
+        let headline = "nodeop/op: Failed, 0 of 3 nodes done, 1 failed, 2 not started";
+        assert!(shown.starts_with(headline), "{shown}");
+        assert_eq!(shown.matches("it did not boot").count(), 1, "{shown}");
+        let advice = failed.0.advice("kubectl kairos retry op").unwrap();
+        assert!(advice.ends_with("did not succeed: kubectl kairos retry op"));
+
+        // Without a failed node, only the message says why.
+        failed.0.status.summary.get_or_insert_default().failed = 0;
+        failed.0.status.message = Some("the backup failed".to_owned());
+        assert_eq!(failed.0.advice("").unwrap(), "the backup failed");
+    }
+
+    #[test]
+    fn an_operation_without_a_status_names_no_number_of_nodes() {
+        let mut new = running(5);
+        new.0.status = NodeOpUpgradeStatus::default();
+        assert_eq!(
+            show(&new, Viewport::Pipe),
+            "nodeop/op: New, its nodes are not known yet"
+        );
+    }
+
+    #[test]
+    fn a_failed_build_leads_with_its_cause_and_marks_the_step() {
+        let [start, middle, end] = [0, 5, 70].map(|seconds| at(seconds).to_string());
+        let failed = artifact(&json!({
+            "phase": "Error", "step": "2/6 build-image", "message": "no such package: vim",
+            "steps": [
+                {"name": "prepare", "startedAt": start, "finishedAt": middle},
+                {"name": "build-image", "startedAt": middle, "finishedAt": end},
+            ],
+            "warnings": [{"reason": "DefaultPassword", "message": "the password is kairos"}],
+            "artifacts": [{"file": "of-the-previous-build.iso"}],
+        }));
+        insta::assert_snapshot!(plain(&render_artifact(&failed, Viewport::Pipe, at(99))), @r"
+        osartifact/my: Error
+        no such package: vim
+        warning: the password is kairos
+
+        STEP          STATE       TIME
+        prepare       Completed   5s
+        build-image   Failed      1m5s
+        ");
+    }
+}
