@@ -1,11 +1,18 @@
 //! The command-line interface.
 
-use crate::commands::{images, logs, pause, retry, rollback, run, status, upgrade};
+use crate::commands::{download, images, logs, pause, retry, rollback, run, status, upgrade};
 use crate::flags::ConnectionFlags;
 
 /// Upgrades Kairos nodes, runs commands on them, and shows the status of operations and builds.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kubectl-kairos", bin_name = "kubectl kairos", version)]
+#[command(after_help = "Examples:
+  # Find an image, upgrade to it, and see what the nodes run
+  kubectl kairos images
+  kubectl kairos upgrade registry.example.com/kairos:v2
+  kubectl kairos status
+
+Run `kubectl kairos COMMAND --help` for more examples.")]
 pub(crate) struct Cli {
     /// Flags for the connection to the cluster.
     #[command(flatten)]
@@ -87,6 +94,20 @@ pub(crate) enum Command {
   # Stream the logs of a build until it finishes
   kubectl kairos logs osartifact/my-iso --follow")]
     Logs(logs::LogsArguments),
+    /// Download the files of a build, and verify their checksums.
+    #[command(after_help = "Examples:
+  # Download all files into the current directory
+  kubectl kairos download my-iso
+
+  # Download one file into another directory
+  kubectl kairos download my-iso my-iso.iso --output-dir /tmp/images")]
+    Download(download::DownloadArguments),
+    /// Print the script that adds this plugin to kubectl's own shell completion.
+    #[command(after_help = "Examples:
+  # Install the script in a directory of your PATH
+  kubectl kairos completion > ~/.local/bin/kubectl_complete-kairos
+  chmod +x ~/.local/bin/kubectl_complete-kairos")]
+    Completion,
 }
 
 #[cfg(test)]

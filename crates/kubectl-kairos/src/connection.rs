@@ -179,8 +179,10 @@ impl Connection {
         let interrupt = shutdown::from_signals()?;
         let object = self.create::<K>(manifest).await?;
         let result = tokio::select! {
-            result = work(&object) => result,
+            // Ctrl-C also terminates child processes, which must not be reported as a failure.
+            biased;
             () = interrupt.cancelled() => Ok(ExitCode::from(INTERRUPTED)),
+            result = work(&object) => result,
         };
         let name = object.name_any();
         let (api, parameters) = (

@@ -21,6 +21,7 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use cli::{Cli, Command};
+use commands::completion;
 use commands::pause::Action;
 
 mod artifact;
@@ -53,18 +54,15 @@ mod watch;
 
 /// Parses the command line of this process and runs the subcommand. Errors go to stderr.
 pub async fn run() -> ExitCode {
-    let cli = Cli::parse();
-    let flags = &cli.connection;
-    let result = match cli.command {
-        Command::Images(arguments) => commands::images::run(flags, &arguments).await,
-        Command::Upgrade(arguments) => commands::upgrade::run(flags, &arguments).await,
-        Command::Status(arguments) => commands::status::run(flags, &arguments).await,
-        Command::Pause(arguments) => commands::pause::run(flags, &arguments, Action::Pause).await,
-        Command::Resume(arguments) => commands::pause::run(flags, &arguments, Action::Resume).await,
-        Command::Retry(arguments) => commands::retry::run(flags, &arguments).await,
-        Command::Rollback(arguments) => commands::rollback::run(flags, &arguments).await,
-        Command::Run(arguments) => commands::run::run(flags, &arguments).await,
-        Command::Logs(arguments) => commands::logs::run(flags, &arguments).await,
+    let mut args = std::env::args_os().skip(1);
+    // A partial command line does not parse.
+    let result = if args
+        .next()
+        .is_some_and(|first| first == completion::COMPLETE)
+    {
+        completion::complete(args.collect()).await
+    } else {
+        dispatch(Cli::parse()).await
     };
     result.unwrap_or_else(|error| {
         // The reader of the output has exited, as in `kubectl kairos status NAME | head`.
@@ -76,4 +74,21 @@ pub async fn run() -> ExitCode {
         }
         ExitCode::FAILURE
     })
+}
+
+async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
+    let flags = &cli.connection;
+    match cli.command {
+        Command::Images(arguments) => commands::images::run(flags, &arguments).await,
+        Command::Upgrade(arguments) => commands::upgrade::run(flags, &arguments).await,
+        Command::Status(arguments) => commands::status::run(flags, &arguments).await,
+        Command::Pause(arguments) => commands::pause::run(flags, &arguments, Action::Pause).await,
+        Command::Resume(arguments) => commands::pause::run(flags, &arguments, Action::Resume).await,
+        Command::Retry(arguments) => commands::retry::run(flags, &arguments).await,
+        Command::Rollback(arguments) => commands::rollback::run(flags, &arguments).await,
+        Command::Run(arguments) => commands::run::run(flags, &arguments).await,
+        Command::Logs(arguments) => commands::logs::run(flags, &arguments).await,
+        Command::Download(arguments) => commands::download::run(flags, &arguments).await,
+        Command::Completion => completion::run(),
+    }
 }

@@ -45,7 +45,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::commands::{images, logs, pause, retry, rollback, run, status, upgrade};
+    use crate::commands::{download, images, logs, pause, retry, rollback, run, status, upgrade};
 
     /// The chart's ClusterRole for users.
     const USER_ROLE: &str =
@@ -54,6 +54,7 @@ mod tests {
     #[test]
     fn the_user_role_of_the_chart_covers_every_subcommand() {
         let all = [
+            download::PERMISSIONS,
             images::PERMISSIONS,
             logs::PERMISSIONS,
             pause::PERMISSIONS,

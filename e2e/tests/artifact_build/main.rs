@@ -13,6 +13,7 @@ mod flat;
 mod images;
 mod interrupted;
 mod manifests;
+mod plugin;
 mod servers;
 mod serving;
 mod site;
@@ -69,6 +70,8 @@ async fn artifacts_are_built_on_a_real_node() {
         files_for_network_boot_keep_owners_and_set_user_id_bits(&site).boxed_local(),
         a_registry_without_tls_is_refused(&site).boxed_local(),
         a_missing_secret_is_reported_while_the_build_waits(&site).boxed_local(),
+        plugin::a_build_is_followed_and_its_files_are_downloaded(&cluster, &site).boxed_local(),
+        plugin::a_failed_build_fails_the_plugin_with_its_cause(&cluster, &site).boxed_local(),
         // These are many builds, which would delay those above.
         manifests::every_manifest_is_built(&cluster, &site, &certificate).boxed_local(),
         flat::every_older_manifest_is_built(&cluster, &site).boxed_local(),

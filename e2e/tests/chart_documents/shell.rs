@@ -24,6 +24,7 @@ case " $* " in
   echo "$output" >&2
   exit 1 ;;
 *" kairos rollback "*|*" --preview "*) set -- "$@" --dry-run client ;;
+*" kairos download "*) set -- "$@" --help ;;
 *" kairos images "*|*" cp "*|*" pod/files "*) exit 0 ;;
 *" wait "*nodeopupgrade/*|*" wait "*osartifact/*)
   output=$("$REAL_KUBECTL" "$@" --timeout=1s 2>&1) && exit 0

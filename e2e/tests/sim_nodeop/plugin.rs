@@ -1,14 +1,17 @@
 //! Tests the commands of `kubectl kairos` and their effect on the cluster.
 
 use std::path::Path;
+use std::process::Stdio;
 
 use api_types::nodeop::{NodeOp, NodeStep};
+use e2e::assets::{self, Tool};
 use e2e::objects;
 use e2e::operator;
 use e2e::wait::{TIMEOUT, eventually};
 use e2e::world::LABEL;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::process::Command;
@@ -109,24 +112,124 @@ async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
 #[tokio::test]
 async fn the_status_names_the_step_of_each_node_and_a_pause() {
     let world = World::new(cluster().await, "plugin-status").await;
-    let nodes = world.nodes(2, &[]).await;
+    let nodes = world.nodes(2, &[("kairos.io/release", "v4.1.2")]).await;
     let spec = "{command: [run], image: hangs, concurrency: 1}";
     world.node_op("op", spec).await;
     world.step("op", &nodes[0], NodeStep::Running).await;
     let output = kairos(&world, &["status", "op"]).await;
     let head = "nodeop/op: Running, 0 of 2 nodes done";
     assert!(output.stdout.contains(head), "{output:?}");
-    let paused = json!({"spec": {"paused": true}});
-    world.patch("op", paused).await;
+    let row = |node: &str| {
+        let line = output.stdout.lines().find(|line| line.starts_with(node));
+        line.unwrap_or_default()
+            .split_whitespace()
+            .take(3)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        row(&nodes[0]),
+        [&nodes[0], "v4.1.2", "Running"],
+        "{output:?}"
+    );
+    assert_eq!(
+        row(&nodes[1]),
+        [&nodes[1], "v4.1.2", "NotStarted"],
+        "{output:?}"
+    );
+    let output = kairos(&world, &["pause", "op"]).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
     let output = kairos(&world, &["status", "nodeop/op"]).await;
     assert!(output.stdout.contains("nodeop/op: Paused"), "{output:?}");
+    kairos(&world, &["resume", "op"]).await;
+    assert!(!world.get("op").await.spec.paused);
+    let output = kairos(&world, &["status"]).await;
+    for expected in ["nodeop/op   Running   0/2", "\nv4.1.2 "] {
+        assert!(output.stdout.contains(expected), "{output:?}");
+    }
     let output = kairos(&world, &["status", "other"]).await;
-    let missing = "there is no operation other";
+    let missing = "no nodeopupgrade or nodeop or osartifact named other";
     assert!(output.stderr.contains(missing), "{output:?}");
 }
 
+/// Runs `status op --watch` on a pseudo-terminal, with these environment variables.
+async fn watch_on_terminal(world: &World, variables: &str) -> String {
+    let plugin = operator::binary("kubectl-kairos").unwrap();
+    let (plugin, namespace) = (plugin.display(), world.name());
+    let command =
+        format!("stty cols 80 rows 24; {variables} '{plugin}' -n {namespace} status op -w");
+    let running = Command::new("script")
+        .args(["--quiet", "--return", "--command", &command, "/dev/null"])
+        .env("KUBECONFIG", world.cluster.kubeconfig())
+        .env("TERM", "xterm")
+        .env_remove("NO_COLOR")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let output = timeout(TIMEOUT, running).await.unwrap().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 #[tokio::test]
-async fn a_node_that_a_failure_has_left_cordoned_is_open_again_after_its_rollback() {
+async fn a_watch_redraws_a_table_on_a_terminal_and_logs_timestamped_lines_to_a_pipe() {
+    const ERASE_LINE: &str = "\u{1b}[2K";
+    const GREEN: &str = "\u{1b}[32m";
+    let world = World::new(cluster().await, "plugin-watch").await;
+    let nodes = world.nodes(2, &[]).await;
+    world
+        .node_op("op", "{command: [run], concurrency: 1}")
+        .await;
+    let (colored, colorless, piped) = tokio::join!(
+        watch_on_terminal(&world, ""),
+        watch_on_terminal(&world, "NO_COLOR=1"),
+        kairos(&world, &["status", "op", "--watch"])
+    );
+    for (screen, has_colors) in [(colored, true), (colorless, false)] {
+        assert!(
+            screen.contains(ERASE_LINE) && screen.contains("100%"),
+            "{screen}"
+        );
+        assert_eq!(screen.contains(GREEN), has_colors, "{screen}");
+    }
+    assert!(!piped.stdout.contains('\u{1b}'), "{piped:?}");
+    let completed = format!(" {}: Completed", nodes[1]);
+    let (before, _) = piped.stdout.split_once(&completed).unwrap();
+    before.lines().last().unwrap().parse::<Timestamp>().unwrap();
+}
+
+#[tokio::test]
+async fn kubectl_completes_names_through_the_script_that_the_plugin_prints() {
+    let world = World::new(cluster().await, "plugin-complete").await;
+    let nodes = world.nodes(1, &[]).await;
+    world.node_op("op", "{command: [run]}").await;
+    world.ended("op").await;
+    let directory = tempfile::tempdir().unwrap();
+    let plugin = operator::binary("kubectl-kairos").unwrap();
+    let kubectl = assets::tool(Tool::Kubectl).unwrap();
+    let script = r#"
+        PATH=$PWD:$(dirname "$1"):$(dirname "$2"):$PATH
+        kubectl kairos completion > kubectl_complete-kairos
+        chmod +x kubectl_complete-kairos
+        kubectl __complete kairos -n "$3" pause ""
+        kubectl __complete kairos logs --namespace "$3" op ""
+    "#;
+    let running = Command::new("sh")
+        .args(["-ec", script, "sh"])
+        .args([plugin.as_path(), kubectl.as_path(), Path::new(world.name())])
+        .current_dir(&directory)
+        .env("KUBECONFIG", world.cluster.kubeconfig())
+        .output();
+    let output = timeout(TIMEOUT, running).await.unwrap().unwrap();
+    let expected = format!("op\n:4\n{}\n:4\n", nodes[0]);
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        expected,
+        "{output:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_a_failure_has_left_cordoned_is_schedulable_again_after_its_rollback() {
     let world = World::new(cluster().await, "plugin-rollback").await;
     let nodes = world.nodes(2, &[]).await;
     let fails = "command: [run]\nimage: fails\nbackoffLimit: 0\ncordon: true\nstopOnFailure: true";
@@ -171,14 +274,17 @@ async fn a_preview_shows_the_nodes_of_an_upgrade_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_preview_says_how_long_it_waits_and_why_an_image_does_not_come() {
+async fn a_preview_says_how_long_it_waited_and_why_an_image_cannot_be_pulled() {
     let world = World::new(cluster().await, "plugin-no-image").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
     let preview = ["upgrade", "unpullable", "--preview", "-l", &selector];
     let output = kairos(&world, &preview).await;
     assert_eq!(output.code, Some(1), "{output:?}");
-    assert!(output.stderr.contains("31 min at most"), "{output:?}");
+    let gave_up = "stopped waiting for the check after ";
+    assert!(output.stderr.contains(gave_up), "{output:?}");
+    // The timeout is no estimate of how long a check takes.
+    assert!(!output.stderr.contains("at most"), "{output:?}");
     // The cause is shown at once, and again as the result.
     for shown in [&output.stderr, &output.stdout] {
         assert!(shown.contains("no such image"), "{output:?}");
@@ -247,7 +353,7 @@ async fn the_logs_of_an_operation_are_those_of_its_own_pods() {
 }
 
 #[tokio::test]
-async fn who_lacks_rights_is_shown_the_role_that_suffices() {
+async fn a_user_without_permissions_is_shown_a_role_that_suffices() {
     let world = World::new(cluster().await, "plugin-rights").await;
     world.nodes(1, &[]).await;
     world.kubectl(&["create", "serviceaccount", "ann"]).await;
