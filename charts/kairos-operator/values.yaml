@@ -1,8 +1,7 @@
-# Each comment here is a description in README.md, which `cargo xtask generate` makes.
+# `cargo xtask generate` turns these comments into the table of values in README.md.
 
-# Install and upgrade the custom resource definitions with the chart. They stay when the chart is
-# uninstalled. Set install to false if something else installs them, and upgrade them before the
-# chart.
+# Install and upgrade the CRDs with the chart. They are kept when the chart is uninstalled. If you
+# manage them separately, set install to false and upgrade them before the chart.
 crds:
   install: true
 
@@ -15,34 +14,34 @@ image:
 # Names of pull Secrets for the controllers' images, in the chart's namespace.
 imagePullSecrets: []
 
-# Namespaces that the controllers work in. They must exist. Only there can the controllers create
-# Pods, Jobs, volume claims and ConfigMaps. Empty: all namespaces.
+# Namespaces to watch, which must exist. The controllers can create Pods, Jobs,
+# PersistentVolumeClaims and ConfigMaps only there. If empty, all namespaces are watched.
 watchNamespaces: []
 
-# Create the ClusterRole kairos-user with all rights that `kubectl kairos` needs. Bind it only to
-# cluster admins, because operations run commands as root on every node.
+# Create the ClusterRole kairos-user with all permissions that `kubectl kairos` needs. Bind it only
+# to cluster administrators, because operations run commands as root on every node.
 userRole: false
 
-# Settings of every controller. The same key in the block of one controller, such as
-# nodeop.resources, replaces the whole value for this controller.
+# Defaults for all controllers. Setting the same key for one controller, such as nodeop.resources,
+# replaces the whole value for that controller.
 defaults:
-  # Number of Pods of the controller. One Pod works, the others wait for its Lease.
+  # Number of replicas. One is elected leader, and the others are on standby.
   replicas: 1
-  # Format of the log: json or text.
+  # Log format: json or text.
   logFormat: json
-  # Level of the log: error, warn, info, debug or trace, also per module: "info,kube=debug".
+  # Log level: error, warn, info, debug or trace, also per module: "info,kube=debug".
   logLevel: info
-  # More arguments for the controller; `--help` of its image lists them.
+  # Additional arguments for the controller. Run its image with `--help` to list them.
   extraArgs: []
-  # Requests and limits of the controller.
+  # Resource requests and limits of the controller.
   resources:
     requests:
       cpu: 20m
       memory: 32Mi
     limits:
       memory: 256Mi
-  # Timing of the liveness probe: Kubernetes restarts the controller if it has not answered for ten
-  # minutes. On a small machine that is busy, nothing answers sooner.
+  # Timing of the liveness probe. By default, the controller is restarted after ten minutes without
+  # a response, because a small machine under load can stall for minutes.
   livenessProbe:
     periodSeconds: 60
     timeoutSeconds: 30
@@ -52,27 +51,27 @@ defaults:
     periodSeconds: 10
     timeoutSeconds: 10
     failureThreshold: 3
-  # Labels of nodes that may run the controller.
+  # Node selector of the controller's Pods.
   nodeSelector: {}
-  # Taints that the controller's Pod tolerates, in addition to those of control-plane nodes and a
-  # cordon.
+  # Tolerations of the controller's Pods, in addition to those for control-plane and cordoned nodes.
   tolerations: []
-  # Affinity of the controller's Pod. Replicas prefer different nodes, unless it prefers otherwise.
+  # Affinity of the controller's Pods. Replicas prefer different nodes unless you set a preferred
+  # podAntiAffinity.
   affinity: {}
-  # Priority class of the controller's Pod. It must exist.
+  # PriorityClass of the controller's Pods. It must exist.
   priorityClassName: ""
-  # Annotations of the controller's Pod.
+  # Annotations of the controller's Pods.
   podAnnotations: {}
-  # Further labels of the controller's Pod.
+  # Additional labels of the controller's Pods.
   podLabels: {}
   # Create a PodDisruptionBudget. It allows the eviction of one Pod at a time, so it never blocks a
   # drain.
   podDisruptionBudget: false
-  # Create a NetworkPolicy. It allows only the connections that the value networkPolicy describes.
+  # Create a NetworkPolicy. It allows only the connections configured under networkPolicy.
   networkPolicy: false
-  # Create a ServiceMonitor for the Prometheus operator, which must be installed.
+  # Create a ServiceMonitor for the Prometheus Operator, which must be installed.
   serviceMonitor: false
-  # Create a PrometheusRule with the controller's alerts, for the Prometheus operator.
+  # Create a PrometheusRule with the controller's alerts, for the Prometheus Operator.
   prometheusRule: false
   # Create a ConfigMap with the controller's Grafana dashboard.
   dashboard: false
@@ -80,24 +79,24 @@ defaults:
 networkPolicy:
   # Ports of the API server's endpoints. The controllers connect to nothing else.
   apiServerPorts: [443, 6443]
-  # Clients that may read the metrics, as in `from` of a NetworkPolicy. Empty: all clients.
+  # Peers that may scrape the metrics, as in `from` of a NetworkPolicy. If empty, all may.
   metricsFrom: []
 
 serviceMonitor:
-  # The interval at which Prometheus reads the metrics.
+  # Scrape interval.
   interval: 30s
-  # Labels by which Prometheus finds its ServiceMonitors.
+  # Additional labels, for the serviceMonitorSelector of Prometheus.
   labels: {}
 
 prometheusRule:
-  # Labels by which Prometheus finds its rules.
+  # Additional labels, for the ruleSelector of Prometheus.
   labels: {}
-  # URL of this repository, or of your copy of its docs, with a slash at the end. The runbook_url of
-  # each alert is this URL and docs/runbooks/…
+  # URL of this repository, or of your copy of its docs, with a trailing slash. It is prepended to
+  # the runbook_url of each alert.
   runbooksPrefix: ""
 
 dashboards:
-  # Labels by which Grafana finds its dashboards.
+  # Labels by which Grafana's sidecar discovers dashboards.
   labels:
     grafana_dashboard: "1"
   # Annotations of the ConfigMaps, for example the folder in Grafana.
@@ -108,36 +107,35 @@ nodeop:
   # Install this controller.
   enabled: true
   image:
-    # Name of the image, without registry.
+    # Image repository, without the registry.
     repository: nodeop-controller
-    # Tag of the image. Empty: the version of the chart.
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
-    # Digest of the image, sha256:…, which replaces the tag.
+    # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
-  # Image for the Jobs of NodeOps that name no image.
+  # Default image for NodeOps without spec.image.
   defaultImage: busybox:1.37
   # Names of pull Secrets for the images of NodeOps, in the namespace of each NodeOp.
   podPullSecrets: []
   priorityClass:
-    # Create a priority class for the Pods of operations.
+    # Create a PriorityClass for the Pods of operations.
     create: true
-    # Name of the priority class. Empty: the Pods of operations have none.
+    # Name of the PriorityClass. If empty, the Pods of operations have none.
     name: kairos-operations
-    # Value of the priority class. Kubernetes cannot change it later: for another value, give the
-    # class another name too.
+    # Value of the PriorityClass. It is immutable, so change the name along with it.
     value: 1000000
 
-# The upgrade-controller carries out each NodeOpUpgrade by a NodeOp. It needs the nodeop-controller
+# The upgrade-controller runs each NodeOpUpgrade as a NodeOp. It requires the nodeop-controller
 # in the cluster.
 upgrade:
   # Install this controller.
   enabled: true
   image:
-    # Name of the image, without registry.
+    # Image repository, without the registry.
     repository: upgrade-controller
-    # Tag of the image. Empty: the version of the chart.
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
-    # Digest of the image, sha256:…, which replaces the tag.
+    # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
 
 # The artifact-controller builds OSArtifacts: bootable images from container images.
@@ -145,61 +143,61 @@ artifact:
   # Install this controller.
   enabled: true
   image:
-    # Name of the image, without registry.
+    # Image repository, without the registry.
     repository: artifact-controller
-    # Tag of the image. Empty: the version of the chart.
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
-    # Digest of the image, sha256:…, which replaces the tag.
+    # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
   tools:
-    # Image with AuroraBoot, which makes bootable files.
+    # Image with AuroraBoot, which builds bootable images.
     auroraboot: quay.io/kairos/auroraboot:v4.7.0
     # Image with buildah, which builds Dockerfiles.
     buildah: quay.io/containers/buildah:v1.43.1
     # Image with kairos-init, which converts other images to Kairos images.
     kairosInit: quay.io/kairos/kairos-init:v4.4.0
-  # Kairos version of converted images whose OSArtifact names none. Empty: the default in
+  # Kairos version of converted images whose OSArtifact sets none. If empty, see
   # `artifact-controller --help`.
   defaultKairosVersion: ""
   # Also pull from and push to registries without TLS or with certificates that cannot be verified.
   allowInsecureRegistries: false
   # Name of a Secret with the keys that sign images for Trusted Boot, in the namespace of each
-  # OSArtifact. Used by OSArtifacts that name no keys.
+  # OSArtifact. Used by OSArtifacts that do not specify keys.
   signingKeysSecret: ""
   builder:
     # Names of pull Secrets for the images of the tools, in the namespace of each OSArtifact.
     pullSecrets: []
-    # Labels of nodes that may build.
+    # Node selector of builder Pods.
     nodeSelector: {}
-    # Taints that builder Pods tolerate.
+    # Tolerations of builder Pods.
     tolerations: []
     # Affinity of builder Pods.
     affinity: {}
-    # Requests and limits of each container that runs a tool.
+    # Resource requests and limits of each container that runs a tool.
     resources: {}
-    # Priority class of builder Pods. It must exist.
+    # PriorityClass of builder Pods. It must exist.
     priorityClassName: ""
 
-# The node-labeller describes each Kairos node by labels and annotations.
+# The node-labeller adds labels and annotations to each Kairos node.
 labeller:
   # Install this controller.
   enabled: true
   image:
-    # Name of the image, without registry.
+    # Image repository, without the registry.
     repository: node-labeller
-    # Tag of the image. Empty: the version of the chart.
+    # Image tag. Defaults to the chart's appVersion.
     tag: ""
-    # Digest of the image, sha256:…, which replaces the tag.
+    # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
-  # Label selector of the nodes to describe. Empty: all nodes.
+  # Label selector of the nodes to label. If empty, all nodes are labeled.
   selector: ""
   detect:
-    # Namespace of the detection Pods, which read the release files of nodes. They mount folders of
-    # the host, so the namespace has the Pod Security level privileged.
+    # Namespace of the detection Pods, which read the release files of nodes. They mount host
+    # directories, so it needs the privileged Pod Security level.
     namespace: kairos-operator-detect
     # Create this namespace with the chart, and delete it with the chart.
     createNamespace: true
     # Names of pull Secrets for the image of the detection Pods, in this namespace.
     pullSecrets: []
-    # Priority class of the detection Pods. It must exist.
+    # PriorityClass of the detection Pods. It must exist.
     priorityClassName: ""

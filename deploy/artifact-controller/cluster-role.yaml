@@ -1,6 +1,6 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Has only rights that the controller uses. It reads no Secrets. But with the right to create Pods,
-# anyone who has its token can run privileged Pods on every node.
+# Grants only permissions that the controller uses. It reads no Secrets. But with permission to
+# create Pods, anyone who has its token can run privileged Pods on every node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -22,21 +22,21 @@ rules:
   verbs: [get, list, watch, create, delete]
 - apiGroups: [batch]
   resources: [jobs]
-  # patch: sets the time to live when the result is recorded.
+  # patch: sets the TTL once the result is recorded.
   verbs: [get, list, watch, create, delete, patch]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  # patch: removes the owner of a claim that is to stay.
+  # patch: removes the owner of a retained claim.
   verbs: [get, create, patch]
 - apiGroups: [events.k8s.io]
   resources: [events]
-  # list: only Events say why some Pods, Jobs and volume claims do not go on.
+  # list: only Events say why some Pods, Jobs and claims make no progress.
   verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller only stands by.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]

@@ -10,7 +10,7 @@ metadata:
 spec:
   replicas: 1
   # The old Pod stays until the new one is ready, for example if the new image cannot be pulled. Two
-  # Pods at once are safe, because only the holder of the Lease works.
+  # Pods at once are safe, because only the leader reconciles.
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -64,7 +64,7 @@ spec:
         - "--buildah-image=quay.io/containers/buildah:v1.43.1"
         - "--kairos-init-image=quay.io/kairos/kairos-init:v4.4.0"
         env:
-        # The image of the controller also has the worker, which runs in builder Pods.
+        # The image of the controller also contains the worker, which runs in builder Pods.
         - name: WORKER_IMAGE
           value: artifact-controller:0.1.0
         - name: POD_NAME

@@ -1,5 +1,5 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Gives rights on the Lease that names the replica that works.
+# Grants access to the leader election Lease.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -11,7 +11,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  # RBAC cannot limit a creation to a name.
+  # RBAC cannot restrict create by resource name.
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

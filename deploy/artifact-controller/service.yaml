@@ -1,5 +1,5 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Prometheus reads /metrics here. It needs no password, and the metrics contain no secrets.
+# Prometheus scrapes /metrics here, without authentication. The metrics contain no secrets.
 apiVersion: v1
 kind: Service
 metadata:

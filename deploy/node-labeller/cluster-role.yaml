@@ -1,6 +1,6 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Has only rights that the controller uses. It cannot create Nodes, so a patch never brings back a
-# deleted Node.
+# Grants only permissions that the controller uses. It cannot create Nodes, so a patch never
+# recreates a deleted Node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -17,7 +17,7 @@ rules:
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller only stands by.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]

@@ -1,6 +1,6 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# For detection Pods only. They mount folders of the host, which needs the level "privileged". So
-# anyone who may create Pods here has root on every node.
+# For detection Pods only. They mount host directories, which requires the privileged Pod Security
+# level, so anyone who may create Pods here has root on every node.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,6 +1,6 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Has only rights that the controller uses. With the right to create Jobs, anyone who has its token
-# can run privileged Pods on every node.
+# Grants only permissions that the controller uses. With permission to create Jobs, anyone who has
+# its token can run privileged Pods on every node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -18,7 +18,7 @@ rules:
   verbs: [patch]
 - apiGroups: [""]
   resources: [nodes]
-  # get: reads the boot ID before a reboot. patch: marks and cordons nodes.
+  # get: reads the boot ID before a reboot. patch: claims and cordons nodes.
   verbs: [get, list, watch, patch]
 - apiGroups: [""]
   # The uid identifies the cluster, for the field `spread` of maintenance windows.
@@ -27,7 +27,7 @@ rules:
   verbs: [get]
 - apiGroups: [batch]
   resources: [jobs]
-  # patch: ends a Job that cannot go on. delete: the Jobs of a deleted NodeOp.
+  # patch: terminates a Job that cannot make progress. delete: the Jobs of a deleted NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
   # The CronJob in spec.beforeFirstNode.
@@ -45,7 +45,7 @@ rules:
   resources: [pods/eviction]
   verbs: [create]
 - apiGroups: [policy]
-  # Shows whether a budget can ever allow an eviction.
+  # Shows whether a PDB can ever allow an eviction.
   resources: [poddisruptionbudgets]
   verbs: [list]
 - apiGroups: [""]
@@ -60,13 +60,13 @@ rules:
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller only stands by.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
-# Gives rights to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes
-# copies the rules of all ClusterRoles with this label into it.
+# Grants permission to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes
+# aggregates the rules of all ClusterRoles with this label into it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -10,7 +10,7 @@ metadata:
 spec:
   replicas: 1
   # The old Pod stays until the new one is ready, for example if the new image cannot be pulled. Two
-  # Pods at once are safe, because only the holder of the Lease works.
+  # Pods at once are safe, because only the leader reconciles.
   strategy:
     type: RollingUpdate
     rollingUpdate:

@@ -1,5 +1,5 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Gives rights on two Leases: one names the replica that works, the other is the control-plane lock.
+# Grants access to two Leases: one for leader election, and the control-plane lock.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -11,7 +11,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  # RBAC cannot limit a creation to a name.
+  # RBAC cannot restrict create by resource name.
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

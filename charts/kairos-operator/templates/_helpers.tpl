@@ -1,4 +1,4 @@
-{{/* Names are fixed, so that Kubernetes refuses a second installation in the same cluster. */}}
+{{/* Names are fixed, so that a second installation in the same cluster is rejected. */}}
 
 {{/* The name of each controller and its objects, by its key in the values. */}}
 {{- define "kairos-operator.names" -}}
@@ -32,7 +32,7 @@ app.kubernetes.io/part-of: kairos-operator
 
 {{/*
 Taints that every controller tolerates. All nodes may belong to the control plane, and the only node
-that can take a lost Pod may be cordoned.
+that can run a replacement Pod may be cordoned.
 */}}
 {{- define "kairos-operator.tolerations" -}}
 {{- range list "node-role.kubernetes.io/control-plane" "node-role.kubernetes.io/master" "node-role.kubernetes.io/etcd" "CriticalAddonsOnly" "node.kubernetes.io/unschedulable" }}
@@ -44,8 +44,8 @@ that can take a lost Pod may be cordoned.
 {{/* Affinity of the controller .name. By default, its replicas prefer different nodes. */}}
 {{- define "kairos-operator.affinity" -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" .name)) }}
-{{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
-{{- merge (deepCopy .settings.affinity) (dict "podAntiAffinity" $apart) | toYaml }}
+{{- $spread := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+{{- merge (deepCopy .settings.affinity) (dict "podAntiAffinity" $spread) | toYaml }}
 {{- end }}
 
 {{/* Full name of the image .image, with its digest, its tag or the version of the chart. */}}
@@ -93,7 +93,7 @@ roleRef:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  # In the namespace of the controller, the Role for its Lease has the plain name.
+  # The suffix avoids a clash with the leader election Role in the controller's namespace.
   name: {{ $.name }}-watched
   namespace: {{ toYaml . }}
   labels:

@@ -11,7 +11,7 @@ metadata:
 spec:
   replicas: {{ .settings.replicas }}
   # The old Pod stays until the new one is ready, for example if the new image cannot be pulled. Two
-  # Pods at once are safe, because only the holder of the Lease works.
+  # Pods at once are safe, because only the leader reconciles.
   strategy:
     type: RollingUpdate
     rollingUpdate:

@@ -1,9 +1,9 @@
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 ---
 {{- if eq .key "nodeop" }}
-# Gives rights on two Leases: one names the replica that works, the other is the control-plane lock.
+# Grants access to two Leases: one for leader election, and the control-plane lock.
 {{- else }}
-# Gives rights on the Lease that names the replica that works.
+# Grants access to the leader election Lease.
 {{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -15,7 +15,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  # RBAC cannot limit a creation to a name.
+  # RBAC cannot restrict create by resource name.
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

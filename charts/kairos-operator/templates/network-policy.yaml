@@ -2,7 +2,7 @@
 {{- if .settings.networkPolicy }}
 ---
 # Allows connections to the API server, whose address is known without DNS, and from clients that
-# read the metrics. Network plugins always allow the probes of the kubelet.
+# scrape the metrics. Network plugins always allow the probes of the kubelet.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

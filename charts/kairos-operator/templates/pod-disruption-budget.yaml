@@ -1,7 +1,7 @@
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 {{- if .settings.podDisruptionBudget }}
 ---
-# With minAvailable and one replica, the drain of its node would never end.
+# With minAvailable and one replica, the drain of its node would never finish.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

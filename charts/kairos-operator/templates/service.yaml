@@ -1,6 +1,6 @@
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 ---
-# Prometheus reads /metrics here. It needs no password, and the metrics contain no secrets.
+# Prometheus scrapes /metrics here, without authentication. The metrics contain no secrets.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
 {{- if .Values.userRole }}
-# For people who use `kubectl kairos`. An admin has to bind it to them.
+# For users of `kubectl kairos`. An administrator has to bind it to them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -38,7 +38,7 @@
 {{- end }}
 
 {{- define "kairos-operator.environment.artifact" }}
-# The image of the controller also has the worker, which runs in builder Pods.
+# The image of the controller also contains the worker, which runs in builder Pods.
 - name: WORKER_IMAGE
   value: {{ .image }}
 {{- end }}

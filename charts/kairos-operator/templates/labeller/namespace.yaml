@@ -1,10 +1,10 @@
 {{- if .Values.labeller.enabled }}
 {{- if eq .Values.labeller.detect.namespace .Release.Namespace }}
-{{- fail "labeller.detect.namespace must not be the namespace of the chart, because Pods in it may mount folders of the host; choose another one" }}
+{{- fail "labeller.detect.namespace must not be the namespace of the chart, because Pods in it may mount host directories; choose another one" }}
 {{- end }}
 {{- if .Values.labeller.detect.createNamespace }}
-# For detection Pods only. They mount folders of the host, which needs the level "privileged". So
-# anyone who may create Pods here has root on every node.
+# For detection Pods only. They mount host directories, which requires the privileged Pod Security
+# level, so anyone who may create Pods here has root on every node.
 apiVersion: v1
 kind: Namespace
 metadata:

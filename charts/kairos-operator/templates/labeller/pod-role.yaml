@@ -1,7 +1,7 @@
 {{- if .Values.labeller.enabled }}
 {{- $name := "node-labeller" }}
-# Gives rights on detection Pods, only in their own namespace. Pods there may mount folders of the
-# host, so anyone who has the token of the controller can run privileged Pods on every node.
+# Grants permissions on detection Pods, only in their own namespace. Pods there may mount host
+# directories, so anyone who has the controller's token can run privileged Pods on every node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,4 @@
-{{- /* The overview is added to any other dashboard. */}}
+{{- /* The overview is installed along with any other dashboard. */}}
 {{- $boards := list }}
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 {{- if .settings.dashboard }}

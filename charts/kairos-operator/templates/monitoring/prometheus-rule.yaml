@@ -1,5 +1,5 @@
 {{- /* alerts/KEY.yaml is the `spec` of a PrometheusRule, and also a rule file for Prometheus. It is
-not a template, because its texts have braces for Prometheus. */}}
+not a template, because its annotations contain Prometheus templates. */}}
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 {{- $alerts := $.Files.Get (printf "alerts/%s.yaml" .key) }}
 {{- if and .settings.prometheusRule $alerts }}

@@ -10,8 +10,8 @@
 
 {{- define "kairos-operator.environment.nodeop" }}
 {{- if .root.Values.watchNamespaces }}
-# The image also has the node agent. Without the right to read its own Pod, the controller cannot
-# find out the name of the image.
+# The image also contains the node agent. Without permission to read its own Pod, the controller
+# cannot discover the image name.
 - name: AGENT_IMAGE
   value: {{ .image }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- define "kairos-operator.rules.nodeop" -}}
 - apiGroups: [batch]
   resources: [jobs]
-  # patch: ends a Job that cannot go on. delete: the Jobs of a deleted NodeOp.
+  # patch: terminates a Job that cannot make progress. delete: the Jobs of a deleted NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
   # The CronJob in spec.beforeFirstNode.
@@ -18,8 +18,8 @@
 {{- end }}
 {{- if .Values.nodeop.enabled }}
 {{- $name := "nodeop-controller" }}
-# Has only rights that the controller uses. With the right to create Jobs, anyone who has its token
-# can run privileged Pods on every node.
+# Grants only permissions that the controller uses. With permission to create Jobs, anyone who has
+# its token can run privileged Pods on every node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -36,7 +36,7 @@ rules:
   verbs: [patch]
 - apiGroups: [""]
   resources: [nodes]
-  # get: reads the boot ID before a reboot. patch: marks and cordons nodes.
+  # get: reads the boot ID before a reboot. patch: claims and cordons nodes.
   verbs: [get, list, watch, patch]
 - apiGroups: [""]
   # The uid identifies the cluster, for the field `spread` of maintenance windows.
@@ -46,7 +46,7 @@ rules:
 {{- if .Values.watchNamespaces }}
 - apiGroups: [""]
   resources: [pods]
-  # A drain concerns Pods of all namespaces.
+  # A drain covers Pods in all namespaces.
   verbs: [list, watch]
 - apiGroups: [batch]
   resources: [jobs]
@@ -60,7 +60,7 @@ rules:
   resources: [pods/eviction]
   verbs: [create]
 - apiGroups: [policy]
-  # Shows whether a budget can ever allow an eviction.
+  # Shows whether a PDB can ever allow an eviction.
   resources: [poddisruptionbudgets]
   verbs: [list]
 - apiGroups: [""]
@@ -75,7 +75,7 @@ rules:
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller only stands by.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
@@ -83,8 +83,8 @@ rules:
 {{ include "kairos-operator.cluster-role-binding" (dict "name" $name "namespace" .Release.Namespace) }}
 ---
 {{- $checks := printf "%s-health-checks" $name }}
-# Gives rights to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes
-# copies the rules of all ClusterRoles with this label into it.
+# Grants permission to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes
+# aggregates the rules of all ClusterRoles with this label into it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,7 +1,7 @@
 {{- if .Values.upgrade.enabled }}
 {{- $name := "upgrade-controller" }}
-# Has only rights that the controller uses. With the right to create NodeOps, anyone who has its
-# token can run commands as root on every node.
+# Grants only permissions that the controller uses. With permission to create NodeOps, anyone who
+# has its token can run commands as root on every node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -16,19 +16,19 @@ rules:
   resources: [nodeopupgrades/status]
   verbs: [patch]
 - apiGroups: [operator.kairos.io]
-  # The admission plugin OwnerReferencesPermissionEnforcement requires this right, because the
+  # The admission plugin OwnerReferencesPermissionEnforcement requires this permission, because the
   # NodeOp blocks the deletion of its owner.
   resources: [nodeopupgrades/finalizers]
   verbs: [update]
 - apiGroups: [operator.kairos.io]
   resources: [nodeops]
-  # After an edit of the NodeOpUpgrade, patch copies it, or delete comes before a new NodeOp.
+  # patch, delete: an edit of the NodeOpUpgrade updates or replaces its NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller only stands by.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
