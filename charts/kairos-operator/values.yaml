@@ -18,6 +18,10 @@ imagePullSecrets: []
 # PersistentVolumeClaims and ConfigMaps only there. If empty, all namespaces are watched.
 watchNamespaces: []
 
+# Labels to add to all objects of the chart except the CRDs, and to the controllers' Pods. They do
+# not replace app.kubernetes.io/name, which the selectors match.
+commonLabels: {}
+
 # Create the ClusterRole kairos-user with all permissions that `kubectl kairos` needs. Bind it only
 # to cluster administrators, because operations run commands as root on every node.
 userRole: false
@@ -33,6 +37,12 @@ defaults:
   logLevel: info
   # Additional arguments for the controller. Run its image with `--help` to list them.
   extraArgs: []
+  # Additional environment variables of the controller, as in `env` of a container.
+  extraEnv: []
+  # Additional volumes of the controller's Pods.
+  extraVolumes: []
+  # Additional volume mounts of the controller's container.
+  extraVolumeMounts: []
   # Resource requests and limits of the controller.
   resources:
     requests:
@@ -62,7 +72,7 @@ defaults:
   priorityClassName: ""
   # Annotations of the controller's Pods.
   podAnnotations: {}
-  # Additional labels of the controller's Pods.
+  # Additional labels of the controller's Pods. They do not replace app.kubernetes.io/name.
   podLabels: {}
   # Create a PodDisruptionBudget. It allows the eviction of one Pod at a time, so it never blocks a
   # drain.

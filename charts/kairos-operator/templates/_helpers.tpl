@@ -24,10 +24,18 @@ labeller: node-labeller
 {{- $controllers | toJson }}
 {{- end }}
 
-{{/* Labels of every object of the controller .name. */}}
+{{/*
+Labels of an object of the controller .name, merged into one map so that no key appears twice. In
+order of precedence: .labels, the name, commonLabels, part-of.
+*/}}
 {{- define "kairos-operator.labels" -}}
-app.kubernetes.io/name: {{ .name }}
-app.kubernetes.io/part-of: kairos-operator
+{{- $labels := dict "app.kubernetes.io/part-of" "kairos-operator" }}
+{{- range list .root.Values.commonLabels (dict "app.kubernetes.io/name" .name) .labels }}
+{{- range $key, $value := . }}
+{{- $_ := set $labels $key $value }}
+{{- end }}
+{{- end }}
+{{- toYaml $labels }}
 {{- end }}
 
 {{/*
@@ -53,6 +61,30 @@ that can run a replacement Pod may be cordoned.
 {{- with .root.Values.image.registry }}{{ . | trimSuffix "/" }}/{{ end }}{{ .image.repository }}
 {{- if .image.digest }}@{{ .image.digest }}
 {{- else }}:{{ .image.tag | default .root.Chart.AppVersion }}
+{{- end }}
+{{- end }}
+
+{{/* The environment variables that the chart sets for the controller .key. */}}
+{{- define "kairos-operator.environment" -}}
+{{ include (printf "kairos-operator.environment.%s" .key) . | trim }}
+- name: POD_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: POD_NAMESPACE
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.namespace
+{{- end }}
+
+{{/* Fails if the list of environment variables .env sets a name twice. */}}
+{{- define "kairos-operator.unique-env" -}}
+{{- $seen := dict }}
+{{- range .env }}
+{{- if hasKey $seen .name }}
+{{- fail (printf "extraEnv of the %s sets %s, which is already set; remove it" $.name .name) }}
+{{- end }}
+{{- $_ := set $seen .name true }}
 {{- end }}
 {{- end }}
 

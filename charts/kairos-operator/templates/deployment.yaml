@@ -1,5 +1,5 @@
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
-{{- $context := dict "root" $ "settings" .settings "image" (include "kairos-operator.image" (dict "root" $ "image" .settings.image)) }}
+{{- $context := dict "root" $ "key" .key "settings" .settings "image" (include "kairos-operator.image" (dict "root" $ "image" .settings.image)) }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -7,7 +7,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 spec:
   replicas: {{ .settings.replicas }}
   # The old Pod stays until the new one is ready, for example if the new image cannot be pulled. Two
@@ -23,10 +23,9 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "kairos-operator.labels" . | nindent 8 }}
-        {{- with .settings.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- /* The selectors match the name, so podLabels cannot replace it. */}}
+        {{- $podLabels := omit (.settings.podLabels | default dict) "app.kubernetes.io/name" }}
+        {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $podLabels) | nindent 8 }}
       {{- with .settings.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -60,6 +59,10 @@ spec:
         runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+      {{- with .settings.extraVolumes }}
+      volumes:
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
       containers:
       - name: {{ .name }}
         image: {{ $context.image }}
@@ -79,17 +82,16 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
         env:
-        {{- with include (printf "kairos-operator.environment.%s" .key) $context | trim }}
-        {{- . | nindent 8 }}
+        {{- $env := include "kairos-operator.environment" $context | trim }}
+        {{- include "kairos-operator.unique-env" (dict "name" .name "env" (concat (fromYamlArray $env) (.settings.extraEnv | default list))) }}
+        {{- $env | nindent 8 }}
+        {{- with .settings.extraEnv }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
-        - name: POD_NAME
-          valueFrom:
-            fieldRef:
-              fieldPath: metadata.name
-        - name: POD_NAMESPACE
-          valueFrom:
-            fieldRef:
-              fieldPath: metadata.namespace
+        {{- with .settings.extraVolumeMounts }}
+        volumeMounts:
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         ports:
         - name: admin
           containerPort: 8080

@@ -11,7 +11,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
@@ -28,7 +28,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

@@ -9,7 +9,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 spec:
   podSelector:
     matchLabels:

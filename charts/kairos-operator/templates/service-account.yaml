@@ -6,5 +6,5 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 {{- end }}

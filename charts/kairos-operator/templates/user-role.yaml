@@ -5,7 +5,7 @@ kind: ClusterRole
 metadata:
   name: kairos-user
   labels:
-    app.kubernetes.io/part-of: kairos-operator
+    {{- include "kairos-operator.labels" (dict "root" $ "name" "kubectl-kairos") | nindent 4 }}
 rules:
 - apiGroups: [operator.kairos.io]
   resources: [nodeops, nodeopupgrades]

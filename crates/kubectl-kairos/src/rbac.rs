@@ -70,7 +70,7 @@ mod tests {
         let needed: BTreeSet<String> = rules.flat_map(|found| expand(&rule(found))).collect();
         let plain: Vec<&str> = USER_ROLE
             .lines()
-            .filter(|line| !line.starts_with("{{"))
+            .filter(|line| !line.trim_start().starts_with("{{"))
             .collect();
         let role: Value = serde_saphyr::from_str(&plain.join("\n")).unwrap();
         let granted: BTreeSet<String> = role["rules"]

@@ -115,14 +115,22 @@ async fn every_command_and_manifest_of_the_documents_works() {
     let controllers = start(&site).await;
     let reboots = tokio::spawn(reboot_for_ever(site.client.clone()));
     let mut known = BTreeSet::from([install]);
-    for commands in commands_of_notes(&notes) {
-        // The README of the chart has the same command and runs last.
-        if !commands.contains("helm uninstall") {
-            shell.run("NOTES.txt", commands).await;
-            known.insert(commands.to_owned());
-        }
+    for command in commands_of_notes(&notes) {
+        // This upgrade would occupy the nodes that the pages need.
+        let is_upgrade = command.starts_with("kubectl kairos upgrade");
+        let dry_run = if is_upgrade && !command.contains("--preview") {
+            " --dry-run=client"
+        } else {
+            ""
+        };
+        shell.run("NOTES.txt", &format!("{command}{dry_run}")).await;
+        known.insert(command.to_owned());
     }
     assert!(known.len() > 5, "{notes}");
+    assert!(notes.contains("  kubectl kairos upgrade IMAGE"), "{notes}");
+    for destructive in ["kubectl delete", "helm uninstall"] {
+        assert!(!notes.contains(destructive), "{notes}");
+    }
     for example in std::fs::read_dir(chart::root().join("deploy/examples")).unwrap() {
         let path = example.unwrap().path();
         let manifest = std::fs::read_to_string(&path).unwrap();

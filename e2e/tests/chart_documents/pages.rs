@@ -62,14 +62,10 @@ fn within_sentence(line: &str) -> impl Iterator<Item = Piece> {
         .map(|span| Piece::Commands(format!("{span}\n")))
 }
 
-/// Returns the commands in the notes that helm prints after an installation. Each command is a
-/// paragraph.
+/// Returns the commands in the notes that helm prints after an installation: the indented lines.
 pub(crate) fn commands_of_notes(notes: &str) -> impl Iterator<Item = &str> {
-    notes.split("\n\n").filter(|paragraph| {
-        PROGRAMS
-            .iter()
-            .any(|program| paragraph.starts_with(program))
-    })
+    let (_, notes) = notes.split_once("NOTES:").unwrap_or_default();
+    notes.lines().filter_map(|line| line.strip_prefix("  "))
 }
 
 #[test]

@@ -4,12 +4,24 @@ image:
   pullPolicy: Always
 imagePullSecrets: [registry-password]
 watchNamespaces: [operations, builds]
+commonLabels:
+  example.com/owner: platform
 userRole: true
 defaults:
   replicas: 2
   logFormat: text
   logLevel: info,kube=debug
   extraArgs: [--shutdown-grace-seconds=20]
+  extraEnv:
+  - name: SSL_CERT_DIR
+    value: /certificates
+  extraVolumes:
+  - name: certificates
+    configMap:
+      name: certificates
+  extraVolumeMounts:
+  - name: certificates
+    mountPath: /certificates
   resources:
     requests:
       cpu: 50m

@@ -40,6 +40,66 @@ fn every_option_has_its_effect() {
 }
 
 #[test]
+fn common_labels_are_on_every_object_and_pod() {
+    for document in documents(&render(&[&all_options()])) {
+        let pod = document.pointer("/spec/template/metadata");
+        for metadata in [&document["metadata"]].into_iter().chain(pod) {
+            let owner = &metadata["labels"]["example.com/owner"];
+            assert_eq!(owner, "platform", "{metadata}");
+        }
+    }
+}
+
+/// Flux rejects a manifest with a duplicate key, and so does `documents`.
+#[test]
+fn labels_that_the_chart_also_sets_are_merged_and_selectors_keep_matching() {
+    const NAME: &str = "app.kubernetes.io/name";
+    let labels = serde_json::json!({
+        NAME: "mine",
+        "app.kubernetes.io/part-of": "mine",
+        "pod-security.kubernetes.io/enforce": "restricted",
+    });
+    for (value, renamed_kind) in [
+        ("commonLabels", None),
+        ("defaults.podLabels", None),
+        ("serviceMonitor.labels", Some("ServiceMonitor")),
+        ("prometheusRule.labels", Some("PrometheusRule")),
+        ("dashboards.labels", Some("ConfigMap")),
+    ] {
+        let set = format!("--set-json={value}={labels}");
+        for document in documents(&render(&[&all_options(), &set])) {
+            let (kind, labels) = (document["kind"].as_str(), &document["metadata"]["labels"]);
+            assert_eq!(
+                labels[NAME] == "mine",
+                kind == renamed_kind,
+                "{value}: {labels}"
+            );
+            if kind == Some("Namespace") {
+                assert_eq!(labels["pod-security.kubernetes.io/enforce"], "privileged");
+            }
+            if let Some(pod) = document.pointer("/spec/template/metadata/labels") {
+                assert_eq!(pod[NAME], document["spec"]["selector"]["matchLabels"][NAME]);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_metadata_of_the_chart_lists_its_crds() {
+    let text = fs::read_to_string(chart::folder().join("Chart.yaml")).unwrap();
+    let annotation = documents(&text)[0]["annotations"]["artifacthub.io/crds"].clone();
+    let listed: Vec<Value> = serde_saphyr::from_str(annotation.as_str().unwrap()).unwrap();
+    let mut crds = documents(&chart::template(&[]).unwrap());
+    crds.retain(|document| document["kind"] == "CustomResourceDefinition");
+    assert_eq!(listed.len(), crds.len());
+    for (listed, crd) in listed.iter().zip(&crds) {
+        assert_eq!(listed["name"], crd["metadata"]["name"]);
+        assert_eq!(listed["kind"], crd["spec"]["names"]["kind"]);
+        assert_eq!(listed["version"], crd["spec"]["versions"][0]["name"]);
+    }
+}
+
+#[test]
 fn helm_lint_reports_no_problem() {
     let home = tempfile::tempdir().unwrap();
     for values in [None, Some(all_options())] {
@@ -73,10 +133,9 @@ fn a_misspelled_or_wrong_value_is_refused_by_its_name() {
         ("nodeop.image.digest=sha256:abc", "digest"),
         ("nodeop.replicas=two", "replicas"),
         ("image.registry=https://example.com", "registry"),
-        (
-            "defaults.podLabels.app\\.kubernetes\\.io/name=x",
-            "podLabels",
-        ),
+        ("defaults.extraEnv[0].value=x", "extraEnv"),
+        ("upgrade.extraEnv[0].name=POD_NAME", "sets POD_NAME"),
+        ("nodeop.extraEnv[0].name=NODE_NAME", "sets NODE_NAME"),
         ("watchNamespaces=one", "watchNamespaces"),
         (
             "labeller.detect.namespace=kairos-operator",

@@ -25,7 +25,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 rules:
 - apiGroups: [build.kairos.io]
   resources: [osartifacts]
@@ -52,6 +52,6 @@ rules:
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
-{{ include "kairos-operator.cluster-role-binding" (dict "name" $name "namespace" .Release.Namespace) }}
+{{ include "kairos-operator.cluster-role-binding" (dict "root" $ "name" $name "namespace" .Release.Namespace) }}
 {{- include "kairos-operator.watched-roles" (dict "root" . "name" $name "rules" (include "kairos-operator.rules.artifact" .)) }}
 {{- end }}

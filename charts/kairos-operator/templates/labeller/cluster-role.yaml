@@ -7,7 +7,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [nodes]
@@ -22,5 +22,5 @@ rules:
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
-{{ include "kairos-operator.cluster-role-binding" (dict "name" $name "namespace" .Release.Namespace) }}
+{{ include "kairos-operator.cluster-role-binding" (dict "root" $ "name" $name "namespace" .Release.Namespace) }}
 {{- end }}

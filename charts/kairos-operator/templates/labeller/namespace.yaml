@@ -10,7 +10,6 @@ kind: Namespace
 metadata:
   name: {{ .Values.labeller.detect.namespace }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" "node-labeller") | nindent 4 }}
-    pod-security.kubernetes.io/enforce: privileged
+    {{- include "kairos-operator.labels" (dict "root" $ "name" "node-labeller" "labels" (dict "pod-security.kubernetes.io/enforce" "privileged")) | nindent 4 }}
 {{- end }}
 {{- end }}

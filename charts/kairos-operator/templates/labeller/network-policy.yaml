@@ -6,7 +6,7 @@ metadata:
   name: talk-to-nobody
   namespace: {{ .Values.labeller.detect.namespace }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" "node-labeller") | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" "node-labeller") | nindent 4 }}
 spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]

@@ -8,7 +8,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Values.labeller.detect.namespace }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [pods]
@@ -20,7 +20,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Values.labeller.detect.namespace }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

@@ -19,10 +19,7 @@ metadata:
   name: {{ .name }}-dashboard
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
-    {{- with $.Values.dashboards.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $.Values.dashboards.labels) | nindent 4 }}
   {{- with $.Values.dashboards.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

@@ -10,10 +10,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
-    {{- with $.Values.prometheusRule.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $.Values.prometheusRule.labels) | nindent 4 }}
 spec:
   {{- $alerts | replace "runbook_url: docs/" (printf "runbook_url: %sdocs/" $.Values.prometheusRule.runbooksPrefix) | nindent 2 }}
 {{- end }}

@@ -7,10 +7,7 @@ metadata:
   name: {{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
-    {{- include "kairos-operator.labels" . | nindent 4 }}
-    {{- with $.Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $.Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:

@@ -25,7 +25,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 rules:
 - apiGroups: [operator.kairos.io]
   resources: [nodeops]
@@ -80,7 +80,7 @@ rules:
   resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
-{{ include "kairos-operator.cluster-role-binding" (dict "name" $name "namespace" .Release.Namespace) }}
+{{ include "kairos-operator.cluster-role-binding" (dict "root" $ "name" $name "namespace" .Release.Namespace) }}
 ---
 {{- $checks := printf "%s-health-checks" $name }}
 # Grants permission to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes
@@ -90,12 +90,12 @@ kind: ClusterRole
 metadata:
   name: {{ $checks }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" $name) | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 aggregationRule:
   clusterRoleSelectors:
   - matchLabels:
       operator.kairos.io/health-checks: "true"
 ---
-{{ include "kairos-operator.cluster-role-binding" (dict "name" $name "role" $checks "namespace" .Release.Namespace) }}
+{{ include "kairos-operator.cluster-role-binding" (dict "root" $ "name" $name "role" $checks "namespace" .Release.Namespace) }}
 {{- include "kairos-operator.watched-roles" (dict "root" . "name" $name "rules" (include "kairos-operator.rules.nodeop" .)) }}
 {{- end }}

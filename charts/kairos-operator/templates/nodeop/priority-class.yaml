@@ -7,7 +7,7 @@ kind: PriorityClass
 metadata:
   name: {{ .priorityClass.name }}
   labels:
-    {{- include "kairos-operator.labels" (dict "name" "nodeop-controller") | nindent 4 }}
+    {{- include "kairos-operator.labels" (dict "root" $ "name" "nodeop-controller") | nindent 4 }}
 value: {{ .priorityClass.value | int }}
 preemptionPolicy: Never
 description: Pods of operations on Kairos nodes.
