@@ -1,20 +1,35 @@
 //! The admin server: /livez, /readyz and /metrics. It has no authentication, so it shows no
 //! secrets and changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::anyhow;
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::task::{AbortHandle, yield_now};
+use tokio::time::{sleep, timeout};
 
 use crate::metrics::Metrics;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// Maximum number of open connections.
+const MAX_CONNECTIONS: usize = 128;
+/// Maximum size of the request line and headers. Prometheus may send a token of a few KiB.
+const MAX_HEADER_BYTES: usize = 16 << 10;
+/// Maximum lifetime of a connection, which serves one request.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay after a failed `accept`, for example when the process has no file descriptor left.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What /readyz still waits for, such as caches. Leadership is not part of it: a standby is ready,
 /// so a rolling update continues, and the next leader has filled caches. Clones share the state.
@@ -65,5 +80,101 @@ pub(crate) async fn serve(
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .route("/metrics", get(measured));
-    Ok(axum::serve(listener, router).await?)
+
+    let mut connections: VecDeque<AbortHandle> = VecDeque::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+        connections.retain(|connection| !connection.is_finished());
+        // Close the oldest connection instead of rejecting the new one. Otherwise idle connections
+        // would make the liveness probe fail, and the kubelet would restart the controller.
+        if connections.len() >= MAX_CONNECTIONS
+            && let Some(oldest) = connections.pop_front()
+        {
+            oldest.abort();
+        }
+        connections.push_back(tokio::spawn(respond(stream, router.clone())).abort_handle());
+        // Lets the new connection be served before a flood of others displaces it.
+        yield_now().await;
+    }
+}
+
+/// Serves one request and closes the connection.
+async fn respond(stream: TcpStream, router: Router) {
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(MAX_HEADER_BYTES)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    // Errors are not logged, because any client could flood the log with them.
+    drop(timeout(CONNECTION_TIMEOUT, connection).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    const UNFINISHED: &str = "GET /livez HTTP/1.1\r\nhost: ";
+
+    fn start() -> SocketAddr {
+        let listener = listen("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let metrics = Metrics::new("test", "1");
+        tokio::spawn(async move { serve(&listener, Readiness::default(), metrics).await });
+        address
+    }
+
+    async fn send(address: SocketAddr, request: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream
+    }
+
+    /// Returns what the server sends until it closes or resets the connection.
+    async fn response(mut stream: TcpStream, limit: Duration) -> String {
+        let mut text = String::new();
+        drop(
+            timeout(limit, stream.read_to_string(&mut text))
+                .await
+                .unwrap(),
+        );
+        text
+    }
+
+    #[tokio::test]
+    async fn idle_connections_are_closed_to_make_room_for_a_probe() {
+        let address = start();
+        let mut idle = VecDeque::new();
+        for _ in 0..MAX_CONNECTIONS {
+            idle.push_back(send(address, UNFINISHED).await);
+        }
+        let probe = send(address, &format!("{UNFINISHED}x\r\n\r\n")).await;
+        let soon = CONNECTION_TIMEOUT / 2;
+        assert!(response(probe, soon).await.starts_with("HTTP/1.1 200"));
+        assert_eq!(response(idle.pop_front().unwrap(), soon).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_long_header_is_rejected() {
+        let request = format!("{UNFINISHED}{}", "x".repeat(2 * MAX_HEADER_BYTES));
+        let stream = send(start(), &request).await;
+        let text = response(stream, CONNECTION_TIMEOUT / 2).await;
+        assert!(!text.starts_with("HTTP/1.1 200"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_times_out() {
+        let address = start();
+        let idle = send(address, UNFINISHED).await;
+        // Once a later request is answered, the idle connection has been accepted.
+        let later = send(address, &format!("{UNFINISHED}x\r\n\r\n")).await;
+        response(later, CONNECTION_TIMEOUT).await;
+        tokio::time::pause();
+        tokio::time::advance(CONNECTION_TIMEOUT).await;
+        tokio::time::resume();
+        assert_eq!(response(idle, CONNECTION_TIMEOUT / 2).await, "");
+    }
 }
