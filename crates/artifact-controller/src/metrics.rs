@@ -7,6 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::runtime::reflector::Store;
 use operator_runtime::metrics::{ReconcileMetrics, encode_gauges};
+use operator_runtime::untrusted::{self, Fields, Untrusted};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;
@@ -85,6 +86,13 @@ pub struct WatchedArtifact {
     /// The phase. `Pending` if the status has none, or an unknown one.
     #[serde(rename = "status", deserialize_with = "phase")]
     pub phase: ArtifactPhase,
+}
+
+impl Untrusted for WatchedArtifact {
+    const FIELDS: Fields = Fields::Only(&[
+        ("metadata", untrusted::METADATA),
+        ("status", Fields::Only(&[("phase", Fields::All)])),
+    ]);
 }
 
 fn phase<'de, D: Deserializer<'de>>(status: D) -> Result<ArtifactPhase, D::Error> {

@@ -1,8 +1,6 @@
 //! Reads, creates and deletes the objects of an artifact. An object that exists counts as created
 //! only if the artifact owns it, by UID. Others are never changed.
 
-use std::fmt::Debug;
-
 use api_types::conditions::reasons;
 use api_types::names::LABEL_ARTIFACT;
 use api_types::osartifact::{OSArtifact, claim_name};
@@ -15,9 +13,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, Resource, ResourceExt};
 use operator_runtime::api::unless_changed;
+use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::build::label_value;
@@ -31,11 +29,7 @@ const MIN_WAIT: SignedDuration = SignedDuration::from_secs(5);
 
 /// A kind of objects that belong to an artifact.
 pub trait Kind:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + DeserializeOwned
-    + Serialize
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + untrusted::Untrusted + Serialize
 {
 }
 impl Kind for Pod {}
@@ -79,8 +73,8 @@ pub async fn list<K: Kind>(context: &Context, artifact: &OSArtifact) -> Result<V
     let labeled = ListParams::default().labels(&format!("{LABEL_ARTIFACT}={}", label_value(&name)));
     let kind = K::plural(&());
     let action = format!("list the {kind} of osartifact {namespace}/{name}");
-    let listed = context.requests.read(&action, api.list(&labeled)).await?;
-    let mut found = listed.items;
+    let request = untrusted::list(&api, &labeled);
+    let mut found = context.requests.read(&action, request).await?;
     found.sort_by_key(ResourceExt::name_any);
     Ok(found)
 }
@@ -226,7 +220,8 @@ async fn get_claim(
     let client = context.requests.clients.api.clone();
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client, &namespace);
     let action = format!("get persistentvolumeclaim {namespace}/{name}");
-    context.requests.read(&action, api.get_opt(&name)).await
+    let request = untrusted::get(&api, &name);
+    context.requests.read(&action, request).await
 }
 
 /// Returns the Events about the object with this metadata.
@@ -238,8 +233,8 @@ pub async fn events(context: &Context, about: &ObjectMeta) -> Result<Vec<Event>>
         .fields(&format!("regarding.uid={uid}"))
         .limit(MAX_EVENTS);
     let action = format!("list events in {namespace}");
-    let listed = context.requests.read(&action, api.list(&selected)).await?;
-    Ok(listed.items)
+    let request = untrusted::list(&api, &selected);
+    context.requests.read(&action, request).await
 }
 
 /// Removes the artifact from the owners of its claim, so that the claim outlives it.

@@ -1,6 +1,5 @@
 //! Watches Nodes, and detects the system of each one when it is due.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +14,8 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Requests, Result, unless_changed};
 use operator_runtime::report::Report;
 use operator_runtime::run::Runtime;
+use operator_runtime::untrusted;
 use operator_runtime::watch::lasting_watch;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -162,12 +161,15 @@ impl Context {
     /// Reads an object from the API server. A list needs no right to get the object.
     async fn find<K>(&self, api: &Api<K>, name: &str) -> Result<Option<K>>
     where
-        K: Clone + Debug + DeserializeOwned,
+        K: untrusted::Untrusted,
     {
         let only = ListParams::default().fields(&format!("metadata.name={name}"));
         let action = format!("read {name}");
-        let found = self.requests.read(&action, api.list(&only)).await?;
-        Ok(found.items.into_iter().next())
+        let found = self
+            .requests
+            .read(&action, untrusted::list(api, &only))
+            .await?;
+        Ok(found.into_iter().next())
     }
 
     /// Detects the system of a node. If the kernel command line does not tell the boot state, as

@@ -53,6 +53,16 @@ pub fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     owners.iter().find(|owner| owner.controller == Some(true))
 }
 
+/// Reports whether `owner` controls the object. Anyone can copy a UID into an owner reference, so
+/// the namespace and the name must match too.
+pub fn is_controlled_by(object: &ObjectMeta, owner: &ObjectMeta) -> bool {
+    object.namespace == owner.namespace
+        && controller(object).is_some_and(|reference| {
+            Some(&reference.uid) == owner.uid.as_ref()
+                && Some(&reference.name) == owner.name.as_ref()
+        })
+}
+
 /// Drops the parts of a Node that nobody reads and that are large: the controller caches all Nodes.
 pub fn trim_node(node: &mut Node) {
     node.metadata.managed_fields = None;

@@ -15,7 +15,7 @@ use operator_runtime::api::{Requests, Result};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use crate::cluster::{controller, is_control_plane};
+use crate::cluster::{is_control_plane, is_controlled_by};
 use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
@@ -71,18 +71,14 @@ impl Context {
     pub fn job(&self, node_op: &NodeOp, name: &str) -> Option<Arc<Job>> {
         let namespace = node_op.namespace().unwrap_or_default();
         let reference = ObjectRef::new(name).within(&namespace);
-        self.caches.jobs.get(&reference).filter(|job| {
-            let owner = controller(&job.metadata);
-            owner.is_some_and(|owner| Some(&owner.uid) == node_op.metadata.uid.as_ref())
-        })
+        let job = self.caches.jobs.get(&reference);
+        job.filter(|job| is_controlled_by(&job.metadata, &node_op.metadata))
     }
 
     /// Returns the Pods of a Job or NodeOp from the cache, the newest first.
     pub fn pods_of(&self, owner: &ObjectMeta) -> Vec<Arc<Pod>> {
         let mut pods = self.caches.pods.state();
-        pods.retain(|pod| {
-            controller(&pod.metadata).is_some_and(|found| Some(&found.uid) == owner.uid.as_ref())
-        });
+        pods.retain(|pod| is_controlled_by(&pod.metadata, owner));
         pods.sort_by_key(|pod| (Reverse(pod.creation_timestamp()), pod.name_any()));
         pods
     }

@@ -12,6 +12,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::stored;
+use operator_runtime::untrusted;
 use serde_json::json;
 
 use crate::cluster::{is_control_plane, serves_control_plane};
@@ -134,7 +135,7 @@ async fn read_lease(context: &Context) -> Result<Option<Lease>> {
     let namespace = &requests.lease_namespace;
     let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
     let action = format!("get lease {namespace}/{LEASE}");
-    requests.read(&action, api.get_opt(LEASE)).await
+    requests.read(&action, untrusted::get(&api, LEASE)).await
 }
 
 fn owner_of(lease: Option<&Lease>) -> Option<Owner> {

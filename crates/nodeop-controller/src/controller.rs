@@ -18,6 +18,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use operator_runtime::api::Requests;
 use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
+use operator_runtime::untrusted;
 use operator_runtime::watch::lasting_watch;
 use tokio::sync::OnceCell;
 
@@ -204,7 +205,7 @@ async fn own_image(requests: &Requests) -> Option<String> {
     let action = format!("get pod {namespace}/{pod}");
     let mut delay = Duration::from_secs(1);
     let found = loop {
-        let error = match requests.read(&action, api.get_opt(pod)).await {
+        let error = match requests.read(&action, untrusted::get(&api, pod)).await {
             Ok(found) => break found,
             Err(error) => error,
         };

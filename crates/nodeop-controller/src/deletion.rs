@@ -2,7 +2,6 @@
 //! is deleted, and when it was deleted by force.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::reconcile::Next;
 use operator_runtime::report::Report;
 use operator_runtime::stored;
-use serde::de::DeserializeOwned;
+use operator_runtime::untrusted;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -207,16 +206,13 @@ pub async fn delete(context: &Context, node_op: &WatchedNodeOp) -> Result<Next> 
 /// Reads the Jobs or Pods that name an operation. Not from a cache, which may not show the last of them.
 async fn list<K>(context: &Context, me: &Owner) -> Result<Vec<K>>
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + untrusted::Untrusted,
 {
     let requests = &context.requests;
     let api: Api<K> = Api::namespaced(requests.clients.api.clone(), &me.namespace);
     let params = ListParams::default().labels(&format!("{LABEL_NODEOP}={}", label_value(&me.name)));
     let action = format!("list the {} of nodeop {}", K::plural(&()), me.display());
-    Ok(requests.read(&action, api.list(&params)).await?.items)
+    requests.read(&action, untrusted::list(&api, &params)).await
 }
 
 /// Returns the Jobs of an operation, and the Pods of the operation and of its Jobs.

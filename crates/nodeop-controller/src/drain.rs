@@ -17,12 +17,11 @@ use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::{ListParams, ObjectList, PostParams, Request};
+use kube::api::{ListParams, PostParams, Request};
 use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
+use operator_runtime::untrusted;
 use operator_runtime::webhook;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::cluster::{controller, is_open, name, phase};
 use crate::context::Context;
@@ -31,8 +30,6 @@ use crate::status::first_few;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
-/// Objects per page of a list.
-const PAGE: u32 = 500;
 /// Time from the end of a Pod's grace period after which it should be gone.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// Time after which a reboot does not wait any more for a Pod whose containers have ended: the reboot
@@ -108,6 +105,11 @@ pub struct PodChoice {
 pub fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
     let mut choice = PodChoice::default();
     for pod in pods {
+        if let Some(reason) = untrusted::unreadable_reason(&pod) {
+            let why = format!("it cannot be read because {reason}; delete the Pod");
+            choice.ending.push(Left::new(&pod, true, why));
+            continue;
+        }
         let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
         if is_ours(&pod, rules) || is_mirror || is_finished(&pod) {
             continue;
@@ -343,38 +345,15 @@ pub async fn pods(context: &Context, node: Option<&str>) -> Result<Vec<Pod>> {
     list(context, &ListParams::default().fields(&fields)).await
 }
 
-/// Reads a list page by page. Leaves out objects that our types cannot read, such as a Pod with a
-/// time beyond all limits: one of them must not stop the drains of the cluster.
+/// Lists objects in all namespaces.
 pub async fn list<K>(context: &Context, params: &ListParams) -> Result<Vec<K>>
 where
-    K: kube::Resource<DynamicType = ()> + DeserializeOwned,
+    K: untrusted::Untrusted<DynamicType = ()>,
 {
-    let mut params = params.clone().limit(PAGE);
+    let api: Api<K> = Api::all(context.requests.clients.api.clone());
     let action = format!("list {}", K::plural(&()));
-    let mut found = Vec::new();
-    loop {
-        let request = async {
-            let path = K::url_path(&(), None);
-            let request = Request::new(path).list(&params);
-            let request = request.map_err(kube::Error::BuildRequest)?;
-            let client = &context.requests.clients.api;
-            client.request::<ObjectList<Value>>(request).await
-        };
-        let page = context.requests.read(&action, request).await?;
-        for object in page.items {
-            let name = object["metadata"]["name"].to_string();
-            match serde_json::from_value(object) {
-                Ok(object) => found.push(object),
-                Err(error) => {
-                    tracing::warn!(name, %error, "failed to read an object; leaving it alone");
-                }
-            }
-        }
-        params.continue_token = page.metadata.continue_.filter(|next| !next.is_empty());
-        if params.continue_token.is_none() {
-            return Ok(found);
-        }
-    }
+    let request = untrusted::list(&api, params);
+    context.requests.read(&action, request).await
 }
 
 /// How far a drain has come.
@@ -495,15 +474,8 @@ async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<(
 /// Reports whether a volume is still attached to the node that no Pod there uses. While the node is
 /// down, a Pod with this volume could not start elsewhere for minutes.
 pub async fn has_loose_volumes(context: &Context, node: &str) -> Result<bool> {
-    let api: Api<VolumeAttachment> = Api::all(context.requests.clients.api.clone());
-    let params = ListParams::default();
-    let request = api.list(&params);
-    let attachments = context
-        .requests
-        .read("list volumeattachments", request)
-        .await?;
+    let attachments = list::<VolumeAttachment>(context, &ListParams::default()).await?;
     let of_node = attachments
-        .items
         .into_iter()
         .filter(|found| found.spec.node_name == node);
     let attached: BTreeSet<String> = of_node

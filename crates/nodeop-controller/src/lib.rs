@@ -22,6 +22,8 @@ pub mod windows;
 pub mod work;
 
 #[cfg(test)]
+mod isolation_tests;
+#[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod testing;

@@ -8,9 +8,11 @@ use api_types::names::{
     ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_NODE, LABEL_OPERATION,
 };
 use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Resource, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result, unless_changed};
 use operator_runtime::names::is_object_name;
+use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
 use crate::cluster::{annotation, controller, is_cordoned, job_result, label};
@@ -39,6 +41,17 @@ impl Owner {
             name: node_op.name_any(),
             uid: node_op.uid().unwrap_or_default(),
         }
+    }
+
+    /// Returns the NodeOp that an object names as its controller. Anyone can write an owner
+    /// reference, so it proves nothing until it equals the `Owner` of an existing NodeOp.
+    pub fn named_by(object: &ObjectMeta) -> Option<Self> {
+        let reference = controller(object).filter(|reference| reference.kind == "NodeOp")?;
+        Some(Self {
+            namespace: object.namespace.clone()?,
+            name: reference.name.clone(),
+            uid: reference.uid.clone(),
+        })
     }
 
     /// Parses the value of an annotation. Returns none if a name is invalid: the kubelet of a node
@@ -89,17 +102,16 @@ pub fn work_of_others(context: &Context, me: &Owner, jobs: bool) -> BTreeMap<Str
     let mut work = BTreeMap::new();
     if jobs {
         let node_ops = context.caches.node_ops.state();
-        let existing: HashSet<String> = node_ops.iter().filter_map(|found| found.uid()).collect();
+        let existing: HashSet<Owner> = node_ops.iter().map(|found| Owner::of(&**found)).collect();
         for job in context.caches.jobs.state() {
             // Anybody can write labels, so only the Jobs of an existing NodeOp count.
-            if let Some(owner) = controller(&job.metadata)
-                && owner.uid != me.uid
-                && existing.contains(&owner.uid)
+            if let Some(owner) = Owner::named_by(&job.metadata)
+                && owner != *me
+                && existing.contains(&owner)
                 && job_result(&job).is_none()
                 && let Some(node) = label(&*job, LABEL_NODE)
             {
-                let namespace = job.namespace().unwrap_or_default();
-                work.insert(node.to_owned(), format!("{namespace}/{}", owner.name));
+                work.insert(node.to_owned(), owner.display());
             }
         }
     }
@@ -159,7 +171,8 @@ fn versioned(node: &Node) -> Value {
 pub async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
     let api: Api<Node> = Api::all(context.requests.clients.api.clone());
     let action = format!("get node {name}");
-    context.requests.read(&action, api.get_opt(name)).await
+    let request = untrusted::get(&api, name);
+    context.requests.read(&action, request).await
 }
 
 /// Marks a node for `me`, and cordons it if `cordon` is true. Returns false if the node has changed

@@ -19,6 +19,7 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::reconcile::{Next, RETRY};
 use operator_runtime::stored;
+use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use tokio::time::timeout;
 
@@ -475,7 +476,7 @@ async fn follow_first_job(
     let found = match look.context.job(node_op, &name) {
         Some(known) => Some((*known).clone()),
         // A cache proves no absence.
-        None => requests.read(&action, api.get_opt(&name)).await?,
+        None => requests.read(&action, untrusted::get(&api, &name)).await?,
     };
     let job = format!("Job {name} of CronJob {cron_job}");
     let waits = Obstacle::new(
@@ -517,7 +518,10 @@ async fn create_first_job(look: &Look<'_>, cron_job: &str) -> Result<Result<(), 
     let namespace = node_op.namespace().unwrap_or_default();
     let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), &namespace);
     let action = format!("get cronjob {namespace}/{cron_job}");
-    let Some(template) = requests.read(&action, api.get_opt(cron_job)).await? else {
+    let Some(template) = requests
+        .read(&action, untrusted::get(&api, cron_job))
+        .await?
+    else {
         return Ok(Err(format!(
             "there is no CronJob {cron_job} in namespace {namespace}; create it, or correct spec.beforeFirstNode"
         )));

@@ -19,6 +19,7 @@ use node_agent::boot::OTHER_BOOT;
 use node_agent::image::WRONG_ARCHITECTURE;
 use operator_runtime::api::{ApiError, Result, unless_changed};
 use operator_runtime::report::Report;
+use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use serde_json::json;
 
@@ -789,7 +790,9 @@ async fn last_warning(look: &Look<'_>, pod: &Pod) -> Result<Option<String>> {
     let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());
     let params = ListParams::default().fields(&fields);
     let action = format!("list the events of pod {namespace}/{}", pod.name_any());
-    let events = requests.read(&action, api.list(&params)).await?;
+    let events = requests
+        .read(&action, untrusted::list(&api, &params))
+        .await?;
     let time = |event: &Event| {
         let series = event
             .series
@@ -804,7 +807,7 @@ async fn last_warning(look: &Look<'_>, pod: &Pod) -> Result<Option<String>> {
     };
     // This one follows each failure to set up the network of the Pod.
     let is_news = |event: &Event| event.reason.as_deref() != Some("SandboxChanged");
-    let last = events.items.into_iter().filter(is_news).max_by_key(time);
+    let last = events.into_iter().filter(is_news).max_by_key(time);
     let warning = last.filter(|event| event.type_.as_deref() == Some("Warning"));
     Ok(warning.map(|event| {
         let reason = event.reason.as_deref().unwrap_or("Warning");
@@ -824,7 +827,7 @@ async fn read_job(look: &Look<'_>, name: &str) -> Result<Option<Job>> {
     let found = look
         .context
         .requests
-        .read(&action, api.get_opt(name))
+        .read(&action, untrusted::get(&api, name))
         .await?;
     Ok(found.filter(|job| is_owned(look, &job.metadata)))
 }

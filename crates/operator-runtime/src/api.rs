@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Request;
 use kube::core::object::HasStatus;
-use kube::{Api, Client, Resource, ResourceExt as _};
+use kube::{Client, Resource, ResourceExt as _};
 use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub use crate::client::ApiError;
@@ -19,6 +19,7 @@ use crate::client::{Clients, deadline};
 use crate::lease::Leadership;
 use crate::merge_patch::difference;
 use crate::metrics::Counters;
+use crate::untrusted;
 
 /// Result of a request.
 pub type Result<T, E = ApiError> = std::result::Result<T, E>;
@@ -120,15 +121,17 @@ impl Requests {
     pub async fn create<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<Result<(K, bool)>> {
         let (namespace, name) = (wanted.namespace().unwrap_or_default(), wanted.name_any());
         let object = format!("{} {namespace}/{name}", K::kind(&()).to_lowercase());
-        let api: Api<K> = Api::namespaced(self.clients.api.clone(), &namespace);
-        let params = self.post_params();
-        let request = api.create(&params, wanted);
+        let client = &self.clients.api;
+        let resource = Request::new(K::url_path(&(), Some(&namespace)));
+        let post = resource.create(&self.post_params(), json!(wanted).to_string().into_bytes());
+        let request = untrusted::request(client, post);
         let taken = match self.write(&format!("create {object}"), request).await {
             Err(error) if matches!(error.refusal(), Some((409, _))) => error,
             created => return Ok(created.map(|created| (created, true))),
         };
         let action = format!("get {object}");
-        let found = self.read(&action, api.get_opt(&name)).await?;
+        let request = untrusted::request(client, resource.get(&name, &GetParams::default()));
+        let found = unless_changed(self.read(&action, request).await)?;
         // If the object was deleted between the two requests, the next reconcile tries again.
         found.map(|found| Ok((found, false))).ok_or(taken)
     }
@@ -150,7 +153,7 @@ impl Requests {
     ) -> Result<Option<K>> {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         let kind = K::kind(&()).to_lowercase();
-        let api: Api<K> = Api::namespaced(self.clients.api.clone(), &namespace);
+        let resource = Request::new(K::url_path(&(), Some(&namespace)));
         let change = difference(&json!(object.status()), &json!(after));
         let patch = Patch::Merge(json!({
             // The API server answers 409 unless both are still the same.
@@ -158,7 +161,8 @@ impl Requests {
             "status": change.unwrap_or_else(|| json!({})),
         }));
         let params = PatchParams::apply(self.manager);
-        let request = api.patch_status(&name, &params, &patch);
+        let patch = resource.patch_subresource("status", &name, &params, &patch);
+        let request = untrusted::request(&self.clients.api, patch);
         let action = format!("write the status of {kind} {namespace}/{name}");
         unless_changed(self.write(&action, request).await)
     }
@@ -172,13 +176,14 @@ impl Requests {
         params: DeleteParams,
     ) -> Result<()> {
         let action = format!("delete {} {namespace}/{name}", K::kind(&()).to_lowercase());
-        let api: Api<K> = Api::namespaced(self.clients.api.clone(), namespace);
+        let resource = Request::new(K::url_path(&(), Some(namespace)));
         let params = params.preconditions(Preconditions {
             uid: uid.map(str::to_owned),
             resource_version: None,
         });
+        let request = untrusted::send(&self.clients.api, resource.delete(name, &params));
         // After a conflict, another object has the name, so this one is gone.
-        unless_changed(self.write(&action, api.delete(name, &params)).await).map(|_| ())
+        unless_changed(self.write(&action, request).await).map(|_| ())
     }
 
     /// Merges `patch` into an object if this replica leads. `action` completes "failed to …" in the
@@ -191,12 +196,9 @@ impl Requests {
         patch: &Value,
     ) -> Result<()> {
         let (params, patch) = (PatchParams::apply(self.manager), Patch::Merge(patch));
-        let request = async {
-            let request = Request::new(K::url_path(&(), namespace))
-                .patch_metadata(name, &params, &patch)
-                .map_err(kube::Error::BuildRequest)?;
-            self.clients.api.request::<IgnoredAny>(request).await
-        };
-        self.write(action, request).await.map(|_| ())
+        let resource = Request::new(K::url_path(&(), namespace));
+        let patch = resource.patch_metadata(name, &params, &patch);
+        let request = untrusted::send(&self.clients.api, patch);
+        self.write(action, request).await
     }
 }

@@ -172,6 +172,8 @@ pub fn describe(error: &kube::Error) -> String {
         kube::Error::Api(status) => {
             format!("{} ({} {})", status.message, status.code, status.reason)
         }
+        // The text of this error may quote the response body.
+        kube::Error::SerdeError(_) => "the response has an unexpected format".to_owned(),
         other => {
             let mut text = other.to_string();
             for cause in successors(other.source(), |error| (*error).source()) {

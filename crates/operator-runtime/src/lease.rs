@@ -7,7 +7,7 @@ use futures::future::{try_join, try_join_all};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams, PostParams, Request};
 use kube::{Api, Client};
 use serde_json::json;
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::admin::Readiness;
 use crate::client::{ApiError, deadline};
 use crate::metrics::Metrics;
+use crate::untrusted;
 
 /// Longer than any process runs.
 const FOREVER: Duration = Duration::from_secs(1 << 32);
@@ -75,7 +76,9 @@ impl SeenLease {
 
     /// Reads the Lease. A process that has written it since the last read may lead for its whole duration.
     async fn read(&mut self) -> Result<(), ApiError> {
-        let found = self.request("read", self.api.get_opt(&self.name)).await?;
+        let found = self
+            .request("read", untrusted::get(&self.api, &self.name))
+            .await?;
         let spec = found.as_ref().and_then(|lease| lease.spec.clone());
         let spec = spec.unwrap_or_default();
         if spec != self.spec {
@@ -94,22 +97,22 @@ impl SeenLease {
 
     /// Writes the Lease, if nobody has changed it since it was read.
     async fn write(&self, spec: &LeaseSpec) -> Result<(), ApiError> {
-        let written = if let Some(version) = self.version {
+        let client = self.api.clone().into_client();
+        let resource = Request::new(self.api.resource_url());
+        let (verb, request) = if let Some(version) = self.version {
             // A PUT would drop fields that our type does not know.
             let metadata = json!({"resourceVersion": version.to_string()});
             let patch = Patch::Merge(json!({"metadata": metadata, "spec": spec}));
             let params = PatchParams::default();
-            let request = self.api.patch(&self.name, &params, &patch);
-            self.request("renew", request).await
+            ("renew", resource.patch(&self.name, &params, &patch))
         } else {
             let mut lease = Lease::default();
             lease.metadata.name = Some(self.name.clone());
             lease.spec = Some(spec.clone());
-            let params = PostParams::default();
-            let request = self.api.create(&params, &lease);
-            self.request("create", request).await
+            let body = json!(lease).to_string().into_bytes();
+            ("create", resource.create(&PostParams::default(), body))
         };
-        written.map(|_| ())
+        self.request(verb, untrusted::send(&client, request)).await
     }
 
     async fn request<T>(

@@ -19,5 +19,6 @@ pub mod report;
 pub mod run;
 pub mod shutdown;
 pub mod stored;
+pub mod untrusted;
 pub mod watch;
 pub mod webhook;

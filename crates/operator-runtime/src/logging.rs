@@ -5,6 +5,13 @@ use std::io::{IsTerminal as _, stderr};
 use anyhow::Context as _;
 use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+/// The module of kube that logs response bodies, which contain other users' data. It is off at
+/// every level.
+const TARGET_WITH_BODIES: &str = "kube_client::client";
 
 /// Format of the log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -27,10 +34,16 @@ pub(crate) fn init(format: LogFormat, level: &str) -> anyhow::Result<()> {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(stderr);
+    let no_bodies = filter_fn(|metadata| metadata.target() != TARGET_WITH_BODIES);
     match format {
-        LogFormat::Text => lines.with_ansi(stderr().is_terminal()).try_init(),
-        LogFormat::Json => lines.json().flatten_event(true).try_init(),
+        LogFormat::Text => {
+            let text = lines.with_ansi(stderr().is_terminal());
+            text.finish().with(no_bodies).try_init()
+        }
+        LogFormat::Json => {
+            let json = lines.json().flatten_event(true);
+            json.finish().with(no_bodies).try_init()
+        }
     }
-    .map_err(anyhow::Error::from_boxed)
     .context("failed to set up logging")
 }

@@ -13,10 +13,13 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::time::Instant;
 
 use crate::api::{ApiError, CATEGORIES};
+use crate::untrusted::UNREADABLE_OBJECTS;
+use crate::watch::WATCHES_OUT_OF_SYNC;
 
 /// All metrics of one controller. Clones share them.
 #[derive(Debug, Clone)]
@@ -28,6 +31,10 @@ pub struct Metrics {
     pub(crate) transitions: Counter,
     /// Published Events by outcome.
     pub(crate) events: Counters,
+    /// 1 while the reconcile loop runs.
+    pub(crate) reconcile_loop_running: Gauge,
+    /// The reconciles that are in progress.
+    pub(crate) running_reconciles: RunningReconciles,
 }
 
 impl Metrics {
@@ -47,11 +54,21 @@ impl Metrics {
         let help = "Events published, by outcome: created, repeated (it existed already) or failed";
         let outcomes = &["created", "repeated", "failed"];
         let events = counters(registry, "kubernetes_events", help, "outcome", outcomes);
+        let help = "Reads of objects that are too large or malformed";
+        registry.register("unreadable_objects", help, UNREADABLE_OBJECTS.clone());
+        let help = "Watches that are still listing or cannot reach the API server";
+        registry.register("watches_out_of_sync", help, WATCHES_OUT_OF_SYNC.clone());
+        let help = "1 while this process reconciles objects, otherwise 0";
+        let reconcile_loop_running = registered(registry, "reconcile_loop_running", help);
+        let running_reconciles = RunningReconciles::default();
+        registry.register_collector(Box::new(running_reconciles.clone()));
         Self {
             registry: Arc::new(Mutex::new(whole)),
             leading,
             transitions,
             events,
+            reconcile_loop_running,
+            running_reconciles,
         }
     }
 
@@ -150,6 +167,31 @@ pub fn encode_gauges<N: EncodeGaugeValue>(
     Ok(())
 }
 
+/// The start times of the reconciles that are in progress. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunningReconciles(Arc<Mutex<Vec<Weak<Instant>>>>);
+
+impl RunningReconciles {
+    /// Records the start of a reconcile, which is in progress until the result is dropped.
+    pub(crate) fn start(&self) -> Arc<Instant> {
+        let start = Arc::new(Instant::now());
+        let mut running = self.0.lock();
+        running.retain(|start| start.strong_count() > 0);
+        running.push(Arc::downgrade(&start));
+        start
+    }
+}
+
+impl Collector for RunningReconciles {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
+        let oldest = self.0.lock().iter().find_map(Weak::upgrade);
+        let seconds = ConstGauge::new(oldest.map_or(0, |start| start.elapsed().as_secs()));
+        let name = "reconcile_longest_running_seconds";
+        let help = "Seconds that the oldest reconcile in progress has taken so far";
+        seconds.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
+    }
+}
+
 /// Reads what the process uses from /proc at each scrape.
 #[derive(Debug)]
 struct ProcessCollector;
@@ -180,6 +222,24 @@ impl Collector for ProcessCollector {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_age_of_the_oldest_reconcile_in_progress_is_exported() {
+        let metrics = Metrics::new("c", "1");
+        let assert_age = |seconds: u32| {
+            let line = format!("reconcile_longest_running_seconds{{controller=\"c\"}} {seconds}\n");
+            assert!(metrics.encode().unwrap().contains(&line), "{line}");
+        };
+        let first = metrics.running_reconciles.start();
+        tokio::time::advance(Duration::from_secs(5)).await;
+        let second = metrics.running_reconciles.start();
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert_age(7);
+        drop(first);
+        assert_age(2);
+        drop(second);
+        assert_age(0);
+    }
 
     #[test]
     fn the_metrics_of_the_runtime_exist_before_their_first_event() {

@@ -12,6 +12,7 @@ use kube::runtime::{Controller, WatchStreamExt as _};
 use kube::{Api, Client};
 
 use crate::api::Namespaced;
+use crate::untrusted::Untrusted;
 use crate::watch::lasting_watch;
 
 /// The namespaces in which a controller works; flatten it into the controller's own arguments.
@@ -30,7 +31,7 @@ pub struct Namespaces {
 
 impl Namespaces {
     /// Returns the changes of all objects of a kind in these namespaces, see [`lasting_watch`].
-    pub fn watch<K: Namespaced + Send + 'static>(
+    pub fn watch<K: Namespaced + Untrusted>(
         &self,
         client: &Client,
         config: &watcher::Config,
@@ -50,10 +51,7 @@ impl Namespaces {
     }
 
     /// Returns a controller for the objects of a kind in these namespaces.
-    pub fn controller<K: Namespaced + Send + Sync + 'static>(
-        &self,
-        client: &Client,
-    ) -> Controller<K> {
+    pub fn controller<K: Namespaced + Untrusted + Sync>(&self, client: &Client) -> Controller<K> {
         let (store, writer) = reflector::store::<K>();
         let changes = self.watch(client, &watcher::Config::default());
         Controller::for_stream(changes.reflect(writer).applied_objects(), store)

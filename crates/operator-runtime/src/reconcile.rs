@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, future};
 use kube::runtime::Controller;
@@ -41,14 +41,16 @@ pub async fn run_controller<K, F>(
     F: Future<Output = Result<Next>> + Send + 'static,
 {
     let shutdown = runtime.shutdown.clone().cancelled_owned();
+    runtime.metrics.reconcile_loop_running.set(1);
     controller
         .with_config(Config::default().concurrency(MAX_CONCURRENT_RECONCILES))
         .graceful_shutdown_on(shutdown)
         .run(
             |object, _| {
-                let (begun, seconds) = (Instant::now(), metrics.seconds.clone());
+                let start = runtime.metrics.running_reconciles.start();
+                let seconds = metrics.seconds.clone();
                 reconcile(object).map(move |next| {
-                    seconds.observe(begun.elapsed().as_secs_f64());
+                    seconds.observe(start.elapsed().as_secs_f64());
                     Ok(match next? {
                         Next::OnChange => Action::await_change(),
                         Next::After(delay) => Action::requeue(delay),
@@ -65,4 +67,5 @@ pub async fn run_controller<K, F>(
         )
         .for_each(|_| future::ready(()))
         .await;
+    runtime.metrics.reconcile_loop_running.set(0);
 }

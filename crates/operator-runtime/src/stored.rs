@@ -2,7 +2,7 @@
 //! less strict, and a list would fail as a whole. kube's `DeserializeGuard` does not name the field.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Request};
 use kube::{Api, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 
@@ -10,6 +10,7 @@ use crate::api::{self, Namespaced, Requests, unless_changed};
 use crate::conditions;
 use crate::names::{cut_text, short_hash};
 use crate::report::Report;
+use crate::untrusted;
 
 /// An object that does not fit its type.
 #[derive(Clone, Debug)]
@@ -51,7 +52,7 @@ async fn get<K: Namespaced>(
 ) -> api::Result<Option<DynamicObject>> {
     let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
     let api = objects::<K>(requests, namespace);
-    requests.read(&action, api.get_opt(name)).await
+    requests.read(&action, untrusted::get(&api, name)).await
 }
 
 fn objects<K: Namespaced>(requests: &Requests, namespace: &str) -> Api<DynamicObject> {
@@ -104,9 +105,11 @@ impl Unreadable {
             "metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version},
             "status": {"conditions": after, "message": message, "observedGeneration": generation},
         }));
-        let (api, kind) = (objects::<K>(requests, &namespace), K::kind(&()));
+        let kind = K::kind(&());
+        let resource = Request::new(K::url_path(&(), Some(&namespace)));
         let params = PatchParams::apply(requests.manager);
-        let request = api.patch_status(&name, &params, &patch);
+        let patch = resource.patch_subresource("status", &name, &params, &patch);
+        let request = untrusted::send(&requests.clients.api, patch);
         let action = format!("write the status of {kind} {name}");
         match unless_changed(requests.write(&action, request).await) {
             // The watch triggers another reconcile.

@@ -1,46 +1,165 @@
-//! Watches that an outage of the API server does not end.
+//! Watches that neither an outage of the API server nor a bad object can end.
+//!
+//! This is the list-and-watch loop of `kube::runtime::watcher` on top of [`crate::untrusted`].
+//! kube's own buffers each page of a list, which can take hundreds of megabytes.
 
-use std::fmt::Debug;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use futures::stream::{BoxStream, StreamExt as _};
-use kube::runtime::WatchStreamExt as _;
-use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Resource};
-use serde::de::DeserializeOwned;
-use tokio::time::sleep;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use kube::api::{ListParams, WatchParams};
+use kube::runtime::watcher::{self, Event};
+use kube::{Api, ResourceExt as _};
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::time::{sleep, timeout};
 
-/// Delay before an interrupted watch restarts. Constant, because kube's backoff is reset by the
-/// first event of each restart, which comes before the API server has answered.
+use crate::client::describe;
+use crate::untrusted::{RawEvent, RawList, RawWatch, Untrusted, decode};
+
+/// Delay before an interrupted watch restarts. Constant, so that caches are fresh soon after a
+/// long outage.
 const RESTART_DELAY: Duration = Duration::from_secs(3);
+/// Longest wait for the next object or event. The API server ends each watch request after 290 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(295);
+/// Status code of a resourceVersion that is too old to resume from.
+const GONE: u16 = 410;
 
-/// Objects per page of the list with which a watch starts. Larger pages need memory that the process
-/// never returns.
-const PAGE_SIZE: u32 = 250;
+/// Number of watches in this process that are listing or cannot reach the API server.
+pub(crate) static WATCHES_OUT_OF_SYNC: LazyLock<Gauge> = LazyLock::new(Gauge::default);
 
-/// Returns the changes of all objects of a kind, whatever interrupts the watch. The client of `api`
-/// must not retry. Watch only the metadata of custom resources, and read them with
-/// [`stored::read`](crate::stored::read): one that does not fit its type would end each list.
-pub fn lasting_watch<K>(
+/// Returns the changes of all objects of a kind that match the selectors in `config`. It retries
+/// forever and yields no error, which would make a `Controller` delay all its watches. The client
+/// of `api` must not retry.
+///
+/// Watch only the metadata of custom resources, and read them with
+/// [`stored::read`](crate::stored::read).
+pub fn lasting_watch<K: Untrusted>(
     api: Api<K>,
     config: watcher::Config,
-) -> BoxStream<'static, watcher::Result<Event<K>>>
-where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + 'static,
-{
-    watcher(api, config.page_size(PAGE_SIZE))
-        // Nobody reads them, and they are often half of an object.
-        .modify(|object| object.meta_mut().managed_fields = None)
-        .filter_map(async |event| match event {
-            Ok(event) => Some(Ok(event)),
-            // An error would make a `Controller` delay the events of all its watches.
-            Err(error) => {
-                tracing::warn!(kind = %K::kind(&()), %error, "a watch was interrupted; resuming it");
-                sleep(RESTART_DELAY).await;
-                None
+) -> BoxStream<'static, watcher::Result<Event<K>>> {
+    let watcher = Watcher {
+        api,
+        config,
+        state: State::Start,
+        resource_version: None,
+        is_out_of_sync: false,
+    };
+    let events = stream::unfold(watcher, |mut watcher| async move {
+        let event = watcher.next().await;
+        Some((Ok(event), watcher))
+    });
+    events.boxed()
+}
+
+struct Watcher<K> {
+    api: Api<K>,
+    config: watcher::Config,
+    state: State,
+    /// Where the watch resumes. `None` until a list has finished.
+    resource_version: Option<String>,
+    /// Whether this watch is counted in [`WATCHES_OUT_OF_SYNC`].
+    is_out_of_sync: bool,
+}
+
+enum State {
+    /// No request is open.
+    Start,
+    Listing(Box<RawList>),
+    Watching(RawWatch),
+}
+
+impl<K: Untrusted> Watcher<K> {
+    async fn next(&mut self) -> Event<K> {
+        loop {
+            let error = match timeout(IDLE_TIMEOUT, self.step()).await {
+                Ok(Ok(Some(event))) => return event,
+                Ok(Ok(None)) => continue,
+                Ok(Err(kube::Error::Api(status))) if status.code == GONE => {
+                    self.resource_version = None;
+                    status.message
+                }
+                Ok(Err(error)) => describe(&error),
+                Err(_) => "the API server has stopped responding".to_owned(),
+            };
+            let resource = self.api.resource_url();
+            tracing::warn!(resource, error, "a watch was interrupted; resuming it");
+            self.state = State::Start;
+            self.set_out_of_sync(true);
+            sleep(RESTART_DELAY).await;
+        }
+    }
+
+    /// Sends one request, or reads one object or event.
+    async fn step(&mut self) -> kube::Result<Option<Event<K>>> {
+        match &mut self.state {
+            State::Start => self.start().await,
+            State::Listing(list) => {
+                if let Some(json) = list.next().await? {
+                    return Ok(Some(Event::InitApply(decode(&self.api, &json)?)));
+                }
+                let missing = || kube::Error::Service("the list has no resourceVersion".into());
+                self.resource_version = Some(list.resource_version().ok_or_else(missing)?.into());
+                self.state = State::Start;
+                Ok(Some(Event::InitDone))
             }
-        })
-        .boxed()
+            State::Watching(watch) => match watch.next().await? {
+                Some(RawEvent::Applied(json)) => Ok(Some(Event::Apply(self.advance(&json)?))),
+                Some(RawEvent::Deleted(json)) => Ok(Some(Event::Delete(self.advance(&json)?))),
+                Some(RawEvent::Bookmark { resource_version }) => {
+                    self.resource_version = Some(resource_version);
+                    Ok(None)
+                }
+                None => {
+                    self.state = State::Start;
+                    Ok(None)
+                }
+            },
+        }
+    }
+
+    /// Resumes the watch, or starts a list if there is nothing to resume from.
+    async fn start(&mut self) -> kube::Result<Option<Event<K>>> {
+        let label_selector = self.config.label_selector.clone();
+        let field_selector = self.config.field_selector.clone();
+        let Some(resource_version) = &self.resource_version else {
+            let params = ListParams {
+                label_selector,
+                field_selector,
+                ..ListParams::default()
+            };
+            self.state = State::Listing(Box::new(RawList::new(&self.api, &params)));
+            self.set_out_of_sync(true);
+            return Ok(Some(Event::Init));
+        };
+        let params = WatchParams {
+            label_selector,
+            field_selector,
+            ..WatchParams::default()
+        };
+        self.state = State::Watching(RawWatch::open(&self.api, &params, resource_version).await?);
+        self.set_out_of_sync(false);
+        Ok(None)
+    }
+
+    /// Parses the object of an event, and moves the point of resumption past it.
+    fn advance(&mut self, json: &[u8]) -> kube::Result<K> {
+        let object = decode(&self.api, json)?;
+        self.resource_version = object.resource_version();
+        Ok(object)
+    }
+}
+
+impl<K> Watcher<K> {
+    fn set_out_of_sync(&mut self, is_out_of_sync: bool) {
+        WATCHES_OUT_OF_SYNC.inc_by(i64::from(is_out_of_sync) - i64::from(self.is_out_of_sync));
+        self.is_out_of_sync = is_out_of_sync;
+    }
+}
+
+impl<K> Drop for Watcher<K> {
+    fn drop(&mut self) {
+        self.set_out_of_sync(false);
+    }
 }
 
 #[cfg(test)]
@@ -67,5 +186,45 @@ mod tests {
         tokio::time::timeout(outage + RESTART_DELAY, listed)
             .await
             .unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watch_resumes_after_each_event_and_lists_again_when_it_is_too_old() {
+        let job = |version: &str| {
+            let time = "9999-12-31T23:59:59Z";
+            json!({"metadata": {"name": "a", "resourceVersion": version, "creationTimestamp": time}})
+        };
+        let bookmark = json!({"metadata": {"resourceVersion": "3"}});
+        let mut responses = [
+            json!({"metadata": {"resourceVersion": "1"}, "items": [job("1")]}),
+            json!({"type": "MODIFIED", "object": job("2")}),
+            json!({"type": "BOOKMARK", "object": bookmark}),
+            json!({"type": "ERROR", "object": {"code": 500}}),
+            json!({"type": "DELETED", "object": job("4")}),
+            json!({"type": "ERROR", "object": {"code": 410}}),
+            json!({"metadata": {"resourceVersion": "5"}, "items": null}),
+        ]
+        .into_iter();
+        let server = ApiServer::start(move |_| Reply::Json(200, responses.next().unwrap()));
+        let api = Api::<Job>::default_namespaced(server.client());
+        let events = lasting_watch(api, watcher::Config::default().labels("ours"));
+        let name = |event: watcher::Result<Event<Job>>| match event.unwrap() {
+            Event::Init => "init",
+            Event::InitApply(_) => "listed",
+            Event::InitDone => "done",
+            Event::Apply(_) => "applied",
+            Event::Delete(_) => "deleted",
+        };
+        let names: Vec<_> = events.take(7).map(name).collect().await;
+        assert_eq!(
+            names.join(" "),
+            "init listed done applied deleted init done"
+        );
+        let versions = server.requests().into_iter().map(|call| {
+            assert!(call.query.contains("labelSelector=ours"), "{}", call.query);
+            let version = call.query.split_once("resourceVersion=");
+            version.map_or("-".to_owned(), |(_, rest)| rest[..1].to_owned())
+        });
+        assert_eq!(versions.collect::<String>(), "-12334-");
     }
 }

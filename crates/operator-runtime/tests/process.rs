@@ -65,6 +65,12 @@ fn controller_process() {
             });
             runtime.requests.leadership.acquired().await;
             runtime.readiness.reached("cache");
+            // The response is a Lease, and kube logs it because it is not a number.
+            let path = "/apis/coordination.k8s.io/v1/namespaces/system/leases/sample-controller";
+            let request = http::Request::get(path).body(Vec::new()).unwrap();
+            let client = &runtime.requests.clients.api;
+            client.request::<u8>(request).await.unwrap_err();
+            eprintln!("a response could not be parsed");
             runtime.shutdown.cancelled().await;
             tokio::time::sleep(Duration::from_secs(1)).await;
             eprintln!("the running work is finished");
@@ -278,6 +284,25 @@ fn a_controller_that_waits_for_the_api_server_can_be_stopped() {
     controller.line_with("failed to read lease");
     controller.signal("-INT");
     assert_eq!(controller.exit_code(), Some(0));
+}
+
+#[test]
+fn no_response_body_is_logged_at_any_level() {
+    let server = Server::start();
+    server.set_up(true);
+    let file = kubeconfig(&server);
+    let controller = Controller::start(&format!(
+        "--log-level=trace,kube_client::client=trace --admin-address=127.0.0.1:0 \
+         --lease-namespace=system --identity=a --kubeconfig={}",
+        file.path().display()
+    ));
+    loop {
+        let line = controller.line_with("");
+        assert!(!line.contains("holderIdentity"), "{line}");
+        if line.contains("a response could not be parsed") {
+            return;
+        }
+    }
 }
 
 #[test]

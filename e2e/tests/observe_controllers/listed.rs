@@ -170,6 +170,8 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
         "process_",
         "build_info",
         "kubernetes_events",
+        "watches_out_of_sync",
+        "reconcile_loop_running",
     ];
     for (name, family) in shown {
         let is_zero = family.series.iter().all(|(_, value)| *value == 0.0);

@@ -1,0 +1,90 @@
+//! Reads objects that anyone may have written, so that a bad object affects only itself.
+//!
+//! The API server accepts values that our types cannot represent, such as the time
+//! `9999-12-31T23:59:59Z`, and objects of more than a megabyte. `kube::Api` buffers a whole list
+//! response and fails on the first such value. [`get`], [`list`] and [`stream`] replace it:
+//!
+//! - A list is read incrementally, one object at a time.
+//! - Only the fields in [`Untrusted::FIELDS`] are parsed. Others are `None` or empty.
+//! - Times are clamped to the years 1970 to 2999, so date arithmetic cannot overflow.
+//! - An object that is still too large or does not match its type is logged, counted, and replaced
+//!   by a placeholder in its least safe state; see [`unreadable_reason`]. It is never left out.
+//!
+//! No error or log line quotes a response body.
+
+mod decode;
+mod fields;
+mod kinds;
+mod response;
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use kube::api::{GetParams, ListParams};
+use kube::core::Request;
+use kube::{Api, Client};
+use serde::de::DeserializeOwned;
+
+pub(crate) use decode::{UNREADABLE_OBJECTS, decode};
+pub use decode::{Untrusted, unreadable_reason};
+pub use fields::Fields;
+pub use kinds::METADATA;
+pub use response::RawList;
+pub(crate) use response::{RawEvent, RawWatch};
+
+/// What the methods of [`kube::core::Request`] return.
+pub type Prepared = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
+
+/// Gets an object by name. Returns `None` if it does not exist.
+pub async fn get<K: Untrusted>(api: &Api<K>, name: &str) -> kube::Result<Option<K>> {
+    let request = Request::new(api.resource_url());
+    let request = if K::metadata_api() {
+        request.get_metadata(name, &GetParams::default())
+    } else {
+        request.get(name, &GetParams::default())
+    };
+    let request = request.map_err(kube::Error::BuildRequest)?;
+    match api.clone().into_client().request_text(request).await {
+        Ok(body) => decode(api, body.as_bytes()).map(Some),
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Lists all matching objects, or the first `params.limit` of them.
+pub async fn list<K: Untrusted>(api: &Api<K>, params: &ListParams) -> kube::Result<Vec<K>> {
+    let limit = params.limit.and_then(|limit| usize::try_from(limit).ok());
+    let objects = stream(api, params).take(limit.unwrap_or(usize::MAX));
+    objects.try_collect().await
+}
+
+/// Yields all matching objects one at a time, for lists that are too long to hold in memory.
+/// `params.limit` is the page size.
+pub fn stream<K: Untrusted>(
+    api: &Api<K>,
+    params: &ListParams,
+) -> impl Stream<Item = kube::Result<K>> + Send + use<K> {
+    let start = (api.clone(), RawList::new(api, params));
+    futures::stream::try_unfold(start, |(api, mut list)| async move {
+        let Some(json) = list.next().await? else {
+            return Ok(None);
+        };
+        Ok(Some((decode(&api, &json)?, (api, list))))
+    })
+}
+
+/// Sends a request and parses the whole object in the response, except for `managedFields`.
+pub async fn request<T: DeserializeOwned>(client: &Client, request: Prepared) -> kube::Result<T> {
+    let request = request.map_err(kube::Error::BuildRequest)?;
+    let body = client.request_text(request).await?;
+    let object = fields::project(body.as_bytes(), Fields::All, None);
+    let object = object.map_err(kube::Error::SerdeError)?;
+    serde_json::from_value(object).map_err(kube::Error::SerdeError)
+}
+
+/// Sends a write and ignores the object in the response.
+pub async fn send(client: &Client, request: Prepared) -> kube::Result<()> {
+    let request = request.map_err(kube::Error::BuildRequest)?;
+    client.request_text(request).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,338 @@
+//! Splits list and watch responses into the JSON of single objects as they arrive, so that memory
+//! depends on the largest object and not on the length of the response.
+
+use std::io;
+use std::pin::Pin;
+
+use futures::{AsyncBufRead, AsyncBufReadExt as _};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
+use kube::api::{ListParams, WatchParams};
+use kube::core::{Request, Status};
+use kube::{Api, Client, Resource};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+/// Objects per page unless the caller sets a limit, as in client-go.
+const PAGE_SIZE: u32 = 500;
+/// Longest JSON value. An object has at most 3 MiB, and escaping makes it six times as long.
+const MAX_VALUE_BYTES: usize = 32 << 20;
+
+type Body = Pin<Box<dyn AsyncBufRead + Send>>;
+
+/// A paginated list whose objects are not parsed.
+pub struct RawList {
+    client: Client,
+    request: Request,
+    metadata_only: bool,
+    params: ListParams,
+    headers: HeaderMap,
+    state: ListState,
+    /// Metadata of the latest page.
+    metadata: ListMeta,
+}
+
+enum ListState {
+    BeforePage,
+    /// Between two keys of the page.
+    InPage(Scanner<Body>),
+    /// Between two elements of `items`.
+    InItems(Scanner<Body>),
+    Done,
+}
+
+impl RawList {
+    /// Prepares a list; [`next`](Self::next) sends the requests. `params.limit` is the page size.
+    pub fn new<K: Resource + Clone>(api: &Api<K>, params: &ListParams) -> Self {
+        Self {
+            client: api.clone().into_client(),
+            request: Request::new(api.resource_url()),
+            metadata_only: K::metadata_api(),
+            params: params.clone().limit(params.limit.unwrap_or(PAGE_SIZE)),
+            headers: HeaderMap::new(),
+            state: ListState::BeforePage,
+            metadata: ListMeta::default(),
+        }
+    }
+
+    /// Adds a header to each request.
+    #[must_use]
+    pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.insert(name, value);
+        self
+    }
+
+    /// Returns the JSON of the next object, or `None` at the end. After an error or a
+    /// cancellation, the list is incomplete and must be dropped.
+    pub async fn next(&mut self) -> kube::Result<Option<Vec<u8>>> {
+        loop {
+            self.state = match std::mem::replace(&mut self.state, ListState::Done) {
+                ListState::BeforePage => ListState::InPage(self.open_page().await?),
+                ListState::InPage(page) => self.read_page_field(page).await?,
+                ListState::InItems(mut page) => {
+                    if !page.consume(b']').await? {
+                        let object = page.value().await?.to_vec();
+                        self.state = ListState::InItems(page);
+                        return Ok(Some(object));
+                    }
+                    ListState::InPage(page)
+                }
+                ListState::Done => return Ok(None),
+            };
+        }
+    }
+
+    /// Returns the resourceVersion at which a watch continues the finished list.
+    pub(crate) fn resource_version(&self) -> Option<&str> {
+        let version = self.metadata.resource_version.as_deref();
+        version.filter(|version| !version.is_empty())
+    }
+
+    async fn open_page(&mut self) -> kube::Result<Scanner<Body>> {
+        let request = if self.metadata_only {
+            self.request.list_metadata(&self.params)
+        } else {
+            self.request.list(&self.params)
+        };
+        let mut request = request.map_err(kube::Error::BuildRequest)?;
+        request.headers_mut().extend(self.headers.clone());
+        let body: Body = Box::pin(self.client.request_stream(request).await?);
+        self.metadata = ListMeta::default();
+        Scanner::open(body).await
+    }
+
+    async fn read_page_field(&mut self, mut page: Scanner<Body>) -> kube::Result<ListState> {
+        match page.key().await?.as_deref() {
+            Some("metadata") => self.metadata = parse(page.value().await?)?,
+            // An empty list may have `null` instead.
+            Some("items") if page.consume(b'[').await? => return Ok(ListState::InItems(page)),
+            Some(_) => drop(page.value().await?),
+            None => {
+                // Only a response that was read to its end frees the connection for reuse.
+                while page.fill().await? {}
+                let token = self.metadata.continue_.take();
+                self.params.continue_token = token.filter(|token| !token.is_empty());
+                return Ok(match self.params.continue_token {
+                    Some(_) => ListState::BeforePage,
+                    None => ListState::Done,
+                });
+            }
+        }
+        Ok(ListState::InPage(page))
+    }
+}
+
+/// An event of a watch, with the JSON of its object.
+pub(crate) enum RawEvent {
+    Applied(Vec<u8>),
+    Deleted(Vec<u8>),
+    Bookmark { resource_version: String },
+}
+
+/// One watch request whose objects are not parsed.
+pub(crate) struct RawWatch(Body);
+
+impl RawWatch {
+    /// Sends the request.
+    pub(crate) async fn open<K: Resource + Clone>(
+        api: &Api<K>,
+        params: &WatchParams,
+        resource_version: &str,
+    ) -> kube::Result<Self> {
+        let request = Request::new(api.resource_url());
+        let request = if K::metadata_api() {
+            request.watch_metadata(params, resource_version)
+        } else {
+            request.watch(params, resource_version)
+        };
+        let request = request.map_err(kube::Error::BuildRequest)?;
+        let body = api.clone().into_client().request_stream(request).await?;
+        Ok(Self(Box::pin(body)))
+    }
+
+    /// Returns the next event, or `None` once the API server has ended the watch.
+    pub(crate) async fn next(&mut self) -> kube::Result<Option<RawEvent>> {
+        #[derive(Deserialize)]
+        struct Bookmark {
+            metadata: ListMeta,
+        }
+
+        let mut line = Vec::new();
+        let read = self.0.read_until(b'\n', &mut line).await;
+        if read.map_err(kube::Error::ReadEvents)? == 0 {
+            return Ok(None);
+        }
+        let mut event = Scanner::open(line.as_slice()).await?;
+        let mut event_type = String::new();
+        let mut object = Vec::new();
+        while let Some(key) = event.key().await? {
+            let value = event.value().await?;
+            match key.as_str() {
+                "type" => event_type = parse(value)?,
+                "object" => object = value.to_vec(),
+                _ => {}
+            }
+        }
+        Ok(Some(match event_type.as_str() {
+            "ADDED" | "MODIFIED" => RawEvent::Applied(object),
+            "DELETED" => RawEvent::Deleted(object),
+            "BOOKMARK" => {
+                let version = parse::<Bookmark>(&object)?.metadata.resource_version;
+                RawEvent::Bookmark {
+                    resource_version: version.ok_or_else(malformed)?,
+                }
+            }
+            "ERROR" => return Err(kube::Error::Api(parse::<Status>(&object)?.boxed())),
+            _ => return Err(malformed()),
+        }))
+    }
+}
+
+fn parse<T: DeserializeOwned>(json: &[u8]) -> kube::Result<T> {
+    serde_json::from_slice(json).map_err(kube::Error::SerdeError)
+}
+
+/// Returns the length of the first JSON value, if it is complete.
+fn value_length(json: &[u8]) -> Option<usize> {
+    let mut values = serde_json::Deserializer::from_slice(json).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    // A number at the very end may have more digits.
+    Some(values.byte_offset()).filter(|length| *length < json.len())
+}
+
+fn malformed() -> kube::Error {
+    kube::Error::ReadEvents(io::Error::other("the response is incomplete or malformed"))
+}
+
+/// Walks through the outer levels of a JSON object. `serde_json`, which cannot read from an
+/// asynchronous source, finds the end of each value in a buffer.
+struct Scanner<R> {
+    reader: R,
+    buffer: Vec<u8>,
+    /// Start of the part of `buffer` that has not been consumed.
+    position: usize,
+}
+
+impl<R: AsyncBufRead + Unpin> Scanner<R> {
+    /// Consumes the opening brace.
+    async fn open(reader: R) -> kube::Result<Self> {
+        let mut scanner = Self {
+            reader,
+            buffer: Vec::new(),
+            position: 0,
+        };
+        if !scanner.consume(b'{').await? {
+            return Err(malformed());
+        }
+        Ok(scanner)
+    }
+
+    /// Returns the next key, or `None` after the closing brace.
+    async fn key(&mut self) -> kube::Result<Option<String>> {
+        if self.consume(b'}').await? {
+            return Ok(None);
+        }
+        parse(self.value().await?).map(Some)
+    }
+
+    /// Consumes the next token if it is this one.
+    async fn consume(&mut self, token: u8) -> kube::Result<bool> {
+        let is_next = self.peek().await? == token;
+        self.position += usize::from(is_next);
+        Ok(is_next)
+    }
+
+    /// Consumes the next value and returns its JSON.
+    async fn value(&mut self) -> kube::Result<&[u8]> {
+        self.peek().await?;
+        let length = loop {
+            if let Some(length) = value_length(&self.buffer[self.position..]) {
+                break length;
+            }
+            if !self.fill().await? {
+                return Err(malformed());
+            }
+        };
+        let start = self.position;
+        self.position += length;
+        Ok(&self.buffer[start..self.position])
+    }
+
+    /// Skips whitespace and separators, and returns the first byte of the next token.
+    async fn peek(&mut self) -> kube::Result<u8> {
+        loop {
+            match self.buffer.get(self.position).copied() {
+                Some(b' ' | b'\t' | b'\r' | b'\n' | b',' | b':') => self.position += 1,
+                Some(byte) => return Ok(byte),
+                None => {
+                    if !self.fill().await? {
+                        return Err(malformed());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads until the unconsumed part has doubled, so that a long value is scanned only a few
+    /// times. Returns false if nothing was left to read.
+    async fn fill(&mut self) -> kube::Result<bool> {
+        self.buffer.drain(..self.position);
+        self.position = 0;
+        let length_before = self.buffer.len();
+        if length_before > MAX_VALUE_BYTES {
+            return Err(malformed());
+        }
+        while self.buffer.len() <= 2 * length_before {
+            let chunk = self.reader.fill_buf().await;
+            let chunk = chunk.map_err(kube::Error::ReadEvents)?;
+            if chunk.is_empty() {
+                break;
+            }
+            let length = chunk.len();
+            self.buffer.extend_from_slice(chunk);
+            self.reader.consume_unpin(length);
+        }
+        Ok(self.buffer.len() > length_before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt as _;
+    use futures::executor::block_on;
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Scans an object that arrives in chunks of this size.
+    fn scan(json: &[u8], chunk_size: usize) -> kube::Result<Value> {
+        let chunks = json.chunks(chunk_size).map(io::Result::Ok);
+        block_on(async {
+            let mut scanner =
+                Scanner::open(futures::stream::iter(chunks).into_async_read()).await?;
+            let mut object = json!({});
+            while let Some(key) = scanner.key().await? {
+                object[key] = parse(scanner.value().await?)?;
+            }
+            Ok(object)
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_response_may_be_split_anywhere_but_not_cut_short(
+            text in r#"[\]\[{}",:\\é\n]{0,12}"#,
+            number: i64,
+            chunk_size in 1_usize..40,
+            end: prop::sample::Index,
+        ) {
+            let object = json!({"a": number, "b": [{"c": text, "d": -0.5}], &text: null});
+            for json in [format!("{object}"), format!("{object:#}")] {
+                prop_assert_eq!(&scan(json.as_bytes(), chunk_size).unwrap(), &object);
+                let truncated = &json.as_bytes()[..end.index(json.len())];
+                prop_assert!(scan(truncated, chunk_size).is_err());
+            }
+        }
+    }
+}
