@@ -29,7 +29,7 @@ const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 pub const IF_GONE: &str = "if its machine is gone, delete the Node and its etcd member";
 
 /// Reports whether the operation may disturb this node only alone.
-pub fn is_guarded(spec: &NodeOpSpec, node: &Node) -> bool {
+pub fn is_serialized(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.disrupts() && !spec.allow_control_plane_parallel && is_control_plane(node)
 }
 
@@ -83,7 +83,9 @@ pub async fn work_of_other(context: &Context, node_op: &NodeOp) -> Result<Option
     let Some(other) = other else {
         return Ok(None);
     };
-    Ok(is_at_work(context, &other).await?.then(|| other.display()))
+    Ok(is_in_progress(context, &other)
+        .await?
+        .then(|| other.display()))
 }
 
 /// Takes the turn for `node_op`, whose status already says that it works on a control-plane node.
@@ -98,7 +100,7 @@ pub async fn take_turn(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let lease = read_lease(context).await?;
     if let Some(other) = owner_of(lease.as_ref())
         && other != me
-        && is_at_work(context, &other).await?
+        && is_in_progress(context, &other).await?
     {
         return Ok(false);
     }
@@ -144,7 +146,7 @@ fn owner_of(lease: Option<&Lease>) -> Option<Owner> {
 
 /// Reports whether this operation works on a control-plane node. One that cannot be read counts as at
 /// work until somebody deletes it.
-async fn is_at_work(context: &Context, other: &Owner) -> Result<bool> {
+async fn is_in_progress(context: &Context, other: &Owner) -> Result<bool> {
     let found = stored::read::<NodeOp>(&context.requests, &other.namespace, &other.name).await?;
     let node_op = match found {
         None => return Ok(false),

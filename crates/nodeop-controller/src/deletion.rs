@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::cluster::{Progress, annotation, controller, is_cordoned, label, progress};
 use crate::context::{Context, WatchedNodeOp};
 use crate::drain;
-use crate::nodes::{self, Owner, marked_by};
+use crate::nodes::{self, Owner, claimed_by};
 use crate::objects::label_value;
 
 /// Grace period of a reboot Pod. If it has asked the host to reboot, it forces the reboot after five
@@ -271,7 +271,7 @@ fn left_over(context: &Context) -> BTreeSet<(String, Owner)> {
     let node_ops = context.caches.node_ops.state();
     let mut found = BTreeSet::new();
     for node in context.caches.nodes.state() {
-        let is_at_work = |owner: &Owner| {
+        let is_in_progress = |owner: &Owner| {
             let mut known = node_ops.iter();
             let known = known.find(|known| known.uid().as_ref() == Some(&owner.uid));
             known.is_some_and(|known| has_finalizer(&**known))
@@ -280,9 +280,9 @@ fn left_over(context: &Context) -> BTreeSet<(String, Owner)> {
             let mut known = node_ops.iter();
             known.any(|known| Owner::of(&**known).is_namesake(owner))
         };
-        let left = match marked_by(&node) {
+        let left = match claimed_by(&node) {
             // The NodeOp with the mark takes care of the cordon too.
-            Some(owner) => Some(owner).filter(|owner| !is_at_work(owner)),
+            Some(owner) => Some(owner).filter(|owner| !is_in_progress(owner)),
             None => annotation(&*node, ANNOTATION_CORDONED_BY)
                 .and_then(Owner::parse)
                 .filter(|owner| !(is_cordoned(&node) && has_namesake(owner))),

@@ -25,7 +25,7 @@ use operator_runtime::webhook;
 
 use crate::cluster::{controller, is_open, name, phase};
 use crate::context::Context;
-use crate::nodes::{cordoned_by, marked_by};
+use crate::nodes::{claimed_by, cordoned_by};
 use crate::status::first_few;
 
 /// Maximum number of evictions of one node that are in flight.
@@ -192,7 +192,7 @@ fn fits_elsewhere(pod: &Pod, rules: &Rules<'_>) -> bool {
     let affinities: Vec<NodeSelector> = affinities.cloned().collect();
     let mut others = rules.nodes.iter().filter(|(name, _)| **name != rules.node);
     others.any(|(_, node)| {
-        let is_drained = marked_by(node).is_some() && cordoned_by(node).is_some();
+        let is_drained = claimed_by(node).is_some() && cordoned_by(node).is_some();
         (is_open(node) || is_drained) && placement::admits(node, pod, &affinities)
     })
 }

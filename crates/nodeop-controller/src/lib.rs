@@ -10,16 +10,16 @@ pub mod deletion;
 pub mod drain;
 pub mod health;
 pub mod metrics;
+pub mod node_steps;
 pub mod nodes;
 pub mod objects;
-pub mod pick;
 pub mod preview;
 pub mod reconcile;
+pub mod selection;
 pub mod status;
-pub mod steps;
+pub mod timeouts;
 pub mod validate;
 pub mod windows;
-pub mod work;
 
 #[cfg(test)]
 mod isolation_tests;

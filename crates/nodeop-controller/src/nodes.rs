@@ -85,7 +85,7 @@ impl fmt::Display for Owner {
 }
 
 /// Returns the NodeOp that works on the node and may disturb it.
-pub fn marked_by(node: &Node) -> Option<Owner> {
+pub fn claimed_by(node: &Node) -> Option<Owner> {
     Owner::parse(annotation(node, ANNOTATION_CLAIMED_BY)?)
 }
 
@@ -116,7 +116,7 @@ pub fn work_of_others(context: &Context, me: &Owner, jobs: bool) -> BTreeMap<Str
         }
     }
     for node in context.caches.nodes.state() {
-        if let Some(other) = marked_by(&node).filter(|other| other != me) {
+        if let Some(other) = claimed_by(&node).filter(|other| other != me) {
             work.insert(node.name_any(), other.display());
         }
     }
@@ -125,7 +125,7 @@ pub fn work_of_others(context: &Context, me: &Owner, jobs: bool) -> BTreeMap<Str
 
 /// Returns the patch by which `me` marks the node, and cordons it if `cordon` is true. Takes over the
 /// cordon that an ended operation has left, but not the cordon of a person.
-fn mark_patch(node: &Node, me: &Owner, cordon: bool) -> Value {
+fn claim_patch(node: &Node, me: &Owner, cordon: bool) -> Value {
     let mut patch = versioned(node);
     patch["metadata"]["labels"] = json!({LABEL_OPERATION: label_value(&me.name)});
     let annotations = &mut patch["metadata"]["annotations"];
@@ -146,7 +146,7 @@ fn mark_patch(node: &Node, me: &Owner, cordon: bool) -> Value {
 /// cordon if `uncordon` is true. None if there is nothing to remove.
 fn release_patch(node: &Node, me: &Owner, unmark: bool, uncordon: bool) -> Option<Value> {
     let mut patch = versioned(node);
-    if unmark && marked_by(node).as_ref() == Some(me) {
+    if unmark && claimed_by(node).as_ref() == Some(me) {
         patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
         patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
     }
@@ -177,8 +177,8 @@ pub async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
 
 /// Marks a node for `me`, and cordons it if `cordon` is true. Returns false if the node has changed
 /// since it was read: look at it again.
-pub async fn mark(context: &Context, node: &Node, me: &Owner, cordon: bool) -> Result<bool> {
-    let patch = mark_patch(node, me, cordon);
+pub async fn claim(context: &Context, node: &Node, me: &Owner, cordon: bool) -> Result<bool> {
+    let patch = claim_patch(node, me, cordon);
     let written = write(context, node, me, &patch).await;
     Ok(unless_changed(written)?.is_some())
 }
@@ -230,11 +230,11 @@ mod tests {
     const ME: &str = "shop/rollout@uid-2";
     const OTHER: &str = "shop/rollout@uid-1";
 
-    fn node(cordoned_by: Option<&str>, marked_by: Option<&str>, is_cordoned: bool) -> Node {
+    fn node(cordoned_by: Option<&str>, claimed_by: Option<&str>, is_cordoned: bool) -> Node {
         let mut node = json!({"metadata": {"name": "a", "uid": "u", "resourceVersion": "7"},
             "spec": {"unschedulable": is_cordoned}});
         let annotations =
-            json!({ANNOTATION_CORDONED_BY: cordoned_by, ANNOTATION_CLAIMED_BY: marked_by});
+            json!({ANNOTATION_CORDONED_BY: cordoned_by, ANNOTATION_CLAIMED_BY: claimed_by});
         merge(
             &mut node,
             &json!({"metadata": {"annotations": annotations}}),
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn one_patch_marks_and_cordons_a_node_that_has_not_changed() {
-        let patch = mark_patch(&node(None, None, false), &owner(ME), true);
+        let patch = claim_patch(&node(None, None, false), &owner(ME), true);
         let annotations = json!({ANNOTATION_CLAIMED_BY: ME, ANNOTATION_CORDONED_BY: ME});
         let metadata = json!({"uid": "u", "resourceVersion": "7", "labels": {LABEL_OPERATION: "rollout"},
             "annotations": annotations});
@@ -267,7 +267,7 @@ mod tests {
             (node(Some(OTHER), None, false), false, Value::Null, false),
             (node(Some(OTHER), None, false), true, json!(ME), true),
         ] {
-            let patch = mark_patch(&before, &owner(ME), cordon);
+            let patch = claim_patch(&before, &owner(ME), cordon);
             let found = &patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY];
             assert_eq!(*found, cordoned_by, "{before:?}");
             assert_eq!(patch["spec"].is_object(), sets_cordon, "{before:?}");

@@ -11,17 +11,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_runtime::api::Result;
 
 use crate::cluster::{is_control_plane, is_protected, readiness, unsuitable};
-use crate::control_plane::{IF_GONE, is_guarded, missing};
+use crate::control_plane::{IF_GONE, is_serialized, missing};
 use crate::drain;
-use crate::pick::{View, selected};
+use crate::node_steps::ReconcileContext;
+use crate::selection::{View, selected};
 use crate::status::signed;
-use crate::work::Look;
 
 /// Maximum number of obstacles in a preview, and of nodes that it names in each group.
 const MAX_SHOWN: usize = 20;
 
 /// Returns the preview of an operation that has not begun.
-pub async fn preview(look: &Look<'_>, view: &View<'_>) -> Result<Preview> {
+pub async fn preview(look: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
     let mut obstacles = of_operation(look).await;
     let mut blocked = BTreeSet::new();
@@ -61,7 +61,7 @@ pub async fn preview(look: &Look<'_>, view: &View<'_>) -> Result<Preview> {
 }
 
 /// Returns what would keep all nodes from starting, and what a reboot does to the whole cluster.
-async fn of_operation(look: &Look<'_>) -> Vec<PreviewObstacle> {
+async fn of_operation(look: &ReconcileContext<'_>) -> Vec<PreviewObstacle> {
     let spec = &look.node_op.spec;
     let obstacle = |reason: &str, message: String| PreviewObstacle {
         node: None,
@@ -121,7 +121,7 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
         let message = format!("NodeOp {other} works on the node");
         return Some((NodeReason::NodeClaimed, message));
     }
-    if is_guarded(spec, node)
+    if is_serialized(spec, node)
         && let Some((other, cause)) = missing(view.nodes, name)
     {
         let message = format!("control-plane node {other} is not Ready: {cause}; {IF_GONE}");
@@ -132,7 +132,10 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
 
 /// Returns the Pods that would keep nodes from being drained, and those that would stay until the
 /// reboot.
-async fn of_drains(look: &Look<'_>, selected: &[(&String, &Node)]) -> Result<Vec<PreviewObstacle>> {
+async fn of_drains(
+    look: &ReconcileContext<'_>,
+    selected: &[(&String, &Node)],
+) -> Result<Vec<PreviewObstacle>> {
     let context = look.context;
     let rules = drain::rules(context, look.node_op, &look.nodes, "", None).await?;
     let Some(mut rules) = rules else {

@@ -25,13 +25,13 @@ use tokio::time::timeout;
 
 use crate::cluster::{JobResult, annotation, job_result};
 use crate::context::{Context, WatchedNodeOp};
-use crate::control_plane::{is_guarded, work_of_other};
+use crate::control_plane::{is_serialized, work_of_other};
 use crate::health::INTERVAL;
+use crate::node_steps::{ReconcileContext, look_at, refused};
 use crate::nodes::{Owner, work_of_others};
 use crate::objects::{dry_run_pod, first_job, first_job_name, job};
-use crate::pick::{Choice, Obstacle, Stop, View, choose};
-use crate::steps::{Limits, Seen, begin, has_ended, has_preflight, is_at_work};
-use crate::work::{Look, look_at, refused};
+use crate::selection::{Blocker, Selection, Stop, View, choose};
+use crate::timeouts::{StepOutcome, Timeouts, begin, has_preflight, is_finished, is_in_progress};
 use crate::{deletion, preview, status, validate, windows};
 
 /// Number of nodes that are looked at at the same time.
@@ -107,7 +107,7 @@ pub async fn reconcile(watched: &WatchedNodeOp, context: &Context) -> Result<Nex
                     refuse(
                         context,
                         &node_op,
-                        Obstacle::new(reasons::RECONCILE_FAILED, why),
+                        Blocker::new(reasons::RECONCILE_FAILED, why),
                     )
                     .await?;
                 }
@@ -182,7 +182,7 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
             refuse(
                 context,
                 node_op,
-                Obstacle::new(reasons::INVALID_SPEC, mistake),
+                Blocker::new(reasons::INVALID_SPEC, mistake),
             )
             .await?;
             return Ok(After::Wait(Next::After(RESYNC)));
@@ -195,13 +195,13 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
     let closed = closed(context, node_op, &mut rollout, now).await?;
     let me = Owner::of(node_op);
     let leads_for = SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default();
-    let look = Look {
+    let look = ReconcileContext {
         context,
         node_op,
         nodes: context.nodes(),
         closed,
         is_replaced,
-        limits: Limits {
+        limits: Timeouts {
             spec,
             pod_start_seconds: context.pod_start_seconds,
             leads_for,
@@ -223,7 +223,7 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
     };
     let mut choice = choose(&view);
     // Nothing is asked if no node would begin anyway.
-    if !(choice.preflight.is_empty() && choice.turn.is_empty()) {
+    if !(choice.preflight.is_empty() && choice.start.is_empty()) {
         ask(&look, &entries, &mut choice, &mut rollout).await?;
     }
     let preview = if spec.paused && before.start_time.is_none() {
@@ -240,7 +240,7 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
         None
     };
 
-    let may_mark = spec.disrupts() && !choice.turn.is_empty();
+    let may_mark = spec.disrupts() && !choice.start.is_empty();
     if may_mark && !deletion::has_finalizer(node_op) {
         deletion::add_finalizer(context, node_op).await?;
         let found = stored::read_again::<NodeOp>(&context.requests, node_op).await?;
@@ -251,7 +251,9 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
     }
     let forgotten: Vec<String> = entries
         .iter()
-        .filter(|(name, entry)| !has_ended(entry) && !is_at_work(entry) && !choice.keeps(name))
+        .filter(|(name, entry)| {
+            !is_finished(entry) && !is_in_progress(entry) && !choice.keeps(name)
+        })
         .map(|(name, _)| name.clone())
         .collect();
     for name in forgotten {
@@ -263,7 +265,7 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
     let mut after = status::next(node_op, entries, &choice, rollout, now);
     after.preview = preview;
     let obstacle = errors.iter().find_map(|(name, error)| {
-        Some(Obstacle::new(
+        Some(Blocker::new(
             reasons::RECONCILE_FAILED,
             format!("{name}: {}", explain(error)?),
         ))
@@ -271,9 +273,9 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
     if let Some(obstacle) = obstacle {
         status::block(&mut after, node_op.metadata.generation, obstacle, now);
     }
-    let due = due(&after, choice.obstacle.as_ref(), now);
-    let has_ended = after.phase.is_some_and(Phase::is_terminal);
-    let goes_on = if has_ended {
+    let due = due(&after, choice.blocker.as_ref(), now);
+    let is_finished = after.phase.is_some_and(Phase::is_terminal);
+    let goes_on = if is_finished {
         Some(true)
     } else {
         goes_on(&before, &after)
@@ -296,7 +298,7 @@ async fn look(context: &Context, node_op: &NodeOp) -> Result<After> {
 }
 
 /// Writes only why the controller cannot work on the operation.
-async fn refuse(context: &Context, node_op: &NodeOp, obstacle: Obstacle) -> Result<()> {
+async fn refuse(context: &Context, node_op: &NodeOp, obstacle: Blocker) -> Result<()> {
     let now = context.requests.now();
     let mut after = node_op.status.clone().unwrap_or_default();
     status::block(&mut after, node_op.metadata.generation, obstacle, now);
@@ -310,21 +312,21 @@ async fn closed(
     node_op: &NodeOp,
     rollout: &mut RolloutStatus,
     now: Timestamp,
-) -> Result<Vec<Obstacle>> {
+) -> Result<Vec<Blocker>> {
     let spec = &node_op.spec;
     let windows = match validate::windows(spec) {
         Ok(windows) => windows,
-        Err(mistake) => return Ok(vec![Obstacle::new(reasons::INVALID_SPEC, mistake)]),
+        Err(mistake) => return Ok(vec![Blocker::new(reasons::INVALID_SPEC, mistake)]),
     };
     let mut closed = Vec::new();
     if has_preflight(spec) && context.settings.agent_image.is_empty() {
         let message = "the nodeop-controller cannot check or reboot nodes, because it does not know the image of its \
                        node agent; set --agent-image in its Deployment";
-        closed.push(Obstacle::new(reasons::UNSUPPORTED, message));
+        closed.push(Blocker::new(reasons::UNSUPPORTED, message));
     }
     if spec.paused {
         let message = "spec.paused is true, so no further node starts; set it to false to go on";
-        closed.push(Obstacle::new(reasons::PAUSED, message));
+        closed.push(Blocker::new(reasons::PAUSED, message));
     }
     let is_spread = windows.iter().any(windows::Window::is_spread);
     let cluster = if is_spread {
@@ -342,16 +344,16 @@ async fn closed(
         let start = next.strftime("%A, %Y-%m-%d at %H:%M %Q");
         format!("no maintenance window is open; the next one opens on {start}")
     };
-    closed.push(Obstacle::new(reasons::WINDOW_CLOSED, message));
+    closed.push(Blocker::new(reasons::WINDOW_CLOSED, message));
     Ok(closed)
 }
 
 /// Looks at all nodes without a result. An error on one node does not stop the others: its entry stays.
 async fn look_at_all(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     before: &BTreeMap<String, NodeStatus>,
 ) -> (BTreeMap<String, NodeStatus>, Vec<(String, ApiError)>) {
-    let open = before.iter().filter(|(_, entry)| !has_ended(entry));
+    let open = before.iter().filter(|(_, entry)| !is_finished(entry));
     let looks: Vec<_> = open
         .map(|(name, entry)| async move { (name.clone(), look_at(look, name, entry).await) })
         .collect();
@@ -377,36 +379,36 @@ async fn look_at_all(
 
 /// Asks what only matters because nodes would begin now, and lets those wait that may not.
 async fn ask(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     entries: &BTreeMap<String, NodeStatus>,
-    choice: &mut Choice,
+    choice: &mut Selection,
     rollout: &mut RolloutStatus,
 ) -> Result<()> {
     let (context, node_op, spec) = (look.context, look.node_op, &look.node_op.spec);
     if status::size(entries) > status::FULL_BYTES {
         let message =
             "the status of one NodeOp cannot hold more nodes; split the operation by nodeSelector";
-        choice.let_all_wait(Obstacle::new(reasons::TOO_MANY_NODES, message));
+        choice.let_all_wait(Blocker::new(reasons::TOO_MANY_NODES, message));
         return Ok(());
     }
     let status = node_op.status.as_ref();
     let is_first = status.is_none_or(|status| status.start_time.is_none());
-    let first = choice.turn.first().or(choice.preflight.first());
+    let first = choice.start.first().or(choice.preflight.first());
     if let Some(node) = first.filter(|_| is_first)
         && let Some(why) = dry_run(look, node).await?
     {
-        choice.let_all_wait(Obstacle::new(reasons::POD_REFUSED, why));
+        choice.let_all_wait(Blocker::new(reasons::POD_REFUSED, why));
         return Ok(());
     }
     // The preflight waits for them too: another upgrade may have to be Completed first.
     let checks = &spec.rollout.health_checks;
     if let Err(problem) = context.health.result(&context.requests, checks).await {
-        choice.let_all_wait(Obstacle::new(reasons::HEALTH_CHECK, problem));
+        choice.let_all_wait(Blocker::new(reasons::HEALTH_CHECK, problem));
     }
-    if choice.turn.is_empty() {
+    if choice.start.is_empty() {
         return Ok(());
     }
-    let has_begun = |entry: &NodeStatus| is_at_work(entry) || entry.job_name.is_some();
+    let has_begun = |entry: &NodeStatus| is_in_progress(entry) || entry.job_name.is_some();
     if let Some(before) = &spec.rollout.before_first_node
         && rollout.before_first_node != Some(FirstJobState::Succeeded)
         && !entries.values().any(has_begun)
@@ -417,7 +419,7 @@ async fn ask(
         }
         if rollout.before_first_node == Some(FirstJobState::Failed) {
             let why = choice
-                .obstacle
+                .blocker
                 .as_ref()
                 .map(|obstacle| obstacle.message.clone());
             choice.preflight.clear();
@@ -427,15 +429,15 @@ async fn ask(
     let is_server = |name: &String| {
         look.nodes
             .get(name)
-            .is_some_and(|node| is_guarded(spec, node))
+            .is_some_and(|node| is_serialized(spec, node))
     };
-    if choice.turn.iter().any(is_server)
+    if choice.start.iter().any(is_server)
         && let Some(other) = work_of_other(context, node_op).await?
     {
         let message = format!("waiting for NodeOp {other}, which works on a control-plane node");
         choice.let_wait(
             is_server,
-            Obstacle::new(reasons::CONTROL_PLANE_BUSY, message),
+            Blocker::new(reasons::CONTROL_PLANE_BUSY, message),
         );
     }
     Ok(())
@@ -443,7 +445,7 @@ async fn ask(
 
 /// Returns why the API server would refuse the Pod of the command, if it would. This is asked before
 /// anything is done: the Job controller does not say it to anybody.
-async fn dry_run(look: &Look<'_>, node: &str) -> Result<Option<String>> {
+async fn dry_run(look: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
     let (node_op, requests) = (look.node_op, &look.context.requests);
     // The role is only the value of a variable, so it does not affect admission.
     let role = api_types::agent::NodeRole::Worker;
@@ -464,10 +466,10 @@ async fn dry_run(look: &Look<'_>, node: &str) -> Result<Option<String>> {
 /// Creates the Job that comes before the first node, and records its state. Returns why nodes have to
 /// wait. Its name follows from the operation, so there is never a second one.
 async fn follow_first_job(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     cron_job: &str,
     rollout: &mut RolloutStatus,
-) -> Result<Result<(), Obstacle>> {
+) -> Result<Result<(), Blocker>> {
     let (node_op, requests) = (look.node_op, &look.context.requests);
     let namespace = node_op.namespace().unwrap_or_default();
     let name = first_job_name(node_op);
@@ -479,7 +481,7 @@ async fn follow_first_job(
         None => requests.read(&action, untrusted::get(&api, &name)).await?,
     };
     let job = format!("Job {name} of CronJob {cron_job}");
-    let waits = Obstacle::new(
+    let waits = Blocker::new(
         reasons::BEFORE_FIRST_NODE,
         format!("the first node starts when {job} has succeeded"),
     );
@@ -500,7 +502,7 @@ async fn follow_first_job(
         }
         None => match create_first_job(look, cron_job).await? {
             Ok(()) => (FirstJobState::Running, None),
-            Err(why) => return Ok(Err(Obstacle::new(reasons::BEFORE_FIRST_NODE_FAILED, why))),
+            Err(why) => return Ok(Err(Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, why))),
         },
     };
     rollout.before_first_node = Some(state);
@@ -508,12 +510,15 @@ async fn follow_first_job(
         None => waits,
         Some(why) => {
             let message = format!("{job}, which comes before the first node, {why}");
-            Obstacle::new(reasons::BEFORE_FIRST_NODE_FAILED, message)
+            Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, message)
         }
     }))
 }
 
-async fn create_first_job(look: &Look<'_>, cron_job: &str) -> Result<Result<(), String>> {
+async fn create_first_job(
+    look: &ReconcileContext<'_>,
+    cron_job: &str,
+) -> Result<Result<(), String>> {
     let (node_op, requests) = (look.node_op, &look.context.requests);
     let namespace = node_op.namespace().unwrap_or_default();
     let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), &namespace);
@@ -539,7 +544,11 @@ async fn create_first_job(look: &Look<'_>, cron_job: &str) -> Result<Result<(), 
 }
 
 /// Writes the choice into the entries.
-fn begin_chosen(look: &Look<'_>, entries: &mut BTreeMap<String, NodeStatus>, choice: &Choice) {
+fn begin_chosen(
+    look: &ReconcileContext<'_>,
+    entries: &mut BTreeMap<String, NodeStatus>,
+    choice: &Selection,
+) {
     let uid = |name: &String| {
         look.nodes
             .get(name)
@@ -556,10 +565,11 @@ fn begin_chosen(look: &Look<'_>, entries: &mut BTreeMap<String, NodeStatus>, cho
     } else {
         NodeStep::Starting
     };
-    for name in &choice.turn {
+    for name in &choice.start {
         let entry = entries.entry(name.clone());
         let entry = entry.or_insert_with(|| begin(NodeStep::Waiting, uid(name), look.now));
-        look.limits.record(entry, Seen::Next(first), look.now);
+        look.limits
+            .record(entry, StepOutcome::Next(first), look.now);
     }
     for (name, seen) in &choice.results {
         let entry = entries.entry(name.clone()).or_default();
@@ -617,7 +627,7 @@ fn newly_completed<'a>(
     let completed = entries.filter(|(_, entry)| entry.phase == NodePhase::Completed);
     completed.map(|(name, _)| name).filter(|name| {
         let then = before.node_statuses.get(*name);
-        then.is_some_and(|then| !has_ended(then))
+        then.is_some_and(|then| !is_finished(then))
     })
 }
 
@@ -631,7 +641,7 @@ fn goes_on(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<bool> {
         if entry.step == step_before && then.is_some() {
             continue;
         }
-        if entry.step == Some(NodeStep::Waiting) && then.is_some_and(is_at_work) {
+        if entry.step == Some(NodeStep::Waiting) && then.is_some_and(is_in_progress) {
             return Some(false);
         }
         goes_on = Some(true);
@@ -640,7 +650,7 @@ fn goes_on(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<bool> {
 }
 
 /// Returns the time of the next look, if no event comes first.
-fn due(status: &NodeOpStatus, obstacle: Option<&Obstacle>, now: Timestamp) -> Duration {
+fn due(status: &NodeOpStatus, obstacle: Option<&Blocker>, now: Timestamp) -> Duration {
     let opening = status
         .rollout
         .as_ref()
@@ -653,7 +663,7 @@ fn due(status: &NodeOpStatus, obstacle: Option<&Obstacle>, now: Timestamp) -> Du
     let open = status
         .node_statuses
         .values()
-        .filter(|entry| !has_ended(entry));
+        .filter(|entry| !is_finished(entry));
     let of_nodes = open.map(|entry| match (entry.step, entry.reason) {
         (Some(NodeStep::Draining | NodeStep::Soaking), _)
         | (_, Some(NodeReason::VolumesAttached)) => WHILE_DRAINING,

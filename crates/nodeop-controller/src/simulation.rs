@@ -20,13 +20,13 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cluster::is_control_plane;
 use crate::context::Context;
 use crate::deletion::{has_finalizer, sweep_forever};
-use crate::nodes::{Owner, marked_by};
+use crate::nodes::{Owner, claimed_by};
 use crate::reconcile::reconcile;
 use crate::status::is_terminal;
-use crate::steps::is_at_work;
 use crate::testing::{
     Watches, answer, context, list, node, node_path, parse, requests, time_since,
 };
+use crate::timeouts::is_in_progress;
 
 /// Number of schedules if `SIMULATION_TIMES` does not multiply it.
 const SCHEDULES: u64 = 100;
@@ -202,13 +202,13 @@ impl Cluster {
         let nodes = list(&self.objects, "nodes", "");
         let mut disturbed: Vec<String> = Vec::new();
         for node in nodes.into_iter().map(parse) {
-            let Some(by) = marked_by(&node).filter(|_| is_control_plane(&node)) else {
+            let Some(by) = claimed_by(&node).filter(|_| is_control_plane(&node)) else {
                 continue;
             };
             let owner = node_ops.iter().find(|node_op| Owner::of(*node_op) == by);
             let status = owner.and_then(|owner| owner.status.as_ref());
             let entry = status.and_then(|status| status.node_statuses.get(&node.name_any()));
-            if entry.is_some_and(is_at_work) {
+            if entry.is_some_and(is_in_progress) {
                 disturbed.push(node.name_any());
             }
         }

@@ -18,8 +18,8 @@ use operator_runtime::report::Report;
 
 use crate::cluster::label;
 use crate::objects::is_upgrade;
-use crate::pick::{Choice, Obstacle, Stop};
-use crate::steps::is_at_work;
+use crate::selection::{Blocker, Selection, Stop};
+use crate::timeouts::is_in_progress;
 
 /// Size of the entries, in bytes, above which those of finished nodes keep only their result. The API
 /// server refuses objects of about 1.5 MiB.
@@ -78,7 +78,7 @@ struct Verdict {
 pub fn next(
     node_op: &NodeOp,
     mut entries: BTreeMap<String, NodeStatus>,
-    choice: &Choice,
+    choice: &Selection,
     rollout: RolloutStatus,
     now: Timestamp,
 ) -> NodeOpStatus {
@@ -122,7 +122,7 @@ pub fn next(
 pub fn block(
     status: &mut NodeOpStatus,
     generation: Option<i64>,
-    obstacle: Obstacle,
+    obstacle: Blocker,
     now: Timestamp,
 ) {
     let verdict = Verdict {
@@ -173,14 +173,14 @@ fn timeless(entry: &NodeStatus) -> NodeStatus {
     }
 }
 
-fn count(entries: &BTreeMap<String, NodeStatus>, choice: &Choice) -> NodeCounts {
+fn count(entries: &BTreeMap<String, NodeStatus>, choice: &Selection) -> NodeCounts {
     let number = |predicate: &dyn Fn(&NodeStatus) -> bool| {
         signed(entries.values().filter(|entry| predicate(entry)).count())
     };
-    let running = number(&is_at_work);
+    let running = number(&is_in_progress);
     let completed = number(&|entry| entry.phase == NodePhase::Completed);
     let failed = number(&|entry| entry.phase == NodePhase::Failed);
-    let pending = signed(choice.left.len() + choice.protected.len());
+    let pending = signed(choice.pending.len() + choice.protected.len());
     let total = running + completed + failed + pending;
     NodeCounts {
         total,
@@ -201,11 +201,11 @@ pub fn signed(count: usize) -> i64 {
 fn verdict(
     node_op: &NodeOp,
     entries: &BTreeMap<String, NodeStatus>,
-    choice: &Choice,
+    choice: &Selection,
     counts: &NodeCounts,
 ) -> Verdict {
     let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
-    let none_is_left = choice.left.is_empty() || choice.stop.is_some();
+    let none_is_left = choice.pending.is_empty() || choice.stop.is_some();
     // An operation on no node waits for one, and so does one whose nodes are all protected. But one that
     // has begun or names its nodes is done when none of them is left.
     let spec = &node_op.spec;
@@ -228,7 +228,7 @@ fn verdict(
         reason,
         message,
     };
-    if let Some(obstacle) = &choice.obstacle
+    if let Some(obstacle) = &choice.blocker
         && entries.values().all(waits_for_its_turn)
     {
         return waiting(obstacle.reason, obstacle.message.clone());
@@ -237,7 +237,7 @@ fn verdict(
         let message = "no node matches spec.nodeSelector; label the nodes or correct the selector";
         return waiting(reasons::NO_MATCHING_NODES, message.to_owned());
     }
-    if entries.is_empty() && choice.left.is_empty() {
+    if entries.is_empty() && choice.pending.is_empty() {
         let message = format!(
             "every selected node has the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}; remove it to include a node",
             first_few(&choice.protected, ", ", String::clone)
@@ -276,7 +276,7 @@ fn skips(counts: &NodeCounts) -> String {
 fn ended(
     node_op: &NodeOp,
     entries: &BTreeMap<String, NodeStatus>,
-    choice: &Choice,
+    choice: &Selection,
     counts: &NodeCounts,
 ) -> Verdict {
     let (total, failed) = (counts.total, counts.failed);
@@ -288,7 +288,7 @@ fn ended(
         ),
     };
     let is_replaced = choice.stop == Some(Stop::Replaced);
-    if failed == 0 && choice.left.is_empty() && !(is_replaced && entries.is_empty()) {
+    if failed == 0 && choice.pending.is_empty() && !(is_replaced && entries.is_empty()) {
         let nodes = match total {
             _ if !protected.is_empty() => of_nodes(counts.completed, total),
             0 => "0 nodes".to_owned(),
@@ -332,7 +332,7 @@ fn ended(
         });
         format!("{} failed: {names}", of_nodes(failed, total))
     };
-    let nodes = match choice.left.len() {
+    let nodes = match choice.pending.len() {
         0 => String::new(),
         1 => "; 1 node was not started".to_owned(),
         left => format!("; {left} nodes were not started"),
@@ -342,7 +342,7 @@ fn ended(
             reasons::REPLACED,
             ", because a new NodeOp takes the place of this one".to_owned(),
         ),
-        _ if choice.left.is_empty() => (reasons::NODE_FAILED, String::new()),
+        _ if choice.pending.is_empty() => (reasons::NODE_FAILED, String::new()),
         Some(Stop::BeforeFirstNode(why)) => (
             reasons::BEFORE_FIRST_NODE_FAILED,
             format!(", because {why}"),
@@ -391,10 +391,10 @@ fn of_nodes(count: i64, total: i64) -> String {
 
 /// If all nodes at work wait for something, returns the first of them with its message.
 fn blocker(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
-    let has_begun = entries.values().any(is_at_work);
+    let has_begun = entries.values().any(is_in_progress);
     let at_work = entries
         .iter()
-        .filter(|(_, entry)| is_at_work(entry) || (!has_begun && !entry.phase.is_terminal()));
+        .filter(|(_, entry)| is_in_progress(entry) || (!has_begun && !entry.phase.is_terminal()));
     let at_work: Vec<_> = at_work.collect();
     let waits =
         |entry: &NodeStatus| entry.message.is_some() && entry.reason != Some(NodeReason::Draining);

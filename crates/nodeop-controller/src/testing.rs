@@ -187,7 +187,7 @@ pub(crate) struct World {
     context: Arc<Context>,
     watches: Watches,
     /// If true, the caches keep showing what they show.
-    pub(crate) are_watches_late: bool,
+    pub(crate) are_caches_stale: bool,
 }
 
 impl World {
@@ -221,7 +221,7 @@ impl World {
             refusals,
             context: Arc::new(context(requests, caches)),
             watches,
-            are_watches_late: false,
+            are_caches_stale: false,
         };
         let mut created = serde_json::to_value(node_op(spec)).unwrap();
         created["metadata"]["creationTimestamp"] = json!(at(0));
@@ -278,7 +278,7 @@ impl World {
 
     /// Lets the API server answer requests with this code if their method and path contain this text.
     /// With 0, they get no answer.
-    pub(crate) fn refuse(&self, request: &str, code: u16) {
+    pub(crate) fn reject(&self, request: &str, code: u16) {
         let mut refusals = self.refusals.lock().unwrap();
         refusals.push((request.to_owned(), code));
     }
@@ -289,13 +289,13 @@ impl World {
     }
 
     /// Reconciles the `NodeOp` one second later.
-    pub(crate) async fn look(&mut self) -> Result<Next> {
+    pub(crate) async fn reconcile(&mut self) -> Result<Next> {
         let watched = self.get(NODE_OP);
-        self.look_late(&watched).await
+        self.reconcile_with_stale(&watched).await
     }
 
     /// Does the same while the watch of the `NodeOp` still shows an earlier object.
-    pub(crate) async fn look_late(&mut self, watched: &Value) -> Result<Next> {
+    pub(crate) async fn reconcile_with_stale(&mut self, watched: &Value) -> Result<Next> {
         sleep(Duration::from_secs(1)).await;
         self.fill_caches();
         reconcile(&parse::<WatchedNodeOp>(watched), &self.context).await
@@ -303,7 +303,7 @@ impl World {
 
     /// Lets the caches show the present objects.
     pub(crate) fn fill_caches(&mut self) {
-        if self.are_watches_late {
+        if self.are_caches_stale {
             return;
         }
         for kind in Watches::KINDS {
@@ -327,9 +327,9 @@ impl World {
     }
 
     /// Lets this time pass, and reconciles.
-    pub(crate) async fn look_after(&mut self, seconds: u64) {
+    pub(crate) async fn reconcile_after(&mut self, seconds: u64) {
         sleep(Duration::from_secs(seconds)).await;
-        self.look().await.unwrap();
+        self.reconcile().await.unwrap();
     }
 
     /// Returns the status of the `NodeOp`.
@@ -373,7 +373,7 @@ impl World {
     /// Reconciles until the node is in this step. Everything that the operation waits for succeeds.
     pub(crate) async fn reach(&mut self, node: &str, step: NodeStep) {
         for _ in 0..20 {
-            self.look().await.unwrap();
+            self.reconcile().await.unwrap();
             match self.entry(node).step {
                 Some(reached) if reached == step => return,
                 Some(NodeStep::Running) => self.end_jobs("Complete"),
@@ -405,7 +405,7 @@ impl World {
     }
 
     /// Returns the annotation that marks a node for an operation, and whether the node is cordoned.
-    pub(crate) fn marks(&self, node: &str) -> (bool, bool) {
+    pub(crate) fn claim_and_cordon(&self, node: &str) -> (bool, bool) {
         let node = self.get(&node_path(node));
         let mark = &node["metadata"]["annotations"][api_types::names::ANNOTATION_CLAIMED_BY];
         (mark.is_string(), node["spec"]["unschedulable"] == true)

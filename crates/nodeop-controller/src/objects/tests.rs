@@ -71,7 +71,7 @@ async fn without_control_plane_nodes_a_preflight_gets_the_version_of_the_api_ser
     };
     world.put("/version", json!(version));
     world.reach("a", NodeStep::Preflight).await;
-    world.look_after(1).await;
+    world.reconcile_after(1).await;
     let pod = world.get(&world.paths("-preflight")[0]);
     let environment = pod["spec"]["containers"][0]["env"].as_array().unwrap();
     let expected = json!({"name": "API_SERVER_VERSIONS", "value": "1.36"});

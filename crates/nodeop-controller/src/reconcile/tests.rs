@@ -77,11 +77,11 @@ fn add_pod_of_job(world: &World, status: &Value) {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_was_named_but_not_created_before_a_crash_does_not_count_as_gone() {
     let mut world = World::new(&plain(), &["a"]);
-    world.refuse("POST /apis/batch", 500);
-    drop(world.look().await);
+    world.reject("POST /apis/batch", 500);
+    drop(world.reconcile().await);
     assert_eq!(world.entry("a").step, Some(NodeStep::Starting));
     world.allow_all();
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
     assert_eq!(world.paths("/jobs/").len(), 1);
 }
@@ -89,10 +89,10 @@ async fn a_job_that_was_named_but_not_created_before_a_crash_does_not_count_as_g
 #[tokio::test(start_paused = true)]
 async fn no_job_is_created_ten_minutes_after_it_was_named() {
     let mut world = World::new(&plain(), &["a"]);
-    world.refuse("POST /apis/batch", 500);
-    drop(world.look().await);
+    world.reject("POST /apis/batch", 500);
+    drop(world.reconcile().await);
     world.allow_all();
-    world.look_after(600).await;
+    world.reconcile_after(600).await;
     assert_failed(&world, "a", NodeReason::JobDeleted, "");
     assert_eq!(world.paths("/jobs/"), [""; 0]);
 }
@@ -103,13 +103,13 @@ async fn a_success_outlives_its_job_while_a_pause_delays_the_reboot() {
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
     world.end_jobs("Complete");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     world.remove(&world.paths("/jobs/")[0]);
-    world.look_after(100_000).await;
+    world.reconcile_after(100_000).await;
     assert_eq!(world.entry("a").reason, Some(NodeReason::Paused));
     assert_eq!(world.paths("-reboot"), [""; 0]);
     world.patch(NODE_OP, json!({"spec": {"paused": false}}));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Rebooting));
     assert_eq!(world.paths("-reboot").len(), 1);
 }
@@ -119,9 +119,9 @@ async fn without_a_boot_id_no_node_reboots() {
     let mut world = World::new(&reboot(), &["a"]);
     world.boot("a", "");
     world.reach("a", NodeStep::AwaitingReboot).await;
-    world.look_after(60).await;
+    world.reconcile_after(60).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::AwaitingReboot));
-    world.look_after(3600).await;
+    world.reconcile_after(3600).await;
     assert_failed(&world, "a", NodeReason::NodeNotReady, "boot ID");
     assert_eq!(world.paths("-reboot"), [""; 0]);
 }
@@ -129,11 +129,11 @@ async fn without_a_boot_id_no_node_reboots() {
 #[tokio::test(start_paused = true)]
 async fn a_command_that_pod_security_refuses_is_reported_before_anything_is_done() {
     let mut world = World::new(&drain(), &["a"]);
-    world.refuse("POST /api/v1/namespaces/shop/pods", 403);
-    world.look().await.unwrap();
+    world.reject("POST /api/v1/namespaces/shop/pods", 403);
+    world.reconcile().await.unwrap();
     assert_progressing(&world, reasons::POD_REFUSED, "refuses the Pod");
     assert!(world.status().node_statuses.is_empty());
-    assert_eq!(world.marks("a"), (false, false));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,14 +147,14 @@ async fn a_plain_command_whose_image_cannot_be_pulled_fails() {
         &world,
         &json!({"phase": "Pending", "containerStatuses": containers}),
     );
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     let job = world.paths("/jobs/").remove(0);
     assert!(world.get(&job)["spec"]["activeDeadlineSeconds"].is_null());
-    world.look_after(600).await;
+    world.reconcile_after(600).await;
     assert_eq!(world.get(&job)["spec"]["activeDeadlineSeconds"], 1);
     world.remove("/api/v1/namespaces/shop/pods/of-job");
     world.end_jobs("Failed");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_failed(
         &world,
         "a",
@@ -190,14 +190,14 @@ async fn a_budget_of_a_custom_resource_may_be_lifted_after_the_cordon() {
     let mut world = World::new(&drain(), &["a", "b"]);
     let owner = json!([{"apiVersion": "longhorn.io/v1beta2", "kind": "InstanceManager", "name": "i", "uid": "i"}]);
     add_workload(&world, "a", &owner);
-    world.refuse("/eviction", 429);
+    world.reject("/eviction", 429);
     world.reach("a", NodeStep::Draining).await;
-    world.look_after(3000).await;
+    world.reconcile_after(3000).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
     world.allow_all();
-    world.look().await.unwrap();
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
 }
 
@@ -209,10 +209,10 @@ async fn a_node_that_fails_is_schedulable_again_only_if_no_other_one_is() {
     ] {
         let mut world = World::new(&cordon(), nodes);
         world.reach("a", NodeStep::Running).await;
-        assert_eq!(world.marks("a"), (true, true));
+        assert_eq!(world.claim_and_cordon("a"), (true, true));
         world.end_jobs("Failed");
-        world.look().await.unwrap();
-        assert_eq!(world.marks("a"), (false, stays_cordoned));
+        world.reconcile().await.unwrap();
+        assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
         assert_failed(&world, "a", NodeReason::CommandFailed, words);
     }
 }
@@ -225,7 +225,7 @@ async fn a_node_with_another_uid_was_replaced_and_has_not_rebooted() {
     let mut node = world.get(&node_path("a"));
     node["metadata"]["uid"] = json!("another");
     world.put(&node_path("a"), node);
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_failed(&world, "a", NodeReason::NodeReplaced, "");
 }
 
@@ -236,11 +236,11 @@ async fn a_plain_command_runs_on_a_cordoned_node_but_not_where_an_operation_work
     world.patch(&node_path("b"), cordoned_by("shop/other@uid-9"));
     let mark = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@uid-9"}}});
     world.patch(&node_path("b"), mark);
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
     assert_eq!(world.entry("b").step, None);
     world.end_jobs("Complete");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_progressing(
         &world,
         reasons::NODES_CLAIMED,
@@ -253,9 +253,9 @@ async fn a_dead_node_with_a_running_command_fails_after_the_limit_and_its_job_is
     let mut world = World::new(&plain(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.set_ready("a", false);
-    world.look_after(3500).await;
+    world.reconcile_after(3500).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
-    world.look_after(100).await;
+    world.reconcile_after(100).await;
     assert_failed(
         &world,
         "a",
@@ -272,9 +272,9 @@ async fn an_error_on_one_node_does_not_stop_the_others() {
     world.reach("b", NodeStep::Running).await;
     // The controller asks the API server about `a`, and gets no answer.
     world.remove(&node_path("a"));
-    world.refuse("GET /api/v1/nodes/a", 500);
+    world.reject("GET /api/v1/nodes/a", 500);
     world.end_jobs("Complete");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
     assert_eq!(world.entry("b").phase, NodePhase::Completed);
 }
@@ -287,7 +287,7 @@ async fn the_turn_of_the_control_plane_is_written_for_each_node_and_never_given_
     world.end_jobs("Complete");
     world.reach("server-2", NodeStep::Running).await;
     world.end_jobs("Complete");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.status().phase, Some(Phase::Completed));
     let requests = world.server.requests();
     let writes = requests
@@ -305,11 +305,11 @@ async fn a_full_node_says_so_and_fails_untouched() {
     let full =
         json!({"status": {"phase": "Failed", "reason": "OutOfpods", "message": "110 of 110 pods"}});
     for _ in 0..50 {
-        world.look().await.unwrap();
+        world.reconcile().await.unwrap();
         for pod in world.paths("-preflight") {
             world.patch(&pod, full.clone());
         }
-        world.look_after(15).await;
+        world.reconcile_after(15).await;
     }
     assert_failed(
         &world,
@@ -317,7 +317,7 @@ async fn a_full_node_says_so_and_fails_untouched() {
         NodeReason::PodNotStarting,
         "OutOfpods: 110 of 110 pods",
     );
-    assert_eq!(world.marks("a"), (false, false));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -331,14 +331,14 @@ async fn a_deletion_waits_for_a_node_that_may_be_rebooting_and_then_uncordons_it
         NODE_OP,
         json!({"metadata": {"deletionTimestamp": "2027-01-15T08:00:00Z"}}),
     );
-    world.look().await.unwrap();
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.paths("/jobs/"), [""; 0]);
     assert!(world.get(&reboot)["metadata"]["deletionTimestamp"].is_string());
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
     world.remove(&reboot);
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
     assert!(world.get(NODE_OP).is_null());
 }
 
@@ -348,7 +348,7 @@ async fn nothing_begins_after_a_deletion_that_the_cache_does_not_show_yet() {
     let watched = world.get(NODE_OP);
     let deleted = json!({"finalizers": ["other"], "deletionTimestamp": "2027-01-15T08:00:00Z"});
     world.patch(NODE_OP, json!({"metadata": deleted}));
-    world.look_late(&watched).await.unwrap();
+    world.reconcile_with_stale(&watched).await.unwrap();
     assert_eq!(world.paths("/jobs/"), [""; 0]);
 }
 
@@ -362,11 +362,11 @@ async fn the_sweep_removes_what_deleted_operations_have_left_and_no_other_cordon
     // Its operation has a successor of the same name.
     world.patch(&node_path("c"), cordoned_by("shop/rollout@uid-0"));
     world.sweep_for(50).await;
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
     world.sweep_for(90).await;
-    assert_eq!(world.marks("a"), (false, false));
-    assert_eq!(world.marks("b"), (false, true));
-    assert_eq!(world.marks("c"), (false, true));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    assert_eq!(world.claim_and_cordon("b"), (false, true));
+    assert_eq!(world.claim_and_cordon("c"), (false, true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -374,7 +374,7 @@ async fn a_sweep_that_is_refused_tries_again_after_a_minute() {
     let mut world = World::new(&plain(), &["a"]);
     let mark = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "other/gone@uid-9"}}});
     world.patch(&node_path("a"), mark);
-    world.refuse("namespaces/other/nodeops", 403);
+    world.reject("namespaces/other/nodeops", 403);
     world.sweep_for(190).await;
     assert_eq!(world.server.requests().len(), 2);
 }
@@ -383,9 +383,9 @@ async fn a_sweep_that_is_refused_tries_again_after_a_minute() {
 async fn a_preflight_that_fails_runs_once() {
     let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
     let mut world = World::new(&spec, &["a"]);
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     world.end_pods("-preflight", 3, "no space");
-    world.look_after(20).await;
+    world.reconcile_after(20).await;
     assert_failed(
         &world,
         "a",
@@ -400,24 +400,24 @@ async fn blocked_drain(spec: &Value) -> World {
     let mut world = World::new(spec, &["a", "b"]);
     let owner = json!([{"apiVersion": "x.io/v1", "kind": "X", "name": "x", "uid": "x"}]);
     add_workload(&world, "a", &owner);
-    world.refuse("/eviction", 429);
+    world.reject("/eviction", 429);
     world.reach("a", NodeStep::Draining).await;
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (true, true));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
     world
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_turn_marks_the_node_also_if_the_cache_shows_the_mark_of_the_last_one() {
     let mut world = blocked_drain(&drain()).await;
-    world.are_watches_late = true;
+    world.are_caches_stale = true;
     let closed = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
     world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": closed}}));
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
     world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": []}}));
     world.reach("a", NodeStep::Draining).await;
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -425,8 +425,8 @@ async fn a_node_is_released_if_nobody_can_say_whether_a_window_is_open() {
     let mut world = blocked_drain(&drain()).await;
     let invalid = json!([{"schedule": "at night", "duration": "1h"}]);
     world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": invalid}}));
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
     assert_progressing(&world, reasons::INVALID_SPEC, "maintenanceWindows");
 }
 
@@ -436,8 +436,8 @@ async fn a_missing_agent_image_hides_no_closed_window() {
     world.forget_agent_image();
     let closed = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
     world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": closed}}));
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -447,8 +447,8 @@ async fn a_reboot_pod_that_no_cache_shows_does_not_outlive_the_operation() {
     let mut world = World::new(&spec, &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
     assert_eq!(world.paths("-reboot").len(), 1);
-    world.are_watches_late = true;
-    world.look_after(5).await;
+    world.are_caches_stale = true;
+    world.reconcile_after(5).await;
     assert_eq!(world.status().phase, Some(Phase::Failed));
     assert_eq!(world.paths("-reboot"), [""; 0]);
 }
@@ -459,10 +459,10 @@ async fn a_node_whose_window_closes_during_its_drain_is_released_also_during_a_p
     spec["maintenanceWindows"] = json!([{"schedule": "0 8 * * *", "duration": "1h"}]);
     let mut world = blocked_drain(&spec).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
-    world.look_after(60).await;
-    assert_eq!(world.marks("a"), (true, true));
-    world.look_after(3600).await;
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile_after(60).await;
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+    world.reconcile_after(3600).await;
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
     assert_eq!(world.entry("a").step, Some(NodeStep::Waiting));
 }
 
@@ -471,12 +471,12 @@ async fn no_command_begins_after_its_window_because_its_job_was_refused_before()
     let mut spec = cordon();
     spec["maintenanceWindows"] = json!([{"schedule": "0 8 * * *", "duration": "5m"}]);
     let mut world = World::new(&spec, &["a"]);
-    world.refuse("POST /apis/batch", 403);
+    world.reject("POST /apis/batch", 403);
     world.reach("a", NodeStep::Starting).await;
     world.allow_all();
-    world.look_after(300).await;
+    world.reconcile_after(300).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::Waiting));
-    assert_eq!(world.marks("a"), (false, false));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
     assert_eq!(world.paths("/jobs/"), [""; 0]);
 }
 
@@ -485,12 +485,12 @@ async fn a_pause_holds_a_reboot_whose_pod_was_not_created_before_a_crash() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
-    world.refuse("POST /api/v1/namespaces/shop/pods", 500);
-    world.look().await.unwrap();
+    world.reject("POST /api/v1/namespaces/shop/pods", 500);
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Rebooting));
     world.allow_all();
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
-    world.look_after(1).await;
+    world.reconcile_after(1).await;
     assert_eq!(world.entry("a").reason, Some(NodeReason::Paused));
     assert_eq!(world.paths("-reboot"), [""; 0]);
     world.patch(NODE_OP, json!({"spec": {"paused": false}}));
@@ -505,7 +505,7 @@ async fn the_preview_of_a_paused_operation_names_its_closed_window_and_hopeless_
     spec["maintenanceWindows"] = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
     let mut world = World::new(&spec, &["a", "b"]);
     add_workload(&world, "a", &json!([]));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     let preview = world.status().preview.unwrap();
     let found = preview.obstacles.iter().map(|found| &*found.reason);
     let found: Vec<&str> = found.collect();
@@ -520,7 +520,7 @@ async fn a_server_is_neither_cordoned_nor_rebooted_while_another_one_is_down() {
     let waits = Some(NodeReason::ControlPlaneNotReady);
     world.reach("server-1", NodeStep::Draining).await;
     assert_eq!(world.entry("server-1").reason, waits);
-    assert_eq!(world.marks("server-1"), (false, false));
+    assert_eq!(world.claim_and_cordon("server-1"), (false, false));
     world.set_ready("server-2", true);
     world.reach("server-1", NodeStep::Running).await;
     world.set_ready("server-2", false);
@@ -535,16 +535,16 @@ async fn a_server_is_neither_cordoned_nor_rebooted_while_another_one_is_down() {
 async fn a_node_that_is_down_does_not_fail_while_the_operation_is_paused() {
     let mut world = World::new(&cordon(), &["a"]);
     world.set_ready("a", false);
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").reason, Some(NodeReason::NodeNotReady));
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
-    world.look_after(1).await;
-    world.look_after(4000).await;
+    world.reconcile_after(1).await;
+    world.reconcile_after(4000).await;
     assert!(world.status().node_statuses.is_empty());
     world.patch(NODE_OP, json!({"spec": {"paused": false}}));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").reason, Some(NodeReason::NodeNotReady));
-    world.look_after(3600).await;
+    world.reconcile_after(3600).await;
     assert_failed(&world, "a", NodeReason::NodeNotReady, "");
 }
 
@@ -554,7 +554,7 @@ async fn an_operation_that_ends_without_a_step_has_no_finalizer_at_once() {
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
     world.end_jobs("Complete");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.status().phase, Some(Phase::Running));
     assert_eq!(
         world.get(NODE_OP)["metadata"]["finalizers"]
@@ -567,7 +567,7 @@ async fn an_operation_that_ends_without_a_step_has_no_finalizer_at_once() {
         NODE_OP,
         json!({"metadata": {"annotations": {ANNOTATION_REPLACED: "true"}}}),
     );
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.status().phase, Some(Phase::Failed));
     assert_eq!(world.get(NODE_OP)["metadata"]["finalizers"], json!([]));
 }
@@ -577,7 +577,7 @@ async fn the_job_of_a_node_that_was_deleted_is_ended() {
     let mut world = World::new(&cordon(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.remove(&node_path("a"));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_failed(&world, "a", NodeReason::NodeReplaced, "");
     assert!(!world.entry("a").message.unwrap().contains("cordon"));
     let job = world.get(&world.paths("/jobs/")[0]);
@@ -587,10 +587,10 @@ async fn the_job_of_a_node_that_was_deleted_is_ended() {
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_refused_is_named_in_the_status() {
     let mut world = World::new(&cordon(), &["server-1"]);
-    world.refuse("GET /apis/coordination.k8s.io", 403);
-    world.look().await.unwrap();
+    world.reject("GET /apis/coordination.k8s.io", 403);
+    world.reconcile().await.unwrap();
     world.end_pods("-preflight", 0, "");
-    world.look().await.unwrap_err();
+    world.reconcile().await.unwrap_err();
     assert_progressing(&world, reasons::RECONCILE_FAILED, "failed to get lease");
 }
 
@@ -606,13 +606,13 @@ async fn no_preflight_begins_after_the_job_before_the_first_node_has_failed() {
     let protected =
         |value| json!({"metadata": {"annotations": {ANNOTATION_DO_NOT_DISRUPT: value}}});
     world.patch(&node_path("b"), protected(Some("true")));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     world.end_pods("-preflight", 0, "");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_progressing(&world, reasons::BEFORE_FIRST_NODE, "");
     world.end_jobs("Failed");
     world.patch(&node_path("b"), protected(None));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_progressing(&world, reasons::BEFORE_FIRST_NODE_FAILED, "");
     assert_eq!(world.status().phase, Some(Phase::Failed));
     assert!(world.status().node_statuses.is_empty());
@@ -625,9 +625,9 @@ async fn events_without_an_answer_delay_the_nodes_by_the_time_of_one_request() {
     let mut world = World::new(&plain(), &names);
     world.reach("l", NodeStep::Running).await;
     world.end_jobs("Complete");
-    world.refuse("POST /apis/events", 0);
+    world.reject("POST /apis/events", 0);
     let begun = tokio::time::Instant::now();
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("l").phase, NodePhase::Completed);
     let waited = begun.elapsed().as_secs();
     assert!((5..10).contains(&waited), "{waited} s");
@@ -648,13 +648,13 @@ async fn no_result_is_written_while_the_node_cannot_be_released() {
     let mut world = World::new(&cordon(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
-    world.refuse("PATCH /api/v1/nodes/a", 409);
-    world.look().await.unwrap();
+    world.reject("PATCH /api/v1/nodes/a", 409);
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
     world.allow_all();
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").phase, NodePhase::Completed);
-    assert_eq!(world.marks("a"), (false, false));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -672,13 +672,13 @@ async fn a_reboot_waits_two_minutes_at_most_until_the_volumes_of_evicted_pods_ar
         let attachment = json!({"metadata": {"name": "of-database"}, "spec": spec});
         world.put(ATTACHMENT, attachment);
         world.reach("a", NodeStep::AwaitingReboot).await;
-        world.look().await.unwrap();
+        world.reconcile().await.unwrap();
         assert_eq!(world.entry("a").reason, Some(NodeReason::VolumesAttached));
         if detaches {
             world.remove(ATTACHMENT);
-            world.look().await.unwrap();
+            world.reconcile().await.unwrap();
         } else {
-            world.look_after(120).await;
+            world.reconcile_after(120).await;
         }
         assert_eq!(world.entry("a").step, Some(NodeStep::Rebooting));
     }
@@ -690,9 +690,9 @@ async fn a_node_is_completed_only_after_it_was_ready_for_min_ready_seconds() {
     spec["minReadySeconds"] = json!(60);
     let mut world = World::new(&spec, &["a"]);
     world.reach("a", NodeStep::Soaking).await;
-    world.look_after(50).await;
+    world.reconcile_after(50).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
-    world.look_after(10).await;
+    world.reconcile_after(10).await;
     assert_eq!(world.entry("a").phase, NodePhase::Completed);
 }
 
@@ -702,7 +702,7 @@ async fn a_reboot_pod_does_not_outlive_the_result_of_its_node() {
     spec["rebootTimeoutSeconds"] = json!(5);
     let mut world = World::new(&spec, &["a", "b"]);
     world.reach("a", NodeStep::Rebooting).await;
-    world.look_after(5).await;
+    world.reconcile_after(5).await;
     assert_failed(&world, "a", NodeReason::RebootTimedOut, "");
     assert_eq!(world.status().phase, Some(Phase::Running));
     assert_eq!(world.paths("-reboot"), [""; 0]);
@@ -716,14 +716,14 @@ async fn an_earlier_boot_that_a_late_cache_shows_is_no_proof_of_the_reboot() {
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
     world.fill_caches();
-    world.are_watches_late = true;
+    world.are_caches_stale = true;
     // The command has succeeded in this boot, which the reboot has to end.
     world.boot("a", "boot-2");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").boot_id.unwrap(), "boot-2");
     assert_eq!(world.entry("a").step, Some(NodeStep::Rebooting));
     world.boot("a", "boot-3");
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Verifying));
 }
 
@@ -736,23 +736,23 @@ async fn a_command_that_began_before_a_crash_goes_on_after_its_window() {
     world.patch(NODE_OP, json!({"status": {"nodeStatuses": {"a": entry}}}));
     let closed = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
     world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": closed}}));
-    world.look().await.unwrap();
+    world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deletion_releases_a_node_whose_mark_no_cache_shows() {
     let mut world = World::new(&cordon(), &["a"]);
-    world.are_watches_late = true;
+    world.are_caches_stale = true;
     world.reach("a", NodeStep::Running).await;
-    assert_eq!(world.marks("a"), (true, true));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
     let deleted = json!({"metadata": {"deletionTimestamp": "2027-01-15T08:00:00Z"}});
     world.patch(NODE_OP, deleted);
     // The first look deletes the Pods.
-    world.look().await.unwrap();
-    world.look().await.unwrap();
-    assert_eq!(world.marks("a"), (false, false));
+    world.reconcile().await.unwrap();
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -761,11 +761,11 @@ async fn the_sweep_leaves_the_mark_of_an_operation_whose_finalizer_no_cache_show
     let mark = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/rollout@uid-1"}}});
     world.patch(&node_path("a"), mark);
     world.fill_caches();
-    world.are_watches_late = true;
+    world.are_caches_stale = true;
     world.patch(
         NODE_OP,
         json!({"metadata": {"finalizers": [FINALIZER_NODEOP]}}),
     );
     world.sweep_for(90).await;
-    assert_eq!(world.marks("a"), (true, false));
+    assert_eq!(world.claim_and_cordon("a"), (true, false));
 }

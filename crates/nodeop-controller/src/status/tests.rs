@@ -3,8 +3,8 @@ use api_types::nodeop::NodeStep;
 use serde_json::json;
 
 use super::*;
-use crate::steps::begin;
 use crate::testing::{at, node_op};
+use crate::timeouts::begin;
 
 fn at_work(step: NodeStep, reason: Option<NodeReason>, message: &str) -> NodeStatus {
     NodeStatus {
@@ -43,21 +43,21 @@ fn strings(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn left(names: &[&str]) -> Choice {
-    Choice {
-        left: strings(names),
-        ..Choice::default()
+fn left(names: &[&str]) -> Selection {
+    Selection {
+        pending: strings(names),
+        ..Selection::default()
     }
 }
 
-fn protected(names: &[&str]) -> Choice {
-    Choice {
+fn protected(names: &[&str]) -> Selection {
+    Selection {
         protected: strings(names),
-        ..Choice::default()
+        ..Selection::default()
     }
 }
 
-fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Choice) -> NodeOpStatus {
+fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
     let entries = entries.iter().cloned();
     let entries = entries.map(|(name, entry)| (name.to_owned(), entry));
     next(
@@ -69,7 +69,7 @@ fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Choice) -> Node
     )
 }
 
-fn status(entries: &[(&str, NodeStatus)], choice: &Choice) -> NodeOpStatus {
+fn status(entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
     let node_op = node_op(&json!({"command": ["true"], "cordon": true}));
     of(&node_op, entries, choice)
 }
@@ -84,7 +84,7 @@ fn said(status: &NodeOpStatus) -> String {
 
 #[test]
 fn each_selected_node_is_counted_once() {
-    let choice = Choice {
+    let choice = Selection {
         protected: strings(&["p"]),
         ..left(&["waits", "new"])
     };
@@ -114,7 +114,7 @@ fn conditions_say_for_programs_whether_the_operation_goes_on() {
             .map(|known| known.type_.clone())
             .collect::<Vec<_>>()
     };
-    let none = Choice::default();
+    let none = Selection::default();
     let running = status(&[("a", running())], &none);
     assert_eq!(holds(&running), ["Progressing", "Reconciling"]);
     assert_eq!(holds(&status(&[], &none)), ["Reconciling"]);
@@ -130,7 +130,7 @@ fn conditions_say_for_programs_whether_the_operation_goes_on() {
     block(
         &mut blocked,
         Some(2),
-        Obstacle::new(reasons::INVALID_SPEC, "wrong"),
+        Blocker::new(reasons::INVALID_SPEC, "wrong"),
         at(10),
     );
     assert_eq!(holds(&blocked), ["Stalled"]);
@@ -140,7 +140,7 @@ fn conditions_say_for_programs_whether_the_operation_goes_on() {
 
 #[test]
 fn an_operation_completes_when_all_nodes_are_done() {
-    let none = Choice::default();
+    let none = Selection::default();
     let two = status(&[("a", done()), ("b", done())], &none);
     assert_eq!(said(&two), "Completed, Completed: all 2 nodes completed");
     assert_eq!(two.completion_time, Some(Time(at(9))));
@@ -188,7 +188,7 @@ fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
         (vec![("a", done())], &["b"], "Failed, Replaced: "),
         (vec![("a", done())], &[], "Completed, Completed: "),
     ] {
-        let choice = Choice {
+        let choice = Selection {
             stop: Some(Stop::Replaced),
             ..left(names)
         };
@@ -200,7 +200,7 @@ fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
 
 #[test]
 fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_there() {
-    let none = Choice::default();
+    let none = Selection::default();
     let waits = said(&status(&[], &none));
     assert!(waits.starts_with("Pending, NoMatchingNodes: "), "{waits}");
     let waits = said(&status(&[], &protected(&["a"])));
@@ -216,8 +216,8 @@ fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_t
 
 #[test]
 fn why_no_node_begins_is_said_when_none_is_at_work() {
-    let choice = Choice {
-        obstacle: Some(Obstacle::new(reasons::WINDOW_CLOSED, "closed")),
+    let choice = Selection {
+        blocker: Some(Blocker::new(reasons::WINDOW_CLOSED, "closed")),
         ..left(&["a", "b"])
     };
     let waits = at_work(NodeStep::Waiting, None, "");
@@ -233,7 +233,7 @@ fn why_no_node_begins_is_said_when_none_is_at_work() {
 #[test]
 fn what_all_nodes_at_work_wait_for_is_said_in_the_message_of_the_operation() {
     let blocked = at_work(NodeStep::Draining, Some(NodeReason::DrainBlocked), "1 Pod");
-    let message = |entries: &[_]| status(entries, &Choice::default()).message.unwrap();
+    let message = |entries: &[_]| status(entries, &Selection::default()).message.unwrap();
     let one = message(&[("a", blocked.clone())]);
     assert_eq!(one, "0 of 1 node completed; a: 1 Pod");
     let two = message(&[("a", blocked.clone()), ("b", blocked.clone())]);
@@ -269,7 +269,7 @@ fn a_large_status_keeps_results_and_fits_into_an_object() {
         .iter()
         .map(|name| (name.as_str(), failed.clone()))
         .collect();
-    let status = status(&all, &Choice::default());
+    let status = status(&all, &Selection::default());
     assert!(size(&status.node_statuses) < FULL_BYTES);
     let entry = &status.node_statuses["node-4999"];
     assert_eq!((entry.phase, entry.reason), (failed.phase, failed.reason));
@@ -288,7 +288,7 @@ fn events(before: &NodeOpStatus, after: &NodeOpStatus) -> Vec<String> {
 
 #[test]
 fn each_result_and_each_new_cause_is_one_event() {
-    let one = |entry| status(&[("a", entry)], &Choice::default());
+    let one = |entry| status(&[("a", entry)], &Selection::default());
     let blocked = |pod| {
         one(at_work(
             NodeStep::Draining,

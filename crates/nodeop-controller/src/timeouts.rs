@@ -22,11 +22,11 @@ const MAX_DETACH_SECONDS: i64 = 120;
 
 /// What a look at a node has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum StepOutcome {
     /// The step goes on.
-    Working,
+    InProgress,
     /// The step cannot go on for this reason.
-    Waits(NodeReason, String),
+    Wait(NodeReason, String),
     /// The next step follows.
     Next(NodeStep),
     /// The operation succeeded. Contains the last words of the verify command.
@@ -37,7 +37,7 @@ pub enum Seen {
     Failed(NodeReason, String),
 }
 
-impl Seen {
+impl StepOutcome {
     /// Reports whether the node has a result.
     pub fn is_end(&self) -> bool {
         matches!(
@@ -48,13 +48,13 @@ impl Seen {
 }
 
 /// Reports whether the node has a result.
-pub fn has_ended(entry: &NodeStatus) -> bool {
+pub fn is_finished(entry: &NodeStatus) -> bool {
     entry.phase.is_terminal()
 }
 
 /// Reports whether the operation works on the node. Before that, nothing has changed there.
-pub fn is_at_work(entry: &NodeStatus) -> bool {
-    !has_ended(entry) && entry.step.is_some_and(NodeStep::has_slot)
+pub fn is_in_progress(entry: &NodeStatus) -> bool {
+    !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
 }
 
 /// Reports whether the command may have run on the node.
@@ -92,7 +92,7 @@ fn phase(step: NodeStep) -> NodePhase {
 
 /// The limits of one operation.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits<'a> {
+pub struct Timeouts<'a> {
     /// The spec of the operation.
     pub spec: &'a NodeOpSpec,
     /// Seconds that a Pod may fail to start.
@@ -108,7 +108,7 @@ enum End {
     Next(NodeStep),
 }
 
-impl Limits<'_> {
+impl Timeouts<'_> {
     /// Returns how many seconds a node may be in this step for this reason, and what follows then.
     /// None means that there is no limit, because a person, another operation or the Job decides.
     fn of(&self, step: Option<NodeStep>, reason: Option<NodeReason>) -> Option<(i64, End)> {
@@ -173,10 +173,10 @@ impl Limits<'_> {
     }
 
     /// Ends what lasts too long.
-    pub fn apply(&self, entry: &NodeStatus, seen: Seen, now: Timestamp) -> Seen {
+    pub fn apply(&self, entry: &NodeStatus, seen: StepOutcome, now: Timestamp) -> StepOutcome {
         let (reason, message) = match &seen {
-            Seen::Working => (None, ""),
-            Seen::Waits(reason, message) => (Some(*reason), message.as_str()),
+            StepOutcome::InProgress => (None, ""),
+            StepOutcome::Wait(reason, message) => (Some(*reason), message.as_str()),
             _ => return seen,
         };
         let limit = self.of(entry.step, reason);
@@ -188,41 +188,41 @@ impl Limits<'_> {
             return seen;
         }
         match end {
-            End::Next(step) => Seen::Next(step),
+            End::Next(step) => StepOutcome::Next(step),
             End::Fail(result) => {
                 let separator = if message.is_empty() { "" } else { ": " };
                 let what = too_long(entry.step, result);
-                Seen::Failed(result, format!("{what} {seconds} s{separator}{message}"))
+                StepOutcome::Failed(result, format!("{what} {seconds} s{separator}{message}"))
             }
         }
     }
 
     /// Writes into the entry what was seen. Its time begins again if another limit runs now.
-    pub fn record(&self, entry: &mut NodeStatus, seen: Seen, now: Timestamp) {
+    pub fn record(&self, entry: &mut NodeStatus, seen: StepOutcome, now: Timestamp) {
         let before = (entry.step, self.of(entry.step, entry.reason));
         let (reason, message) = match seen {
-            Seen::Working => (None, String::new()),
-            Seen::Waits(reason, message) => (Some(reason), message),
-            Seen::Next(step) => {
+            StepOutcome::InProgress => (None, String::new()),
+            StepOutcome::Wait(reason, message) => (Some(reason), message),
+            StepOutcome::Next(step) => {
                 (entry.step, entry.phase) = (Some(step), phase(step));
                 (None, String::new())
             }
-            Seen::Completed(words) => {
+            StepOutcome::Completed(words) => {
                 (entry.step, entry.phase) = (None, NodePhase::Completed);
                 (None, words)
             }
-            Seen::Skipped(why) => {
+            StepOutcome::Skipped(why) => {
                 (entry.step, entry.phase) = (None, NodePhase::Completed);
                 (Some(NodeReason::Skipped), format!("Skipped: {why}"))
             }
-            Seen::Failed(reason, message) => {
+            StepOutcome::Failed(reason, message) => {
                 (entry.step, entry.phase) = (None, NodePhase::Failed);
                 (Some(reason), message)
             }
         };
         entry.reason = reason;
         entry.message = Some(cut_text(&message, MAX_MESSAGE_BYTES)).filter(|text| !text.is_empty());
-        if has_ended(entry) {
+        if is_finished(entry) {
             entry.since = None;
         } else if before != (entry.step, self.of(entry.step, entry.reason)) {
             entry.since = Some(Time(now));
@@ -283,8 +283,8 @@ mod tests {
 
     /// Returns what ends a node that is seen in the same way for ever, and after how many seconds. None if
     /// nothing does.
-    fn end(spec: &NodeOpSpec, step: NodeStep, seen: &Seen) -> Option<(i64, Seen)> {
-        let limits = Limits {
+    fn end(spec: &NodeOpSpec, step: NodeStep, seen: &StepOutcome) -> Option<(i64, StepOutcome)> {
+        let limits = Timeouts {
             spec,
             pod_start_seconds: 600,
             leads_for: SignedDuration::from_hours(1000),
@@ -329,10 +329,10 @@ mod tests {
         for line in limits.lines().skip(1) {
             let words: Vec<&str> = line.split_whitespace().collect();
             let reason: Option<NodeReason> = word(words[1]);
-            let waits = |reason| Seen::Waits(reason, "the cause".to_owned());
-            let seen = reason.map_or(Seen::Working, waits);
+            let waits = |reason| StepOutcome::Wait(reason, "the cause".to_owned());
+            let seen = reason.map_or(StepOutcome::InProgress, waits);
             let (seconds, end) = end(&spec, word(words[0]).unwrap(), &seen).unwrap();
-            let Seen::Failed(result, message) = end else {
+            let StepOutcome::Failed(result, message) = end else {
                 panic!("{line} ends with {end:?}");
             };
             assert_eq!(seconds.to_string(), words[2], "{line}");
@@ -341,8 +341,8 @@ mod tests {
             let has_cause = message.ends_with(": the cause");
             assert_eq!(has_cause, reason.is_some(), "{message}");
         }
-        let detach = Seen::Waits(NodeReason::VolumesAttached, String::new());
-        let reboots = Some((120, Seen::Next(NodeStep::Rebooting)));
+        let detach = StepOutcome::Wait(NodeReason::VolumesAttached, String::new());
+        let reboots = Some((120, StepOutcome::Next(NodeStep::Rebooting)));
         assert_eq!(end(&spec, NodeStep::AwaitingReboot, &detach), reboots);
     }
 
@@ -361,8 +361,8 @@ mod tests {
             Soaking        NodeNotReady";
         for line in unlimited.lines().skip(1) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let waits = |reason| Seen::Waits(reason, String::new());
-            let seen = word(words[1]).map_or(Seen::Working, waits);
+            let waits = |reason| StepOutcome::Wait(reason, String::new());
+            let seen = word(words[1]).map_or(StepOutcome::InProgress, waits);
             assert_eq!(end(&spec, word(words[0]).unwrap(), &seen), None, "{line}");
         }
     }
@@ -370,22 +370,22 @@ mod tests {
     #[test]
     fn the_time_begins_again_only_when_another_limit_runs() {
         let spec = node_op(&json!({"command": ["true"], "drainOptions": {"enabled": true}})).spec;
-        let limits = Limits {
+        let limits = Timeouts {
             spec: &spec,
             pod_start_seconds: 600,
             leads_for: SignedDuration::ZERO,
         };
-        let waits = |reason| Seen::Waits(reason, String::new());
+        let waits = |reason| StepOutcome::Wait(reason, String::new());
         let mut entry = begin(NodeStep::Preflight, None, at(0));
         for (second, seen, since) in [
-            (1, Seen::Working, 0),
+            (1, StepOutcome::InProgress, 0),
             (2, waits(NodeReason::ImagePullFailed), 2),
             (3, waits(NodeReason::PodNotStarting), 3),
             (4, waits(NodeReason::PodNotStarting), 3),
-            (5, Seen::Next(NodeStep::Draining), 5),
+            (5, StepOutcome::Next(NodeStep::Draining), 5),
             (6, waits(NodeReason::Draining), 5),
             (7, waits(NodeReason::DrainBlocked), 5),
-            (8, Seen::Next(NodeStep::Starting), 8),
+            (8, StepOutcome::Next(NodeStep::Starting), 8),
         ] {
             limits.record(&mut entry, seen.clone(), at(second));
             let found = entry.since.as_ref().unwrap().0;
@@ -398,12 +398,14 @@ mod tests {
         let spec = node_op(&json!({"command": ["true"], "rebootTimeoutSeconds": 60})).spec;
         let entry = begin(NodeStep::Rebooting, None, at(0));
         let ends = |leads_for| {
-            let limits = Limits {
+            let limits = Timeouts {
                 spec: &spec,
                 pod_start_seconds: 600,
                 leads_for: SignedDuration::from_secs(leads_for),
             };
-            limits.apply(&entry, Seen::Working, at(5000)).is_end()
+            limits
+                .apply(&entry, StepOutcome::InProgress, at(5000))
+                .is_end()
         };
         assert!(!ends(59));
         assert!(ends(60));

@@ -28,12 +28,12 @@ use crate::cluster::{
     is_protected, job_result, progress, readiness, readiness_since, state,
 };
 use crate::context::Context;
-use crate::control_plane::{self, IF_GONE, is_guarded, until_reported};
-use crate::nodes::{self, Owner, cordoned_by, marked_by};
+use crate::control_plane::{self, IF_GONE, is_serialized, until_reported};
+use crate::nodes::{self, Owner, claimed_by, cordoned_by};
 use crate::objects::{self, is_upgrade, job_name, preflight_pod, reboot_pod, verify_pod};
-use crate::pick::Obstacle;
-use crate::steps::{
-    Limits, MAX_STARTING_SECONDS, Seen, has_preflight, is_at_work, keeps_cordon,
+use crate::selection::Blocker;
+use crate::timeouts::{
+    MAX_STARTING_SECONDS, StepOutcome, Timeouts, has_preflight, is_in_progress, keeps_cordon,
     reboot_after_failure,
 };
 use crate::{deletion, drain};
@@ -51,7 +51,7 @@ const QUOTA: &str = "; if this is about requests or limits, set spec.resources, 
     spec.rebootResources";
 
 /// One look at an operation.
-pub struct Look<'a> {
+pub struct ReconcileContext<'a> {
     /// What all looks share.
     pub context: &'a Context,
     /// The operation as the API server has it.
@@ -61,11 +61,11 @@ pub struct Look<'a> {
     /// All Nodes.
     pub nodes: BTreeMap<String, Arc<Node>>,
     /// Why no node may begin now: a pause, a closed window or both.
-    pub closed: Vec<Obstacle>,
+    pub closed: Vec<Blocker>,
     /// True if a new NodeOp takes the place of this one.
     pub is_replaced: bool,
     /// The limits of the steps.
-    pub limits: Limits<'a>,
+    pub limits: Timeouts<'a>,
     /// The present time.
     pub now: Timestamp,
 }
@@ -75,7 +75,7 @@ pub struct Look<'a> {
 ///
 /// What is taken back, such as a cordon, is taken back before the result is written.
 pub async fn look_at(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<Option<NodeStatus>> {
@@ -86,7 +86,7 @@ pub async fn look_at(
         Ok(node) => {
             let seen = match entry.step {
                 None | Some(NodeStep::Preflight) => preflight(look, &node, &entry).await?,
-                Some(NodeStep::Waiting) => Seen::Working,
+                Some(NodeStep::Waiting) => StepOutcome::InProgress,
                 Some(NodeStep::Draining) => draining(look, &node, &entry).await?,
                 Some(NodeStep::Starting) => starting(look, &node, &mut entry).await?,
                 Some(NodeStep::Running) => running(look, &node, &mut entry).await?,
@@ -97,7 +97,7 @@ pub async fn look_at(
             };
             look.limits.apply(&entry, seen, look.now)
         }
-        Err(_) if !is_at_work(&entry) => return Ok(None),
+        Err(_) if !is_in_progress(&entry) => return Ok(None),
         Err(why) => {
             // A machine that joins under the same name must not run the command.
             let job = look
@@ -106,7 +106,7 @@ pub async fn look_at(
             if let Some(job) = job.filter(|job| job_result(job).is_none()) {
                 end_job(look, &job).await?;
             }
-            Seen::Failed(NodeReason::NodeReplaced, why)
+            StepOutcome::Failed(NodeReason::NodeReplaced, why)
         }
     };
     let seen = if seen.is_end() {
@@ -118,14 +118,14 @@ pub async fn look_at(
     Ok(Some(entry))
 }
 
-fn waits_in_vain(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> bool {
+fn waits_in_vain(look: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
     entry.step == Some(NodeStep::Preflight) && !look.closed.is_empty() && readiness(node).is_err()
 }
 
 /// Returns the Node, or why it is not the one with which the operation began. A cache proves no
 /// absence, so the API server is asked.
 async fn present(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<Result<Arc<Node>, String>> {
@@ -147,13 +147,17 @@ async fn present(
 }
 
 /// Pulls the images and runs the preflight command.
-async fn preflight(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<Seen> {
+async fn preflight(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> Result<StepOutcome> {
     let (node_op, settings) = (look.node_op, &look.context.settings);
     if let Err(cause) = readiness(node) {
-        return Ok(Seen::Waits(NodeReason::NodeNotReady, down(&cause)));
+        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, down(&cause)));
     }
     if !has_preflight(&node_op.spec) {
-        return Ok(Seen::Next(NodeStep::Waiting));
+        return Ok(StepOutcome::Next(NodeStep::Waiting));
     }
     let build = |version| preflight_pod(node_op, &node.name_any(), settings, &look.nodes, version);
     let mut pod = build(None);
@@ -163,43 +167,47 @@ async fn preflight(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<S
     }
     let pod = match create_pod(look, pod).await? {
         Ok(pod) => pod,
-        Err(why) => return Ok(Seen::Waits(NodeReason::PodRefused, why)),
+        Err(why) => return Ok(StepOutcome::Wait(NodeReason::PodRefused, why)),
     };
     if is_lost(&pod) {
         return replace(look, &pod).await;
     }
     Ok(match progress(&pod) {
         Progress::Succeeded(words) if words.is_empty() || node_op.spec.preflight.is_none() => {
-            Seen::Next(NodeStep::Waiting)
+            StepOutcome::Next(NodeStep::Waiting)
         }
-        Progress::Succeeded(words) => Seen::Skipped(words),
+        Progress::Succeeded(words) => StepOutcome::Skipped(words),
         Progress::Failed(why) => match why.split_once(WRONG_ARCHITECTURE) {
             Some((_, words)) => {
                 let words = words.trim_start_matches(": ");
-                Seen::Failed(NodeReason::WrongArchitecture, words.to_owned())
+                StepOutcome::Failed(NodeReason::WrongArchitecture, words.to_owned())
             }
-            None => Seen::Failed(NodeReason::PreflightFailed, format!("preflight {why}")),
+            None => StepOutcome::Failed(NodeReason::PreflightFailed, format!("preflight {why}")),
         },
-        Progress::Running => Seen::Waits(NodeReason::Checking, String::new()),
+        Progress::Running => StepOutcome::Wait(NodeReason::Checking, String::new()),
         // The Pod takes the place of one that did not start, and has shown nothing yet.
         Progress::Starting(None)
             if entry.reason == Some(NodeReason::PodNotStarting) && age(look, &*pod) < MIN_AGE =>
         {
             let message = entry.message.clone().unwrap_or_default();
-            Seen::Waits(NodeReason::PodNotStarting, message)
+            StepOutcome::Wait(NodeReason::PodNotStarting, message)
         }
         Progress::Starting(_) => not_started(look, node, &pod).await?,
     })
 }
 
 /// Marks the node, cordons it, and evicts its Pods.
-async fn draining(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<Seen> {
+async fn draining(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> Result<StepOutcome> {
     let (context, spec) = (look.context, &look.node_op.spec);
     let name = node.name_any();
     if look.is_replaced {
         return Ok(replaced("before its command began"));
     }
-    let is_ours = |node: &Node| marked_by(node).as_ref() == Some(&look.me);
+    let is_ours = |node: &Node| claimed_by(node).as_ref() == Some(&look.me);
     // Somebody may have made the node schedulable, and its new Pods would never end.
     let needs_mark = |node: &Node| !is_ours(node) || (spec.cordons() && !is_cordoned(node));
     // The cache may still show the mark of an earlier turn.
@@ -217,54 +225,61 @@ async fn draining(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<Se
     let is_closed = !look.closed.is_empty() && !is_ours(node);
     if is_closed || look.is_window_closed() || (is_protected(node) && !is_ours(node)) {
         nodes::release(context, &name, &look.me, true, true).await?;
-        return Ok(Seen::Next(NodeStep::Waiting));
+        return Ok(StepOutcome::Next(NodeStep::Waiting));
     }
     if needs_mark(node) {
         if !is_ours(node) {
-            if marked_by(node).is_some() {
-                return Ok(Seen::Next(NodeStep::Waiting));
+            if claimed_by(node).is_some() {
+                return Ok(StepOutcome::Next(NodeStep::Waiting));
             }
-            if is_guarded(spec, node) {
+            if is_serialized(spec, node) {
                 if let Some(waits) = for_other_servers(look, &name, "").await? {
                     return Ok(waits);
                 }
                 if !control_plane::take_turn(context, look.node_op).await? {
-                    return Ok(Seen::Next(NodeStep::Waiting));
+                    return Ok(StepOutcome::Next(NodeStep::Waiting));
                 }
             }
             if let Some(failed) = hopeless(look, &name).await? {
                 return Ok(failed);
             }
         }
-        if !nodes::mark(context, node, &look.me, spec.cordons()).await? {
-            return Ok(Seen::Working);
+        if !nodes::claim(context, node, &look.me, spec.cordons()).await? {
+            return Ok(StepOutcome::InProgress);
         }
     }
     let since = entry.since.as_ref().map(|since| since.0);
     let rules = drain::rules(context, look.node_op, &look.nodes, &name, since).await?;
     let Some(rules) = rules else {
-        return Ok(Seen::Next(NodeStep::Starting));
+        return Ok(StepOutcome::Next(NodeStep::Starting));
     };
     let drain = drain::drain(context, &name, &rules).await?;
     if drain.left.is_empty() {
         if let Some(kept) = &drain.kept {
             look.report(&name, NodeReason::PodsKept, kept).await;
         }
-        return Ok(Seen::Next(NodeStep::Starting));
+        return Ok(StepOutcome::Next(NodeStep::Starting));
     }
     let (reason, message) = drain.waits();
-    Ok(Seen::Waits(reason, message))
+    Ok(StepOutcome::Wait(reason, message))
 }
 
 /// Reports whether a control-plane node has to wait for another one. `done` says what has been done
 /// already.
-async fn for_other_servers(look: &Look<'_>, name: &str, done: &str) -> Result<Option<Seen>> {
+async fn for_other_servers(
+    look: &ReconcileContext<'_>,
+    name: &str,
+    done: &str,
+) -> Result<Option<StepOutcome>> {
     if let Some((other, cause)) =
         control_plane::missing_live(look.context, &look.nodes, name).await?
     {
         let message =
             format!("{done}waiting until control-plane node {other} is Ready: {cause}; {IF_GONE}");
-        return Ok(Some(Seen::Waits(NodeReason::ControlPlaneNotReady, message)));
+        return Ok(Some(StepOutcome::Wait(
+            NodeReason::ControlPlaneNotReady,
+            message,
+        )));
     }
     let leads_for = look.limits.leads_for;
     let left = until_reported(look.node_op, &look.nodes, leads_for, look.now);
@@ -272,12 +287,12 @@ async fn for_other_servers(look: &Look<'_>, name: &str, done: &str) -> Result<Op
         let message = format!(
             "{done}waiting for up to 90 s, until Kubernetes has reported which control-plane nodes are down"
         );
-        Seen::Waits(NodeReason::ControlPlaneBusy, message)
+        StepOutcome::Wait(NodeReason::ControlPlaneBusy, message)
     }))
 }
 
 /// Returns the failure of a node that could never be drained. Nothing has changed there.
-async fn hopeless(look: &Look<'_>, name: &str) -> Result<Option<Seen>> {
+async fn hopeless(look: &ReconcileContext<'_>, name: &str) -> Result<Option<StepOutcome>> {
     let context = look.context;
     let rules = drain::rules(context, look.node_op, &look.nodes, name, None).await?;
     let Some(rules) = rules else {
@@ -287,12 +302,16 @@ async fn hopeless(look: &Look<'_>, name: &str) -> Result<Option<Seen>> {
     let found = drain::hopeless(&choice, &rules);
     Ok(found.map(|(_, message)| {
         let message = format!("not cordoned, because the drain cannot end: {message}");
-        Seen::Failed(NodeReason::DrainForbidden, message)
+        StepOutcome::Failed(NodeReason::DrainForbidden, message)
     }))
 }
 
 /// Creates the Job. Its name follows from the operation and the node, so there is never a second one.
-async fn starting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result<Seen> {
+async fn starting(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
     let name = job_name(look.node_op, &node.name_any());
     let is_late = entry.since.as_ref().is_some_and(|since| {
         look.now.duration_since(since.0) >= SignedDuration::from_secs(MAX_STARTING_SECONDS)
@@ -301,18 +320,18 @@ async fn starting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resul
         // The first Job may have run, and may be gone already.
         let found = read_job(look, &name).await?;
         return Ok(match found {
-            Some(_) => Seen::Next(NodeStep::Running),
+            Some(_) => StepOutcome::Next(NodeStep::Running),
             None if look.is_replaced => replaced("before its command began"),
             None if !is_late => {
                 nodes::release(look.context, &node.name_any(), &look.me, true, true).await?;
-                Seen::Next(NodeStep::Waiting)
+                StepOutcome::Next(NodeStep::Waiting)
             }
             // The API server has refused it each time.
             None if entry.reason == Some(NodeReason::PodRefused) => {
                 let message = entry.message.clone().unwrap_or_default();
-                Seen::Waits(NodeReason::PodRefused, message)
+                StepOutcome::Wait(NodeReason::PodRefused, message)
             }
-            None => Seen::Failed(
+            None => StepOutcome::Failed(
                 NodeReason::JobDeleted,
                 "the Job of the command was not seen for ten minutes; look whether the command has run".to_owned(),
             ),
@@ -329,31 +348,45 @@ async fn starting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resul
     let created = look.context.requests.create::<Job>(&job).await?;
     let (found, is_new) = match created {
         Ok(created) => created,
-        Err(error) => return Ok(Seen::Waits(NodeReason::PodRefused, refused("Job", error)?)),
+        Err(error) => {
+            return Ok(StepOutcome::Wait(
+                NodeReason::PodRefused,
+                refused("Job", error)?,
+            ));
+        }
     };
     if !is_new && !is_owned(look, &found.metadata) {
         let message = format!("the Job {name} exists and belongs to somebody else; delete it");
-        return Ok(Seen::Waits(NodeReason::PodRefused, message));
+        return Ok(StepOutcome::Wait(NodeReason::PodRefused, message));
     }
     if is_new {
         look.context.metrics.jobs_created.inc();
     }
     (entry.job_name, entry.boot_id) = (Some(name), boot);
-    Ok(Seen::Next(NodeStep::Running))
+    Ok(StepOutcome::Next(NodeStep::Running))
 }
 
 /// Follows the Job to its result.
-async fn running(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result<Seen> {
+async fn running(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
     let spec = &look.node_op.spec;
     let name = job_name(look.node_op, &node.name_any());
     let job = match look.context.job(look.node_op, &name) {
         Some(job) => job,
-        None if look.limits.watched(entry, look.now) < CACHE_DELAY => return Ok(Seen::Working),
+        None if look.limits.watched(entry, look.now) < CACHE_DELAY => {
+            return Ok(StepOutcome::InProgress);
+        }
         None => {
             // A cache proves no absence.
             let Some(job) = read_job(look, &name).await? else {
                 let message = "the Job was deleted before its result was seen; look whether the command has run";
-                return Ok(Seen::Failed(NodeReason::JobDeleted, message.to_owned()));
+                return Ok(StepOutcome::Failed(
+                    NodeReason::JobDeleted,
+                    message.to_owned(),
+                ));
             };
             Arc::new(job)
         }
@@ -374,13 +407,13 @@ async fn running(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result
                     entry.boot_id = present_boot(look, &node.name_any()).await?;
                 }
                 entry.reboot_status = Some(RebootStatus::Pending);
-                Seen::Next(NodeStep::AwaitingReboot)
+                StepOutcome::Next(NodeStep::AwaitingReboot)
             } else if spec.verify.is_some() {
-                Seen::Next(NodeStep::Verifying)
+                StepOutcome::Next(NodeStep::Verifying)
             } else if soaks(look) {
-                Seen::Next(NodeStep::Soaking)
+                StepOutcome::Next(NodeStep::Soaking)
             } else {
-                Seen::Completed(String::new())
+                StepOutcome::Completed(String::new())
             })
         }
         Some(JobResult::Failed { reason, message }) => {
@@ -394,7 +427,7 @@ async fn running(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result
 }
 
 /// Returns the ID of the present boot, not from a cache.
-async fn present_boot(look: &Look<'_>, node: &str) -> Result<Option<String>> {
+async fn present_boot(look: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
     let fresh = nodes::read(look.context, node).await?;
     Ok(fresh.as_ref().and_then(boot_id).map(str::to_owned))
 }
@@ -406,7 +439,7 @@ fn why_failed(
     pods: &[Arc<Pod>],
     reason: &str,
     message: &str,
-) -> Seen {
+) -> StepOutcome {
     let is_other_boot = |pod: &Arc<Pod>| {
         let agent = state(pod, AGENT_CONTAINER);
         let ended = agent.and_then(|state| state.terminated.as_ref());
@@ -414,13 +447,13 @@ fn why_failed(
     };
     if let Some(pod) = pods.iter().find(|pod| is_other_boot(pod)) {
         let why = failure(pod).unwrap_or_default();
-        return Seen::Failed(
+        return StepOutcome::Failed(
             NodeReason::Rebooted,
             format!("the command was interrupted: {why}"),
         );
     }
-    if let Some(Seen::Waits(cause, message)) = known_cause(entry, job) {
-        return Seen::Failed(cause, message);
+    if let Some(StepOutcome::Wait(cause, message)) = known_cause(entry, job) {
+        return StepOutcome::Failed(cause, message);
     }
     // After a deadline, Kubernetes deletes the Pod before the Job reports its failure. What the entry
     // says then is the cause.
@@ -428,42 +461,42 @@ fn why_failed(
     let failed = pods.iter().find_map(|pod| failure(pod));
     let cause = failed.map(|cause| format!("command {cause}")).or_else(last);
     let cause = cause.unwrap_or_else(|| message.to_owned());
-    Seen::Failed(
+    StepOutcome::Failed(
         NodeReason::CommandFailed,
         format!("{cause} (Job failed: {reason})"),
     )
 }
 
 /// Returns why the Job is being ended, if it is. Its Pods only say that somebody has deleted them.
-fn known_cause(entry: &NodeStatus, job: &Job) -> Option<Seen> {
+fn known_cause(entry: &NodeStatus, job: &Job) -> Option<StepOutcome> {
     let reason @ (NodeReason::ImagePullFailed | NodeReason::PodNotStarting) = entry.reason? else {
         return None;
     };
     let message = entry.message.clone().unwrap_or_default();
     let is_ended = job.spec.as_ref()?.active_deadline_seconds == Some(DEADLINE_IN_THE_PAST);
-    is_ended.then_some(Seen::Waits(reason, message))
+    is_ended.then_some(StepOutcome::Wait(reason, message))
 }
 
 /// Says how far a Job without a result has come.
 async fn unfinished(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     job: &Job,
     pods: &[Arc<Pod>],
-) -> Result<Seen> {
+) -> Result<StepOutcome> {
     if let Err(cause) = readiness(node) {
         let message = format!(
             "the node is not Ready, and the command may still run: {cause}; if its machine is gone, delete the Node"
         );
-        return Ok(Seen::Waits(NodeReason::NodeNotReady, message));
+        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, message));
     }
     if let Some(cause) = known_cause(entry, job) {
         return Ok(cause);
     }
     let Some(pod) = pods.first() else {
         if age(look, job) < MAX_WITHOUT_POD {
-            return Ok(Seen::Working);
+            return Ok(StepOutcome::InProgress);
         }
         let message = format!(
             "the Job has no Pod, perhaps because a policy or a quota refuses it; to see why, run kubectl describe job \
@@ -471,26 +504,28 @@ async fn unfinished(
             job.name_any(),
             job.namespace().unwrap_or_default()
         );
-        return Ok(Seen::Waits(NodeReason::PodNotStarting, message));
+        return Ok(StepOutcome::Wait(NodeReason::PodNotStarting, message));
     };
     Ok(match progress(pod) {
-        Progress::Failed(why) => Seen::Waits(
+        Progress::Failed(why) => StepOutcome::Wait(
             NodeReason::Retrying,
             format!("the Job retries, because a Pod {why}"),
         ),
         Progress::Starting(_) => not_started(look, node, pod).await?,
         Progress::Succeeded(_) if ended_for(look, pod) >= Some(MIN_AGE) => {
             let message = "the command has succeeded, but its Pod does not end: ";
-            last_warning(look, pod).await?.map_or(Seen::Working, |why| {
-                Seen::Waits(NodeReason::PodNotStarting, message.to_owned() + &why)
-            })
+            last_warning(look, pod)
+                .await?
+                .map_or(StepOutcome::InProgress, |why| {
+                    StepOutcome::Wait(NodeReason::PodNotStarting, message.to_owned() + &why)
+                })
         }
-        Progress::Running | Progress::Succeeded(_) => Seen::Working,
+        Progress::Running | Progress::Succeeded(_) => StepOutcome::InProgress,
     })
 }
 
 /// Returns how long ago the command in this Pod ended.
-fn ended_for(look: &Look<'_>, pod: &Pod) -> Option<SignedDuration> {
+fn ended_for(look: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
     let ended = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
     Some(look.now.duration_since(ended.finished_at.as_ref()?.0))
 }
@@ -498,13 +533,13 @@ fn ended_for(look: &Look<'_>, pod: &Pod) -> Option<SignedDuration> {
 /// Ends a Job that cannot go on. The node gets its result when no Pod is left that could run the
 /// command. Nobody can wait for that if the node is down, or if the Pod does not end.
 async fn give_up(
-    look: &Look<'_>,
+    look: &ReconcileContext<'_>,
     node: &Node,
     job: &Job,
     pods: &[Arc<Pod>],
-    seen: Seen,
-) -> Result<Seen> {
-    let Seen::Waits(reason, message) = &seen else {
+    seen: StepOutcome,
+) -> Result<StepOutcome> {
+    let StepOutcome::Wait(reason, message) = &seen else {
         return Ok(seen);
     };
     let ended_for = pods.first().and_then(|pod| ended_for(look, pod));
@@ -533,12 +568,12 @@ async fn give_up(
         return Ok(seen);
     }
     let message = format!("for {seconds} s, {message}");
-    Ok(Seen::Failed(*reason, message))
+    Ok(StepOutcome::Failed(*reason, message))
 }
 
 /// Gives the Job a deadline in the past. Kubernetes then reports it as failed when no Pod is left. A
 /// deleted Job would not report this.
-async fn end_job(look: &Look<'_>, job: &Job) -> Result<()> {
+async fn end_job(look: &ReconcileContext<'_>, job: &Job) -> Result<()> {
     let (namespace, name) = (job.namespace().unwrap_or_default(), job.name_any());
     let action = format!("end job {namespace}/{name}");
     let spec = json!({"activeDeadlineSeconds": DEADLINE_IN_THE_PAST});
@@ -550,7 +585,11 @@ async fn end_job(look: &Look<'_>, job: &Job) -> Result<()> {
 
 /// Waits until the node may reboot: a pause, the other control-plane nodes, and the volumes of the
 /// evicted Pods are looked at last.
-async fn awaiting_reboot(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result<Seen> {
+async fn awaiting_reboot(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
     let (context, spec) = (look.context, &look.node_op.spec);
     let name = node.name_any();
     if look.is_replaced {
@@ -564,35 +603,51 @@ async fn awaiting_reboot(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -
     }
     if entry.boot_id.is_none() {
         let message = "the command succeeded; the reboot waits until the node reports its boot ID";
-        return Ok(Seen::Waits(NodeReason::NodeNotReady, message.to_owned()));
+        return Ok(StepOutcome::Wait(
+            NodeReason::NodeNotReady,
+            message.to_owned(),
+        ));
     }
     if spec.drains() && drain::has_loose_volumes(context, &name).await? {
         let message = "the command succeeded; the reboot waits until the volumes of evicted Pods are detached, for two \
                        minutes at most";
-        return Ok(Seen::Waits(NodeReason::VolumesAttached, message.to_owned()));
+        return Ok(StepOutcome::Wait(
+            NodeReason::VolumesAttached,
+            message.to_owned(),
+        ));
     }
-    Ok(Seen::Next(NodeStep::Rebooting))
+    Ok(StepOutcome::Next(NodeStep::Rebooting))
 }
 
 /// Returns why the reboot waits, if a pause or another control-plane node is in the way.
-async fn reboot_waits(look: &Look<'_>, node: &Node) -> Result<Option<Seen>> {
+async fn reboot_waits(look: &ReconcileContext<'_>, node: &Node) -> Result<Option<StepOutcome>> {
     if look.node_op.spec.paused {
         let message = "the command succeeded; the reboot waits until spec.paused is false";
-        return Ok(Some(Seen::Waits(NodeReason::Paused, message.to_owned())));
+        return Ok(Some(StepOutcome::Wait(
+            NodeReason::Paused,
+            message.to_owned(),
+        )));
     }
-    if !is_guarded(&look.node_op.spec, node) {
+    if !is_serialized(&look.node_op.spec, node) {
         return Ok(None);
     }
     for_other_servers(look, &node.name_any(), "the command succeeded; ").await
 }
 
 /// Creates the Pod that reboots the node out of the recorded boot, and waits for another boot.
-async fn rebooting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result<Seen> {
+async fn rebooting(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
     let name = node.name_any();
     let Some(left) = entry.boot_id.clone() else {
         let message =
             "the node has no boot ID, so nothing could prove its reboot; reboot it yourself";
-        return Ok(Seen::Failed(NodeReason::RebootTimedOut, message.to_owned()));
+        return Ok(StepOutcome::Failed(
+            NodeReason::RebootTimedOut,
+            message.to_owned(),
+        ));
     };
     let is_back =
         |node: &Node| readiness(node).is_ok() && boot_id(node).is_some_and(|boot| boot != left);
@@ -601,35 +656,39 @@ async fn rebooting(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resu
         let fresh = nodes::read(look.context, &name).await?;
         if fresh.as_ref().is_some_and(is_back) {
             entry.reboot_status = Some(RebootStatus::Completed);
-            return Ok(Seen::Next(NodeStep::Verifying));
+            return Ok(StepOutcome::Next(NodeStep::Verifying));
         }
-        return Ok(Seen::Working);
+        return Ok(StepOutcome::InProgress);
     }
     let pod = reboot_pod(look.node_op, &name, &look.context.settings, &left);
     // A crash may have taken long since the permission was recorded.
     if known_pod(look, &pod).is_none() && reboot_waits(look, node).await?.is_some() {
-        return Ok(Seen::Next(NodeStep::AwaitingReboot));
+        return Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
     }
     Ok(match create_pod(look, pod).await? {
-        Err(why) => Seen::Waits(NodeReason::PodRefused, why),
+        Err(why) => StepOutcome::Wait(NodeReason::PodRefused, why),
         // The next one can only end the same boot.
         Ok(pod) if is_lost(&pod) => replace(look, &pod).await?,
         Ok(pod) if readiness(node).is_ok() => match progress(&pod) {
             Progress::Starting(Some(waiting)) => {
-                Seen::Waits(NodeReason::PodNotStarting, waiting.message)
+                StepOutcome::Wait(NodeReason::PodNotStarting, waiting.message)
             }
-            _ => Seen::Working,
+            _ => StepOutcome::InProgress,
         },
-        Ok(_) => Seen::Working,
+        Ok(_) => StepOutcome::InProgress,
     })
 }
 
 /// Proves that the node works: a new Pod has to start there, and its verify command has to succeed.
-async fn verifying(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Result<Seen> {
+async fn verifying(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
     let pod = verify_pod(look.node_op, &node.name_any(), &look.context.settings);
     let pod = match create_pod(look, pod).await? {
         Ok(pod) => pod,
-        Err(why) => return Ok(Seen::Waits(NodeReason::PodRefused, why)),
+        Err(why) => return Ok(StepOutcome::Wait(NodeReason::PodRefused, why)),
     };
     if is_lost(&pod) {
         return replace(look, &pod).await;
@@ -641,9 +700,9 @@ async fn verifying(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resu
                 entry.report = Some(report);
             }
             if soaks(look) {
-                Seen::Next(NodeStep::Soaking)
+                StepOutcome::Next(NodeStep::Soaking)
             } else {
-                Seen::Completed(words)
+                StepOutcome::Completed(words)
             }
         }
         Progress::Failed(why) => {
@@ -651,15 +710,19 @@ async fn verifying(look: &Look<'_>, node: &Node, entry: &mut NodeStatus) -> Resu
             entry.report = words
                 .and_then(|words| NodeStatus::report_in(&words))
                 .or(entry.report.take());
-            Seen::Failed(NodeReason::VerifyFailed, format!("verify {why}"))
+            StepOutcome::Failed(NodeReason::VerifyFailed, format!("verify {why}"))
         }
-        Progress::Running => Seen::Working,
+        Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_) => not_started(look, node, &pod).await?,
     })
 }
 
 /// Watches whether the node stays Ready. It is schedulable again.
-async fn soaking(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<Seen> {
+async fn soaking(
+    look: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> Result<StepOutcome> {
     let name = node.name_any();
     if nodes::cordoned_by(node).as_ref() == Some(&look.me) {
         nodes::release(look.context, &name, &look.me, false, true).await?;
@@ -668,7 +731,7 @@ async fn soaking(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<See
         let message = format!(
             "the command succeeded, but the node is not Ready any more: {cause}; if its machine is gone, delete the Node"
         );
-        return Ok(Seen::Waits(NodeReason::NodeNotReady, message));
+        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, message));
     }
     let seconds = look
         .node_op
@@ -682,9 +745,9 @@ async fn soaking(look: &Look<'_>, node: &Node, entry: &NodeStatus) -> Result<See
     let is_over = entry.reason.is_none()
         && look.now.duration_since(since) >= SignedDuration::from_secs(seconds.into());
     Ok(if is_over {
-        Seen::Completed(String::new())
+        StepOutcome::Completed(String::new())
     } else {
-        Seen::Working
+        StepOutcome::InProgress
     })
 }
 
@@ -692,7 +755,7 @@ fn down(cause: &str) -> String {
     format!("the node is not Ready: {cause}; if its machine is gone, delete the Node")
 }
 
-fn soaks(look: &Look<'_>) -> bool {
+fn soaks(look: &ReconcileContext<'_>) -> bool {
     look.node_op
         .spec
         .rollout
@@ -701,17 +764,22 @@ fn soaks(look: &Look<'_>) -> bool {
         > 0
 }
 
-fn replaced(when: &str) -> Seen {
+fn replaced(when: &str) -> StepOutcome {
     let message = format!("the operation was replaced by a new one {when}");
-    Seen::Failed(NodeReason::Replaced, message)
+    StepOutcome::Failed(NodeReason::Replaced, message)
 }
 
 /// Removes what the operation has on a node that gets its result: the mark, and the cordon unless it has
 /// to stay. Returns the result with a sentence about the cordon.
-async fn release(look: &Look<'_>, name: &str, entry: &mut NodeStatus, seen: Seen) -> Result<Seen> {
+async fn release(
+    look: &ReconcileContext<'_>,
+    name: &str,
+    entry: &mut NodeStatus,
+    seen: StepOutcome,
+) -> Result<StepOutcome> {
     let (context, spec) = (look.context, &look.node_op.spec);
-    let has_mark = is_at_work(entry) && spec.disrupts();
-    let Seen::Failed(reason, message) = seen else {
+    let has_mark = is_in_progress(entry) && spec.disrupts();
+    let StepOutcome::Failed(reason, message) = seen else {
         if has_mark {
             nodes::release(context, name, &look.me, true, true).await?;
         }
@@ -741,49 +809,49 @@ async fn release(look: &Look<'_>, name: &str, entry: &mut NodeStatus, seen: Seen
     } else {
         "; the node is schedulable".to_owned()
     };
-    Ok(Seen::Failed(reason, message + &hint))
+    Ok(StepOutcome::Failed(reason, message + &hint))
 }
 
 /// Deletes a Pod that the kubelet has given up, so that another one takes its place. Not at once: a node
 /// that is full gives up each of them.
-async fn replace(look: &Look<'_>, pod: &Pod) -> Result<Seen> {
+async fn replace(look: &ReconcileContext<'_>, pod: &Pod) -> Result<StepOutcome> {
     if age(look, pod) >= MIN_AGE && pod.metadata.deletion_timestamp.is_none() {
         deletion::delete_pod(look.context, pod).await?;
     }
     let why = failure(pod).unwrap_or_default();
-    Ok(Seen::Waits(NodeReason::PodNotStarting, why))
+    Ok(StepOutcome::Wait(NodeReason::PodNotStarting, why))
 }
 
-fn age(look: &Look<'_>, object: &impl ResourceExt) -> SignedDuration {
+fn age(look: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
     let created = object.creation_timestamp();
     look.now
         .duration_since(created.map_or(look.now, |created| created.0))
 }
 
 /// Says why a Pod has not started: its container, its node or its last Event knows.
-async fn not_started(look: &Look<'_>, node: &Node, pod: &Pod) -> Result<Seen> {
+async fn not_started(look: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Result<StepOutcome> {
     if let Progress::Starting(Some(waiting)) = progress(pod) {
         let reason = if waiting.is_image {
             NodeReason::ImagePullFailed
         } else {
             NodeReason::PodNotStarting
         };
-        return Ok(Seen::Waits(reason, waiting.message));
+        return Ok(StepOutcome::Wait(reason, waiting.message));
     }
     if let Err(cause) = readiness(node) {
-        return Ok(Seen::Waits(NodeReason::NodeNotReady, down(&cause)));
+        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, down(&cause)));
     }
     if age(look, pod) < MIN_AGE {
-        return Ok(Seen::Working);
+        return Ok(StepOutcome::InProgress);
     }
     let warning = last_warning(look, pod).await?;
-    Ok(warning.map_or(Seen::Working, |warning| {
-        Seen::Waits(NodeReason::PodNotStarting, warning)
+    Ok(warning.map_or(StepOutcome::InProgress, |warning| {
+        StepOutcome::Wait(NodeReason::PodNotStarting, warning)
     }))
 }
 
 /// Returns the last Event about a Pod if it is a warning.
-async fn last_warning(look: &Look<'_>, pod: &Pod) -> Result<Option<String>> {
+async fn last_warning(look: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
     let requests = &look.context.requests;
     let namespace = pod.namespace().unwrap_or_default();
     let api: Api<Event> = Api::namespaced(requests.clients.api.clone(), &namespace);
@@ -820,7 +888,7 @@ fn pod_words(pod: &Pod) -> Option<String> {
     ended.message.clone()
 }
 
-async fn read_job(look: &Look<'_>, name: &str) -> Result<Option<Job>> {
+async fn read_job(look: &ReconcileContext<'_>, name: &str) -> Result<Option<Job>> {
     let namespace = look.node_op.namespace().unwrap_or_default();
     let api: Api<Job> = Api::namespaced(look.context.requests.clients.api.clone(), &namespace);
     let action = format!("get job {namespace}/{name}");
@@ -832,12 +900,12 @@ async fn read_job(look: &Look<'_>, name: &str) -> Result<Option<Job>> {
     Ok(found.filter(|job| is_owned(look, &job.metadata)))
 }
 
-fn is_owned(look: &Look<'_>, metadata: &ObjectMeta) -> bool {
+fn is_owned(look: &ReconcileContext<'_>, metadata: &ObjectMeta) -> bool {
     controller(metadata).is_some_and(|owner| owner.uid == look.me.uid)
 }
 
 /// Returns the Pod of this name from the cache, if it belongs to the operation.
-fn known_pod(look: &Look<'_>, pod: &Pod) -> Option<Arc<Pod>> {
+fn known_pod(look: &ReconcileContext<'_>, pod: &Pod) -> Option<Arc<Pod>> {
     let reference = ObjectRef::new(&pod.name_any()).within(&pod.namespace().unwrap_or_default());
     let known = look.context.caches.pods.get(&reference);
     known.filter(|known| is_owned(look, &known.metadata))
@@ -845,7 +913,7 @@ fn known_pod(look: &Look<'_>, pod: &Pod) -> Option<Arc<Pod>> {
 
 /// Creates a Pod if it does not exist, and returns it. The inner error says why the API server refuses
 /// it.
-async fn create_pod(look: &Look<'_>, pod: Pod) -> Result<Result<Arc<Pod>, String>> {
+async fn create_pod(look: &ReconcileContext<'_>, pod: Pod) -> Result<Result<Arc<Pod>, String>> {
     if let Some(known) = known_pod(look, &pod) {
         return Ok(Ok(known));
     }
@@ -878,7 +946,7 @@ pub fn refused(kind: &str, error: ApiError) -> Result<String> {
     }
 }
 
-impl Look<'_> {
+impl ReconcileContext<'_> {
     /// Reports whether the window has closed, or is invalid after an edit.
     fn is_window_closed(&self) -> bool {
         let mut closed = self.closed.iter();

@@ -4,8 +4,8 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::steps::begin;
 use crate::testing::{at, cordon, node, node_op, plain};
+use crate::timeouts::begin;
 use crate::validate;
 
 /// What a choice depends on.
@@ -13,7 +13,7 @@ struct Case {
     node_op: NodeOp,
     nodes: BTreeMap<String, Arc<Node>>,
     entries: BTreeMap<String, NodeStatus>,
-    closed: Option<Obstacle>,
+    closed: Option<Blocker>,
     work_of_others: BTreeMap<String, String>,
 }
 
@@ -72,11 +72,11 @@ impl Case {
         });
     }
 
-    fn choose(&self) -> Choice {
+    fn choose(&self) -> Selection {
         self.choose_beside(None)
     }
 
-    fn choose_beside(&self, own_node: Option<&str>) -> Choice {
+    fn choose_beside(&self, own_node: Option<&str>) -> Selection {
         choose(&View {
             node_op: &self.node_op,
             selector: &validate::selector(&self.node_op.spec).unwrap(),
@@ -92,7 +92,7 @@ impl Case {
     fn order(&mut self, own_node: Option<&str>) -> Vec<String> {
         let mut order = Vec::new();
         loop {
-            let turn = self.choose_beside(own_node).turn;
+            let turn = self.choose_beside(own_node).start;
             if turn.is_empty() {
                 return order;
             }
@@ -104,8 +104,8 @@ impl Case {
     }
 }
 
-fn reason(choice: &Choice) -> &'static str {
-    choice.obstacle.as_ref().map_or("", |found| found.reason)
+fn reason(choice: &Selection) -> &'static str {
+    choice.blocker.as_ref().map_or("", |found| found.reason)
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn labels_select_the_nodes_besides_those_that_are_named() {
     spec["includeNodes"] = json!(["d", "gone"]);
     spec["excludeNodes"] = json!(["b"]);
     let case = Case::new(&spec, &["a", "b", "c", "d"]);
-    assert_eq!(case.choose().turn, ["a", "d"]);
+    assert_eq!(case.choose().start, ["a", "d"]);
 }
 
 #[test]
@@ -135,9 +135,9 @@ fn nodes_that_are_newer_than_the_start_are_not_part_of_the_operation_but_of_the_
     case.change("b", |node| {
         node.metadata.creation_timestamp = Some(Time(at(10)));
     });
-    assert_eq!(case.choose().turn, ["a", "b"]);
+    assert_eq!(case.choose().start, ["a", "b"]);
     case.node_op.status.get_or_insert_default().start_time = Some(Time(at(9)));
-    assert_eq!(case.choose().turn, ["a"]);
+    assert_eq!(case.choose().start, ["a"]);
 }
 
 #[test]
@@ -156,15 +156,15 @@ fn concurrency_limits_the_nodes_at_work_and_one_server_is_disturbed_at_a_time() 
         ),
     ] {
         let case = Case::new(&spec, &["a", "b", "s1", "s2"]);
-        assert_eq!(case.choose().turn, turn, "{spec}");
+        assert_eq!(case.choose().start, turn, "{spec}");
     }
     let mut case = Case::new(
         &json!({"command": ["true"], "cordon": true, "concurrency": 2}),
         &["a", "b", "c"],
     );
-    assert_eq!(case.choose().turn, ["a", "b"]);
+    assert_eq!(case.choose().start, ["a", "b"]);
     case.step("a", NodeStep::Soaking);
-    assert_eq!(case.choose().turn, ["b"]);
+    assert_eq!(case.choose().start, ["b"]);
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn no_server_begins_while_a_node_at_work_is_gone_because_it_may_be_one() {
     );
     case.step("s1", NodeStep::Rebooting);
     case.nodes.remove("s1");
-    assert_eq!(case.choose().turn, [""; 0]);
+    assert_eq!(case.choose().start, [""; 0]);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_protected_node_is_left_out_by_operations_that_disturb() {
         let mut case = Case::new(&spec, &["a", "b"]);
         case.annotate("a", ANNOTATION_DO_NOT_DISRUPT, "true");
         let choice = case.choose();
-        assert_eq!(choice.turn, turn, "{spec}");
+        assert_eq!(choice.start, turn, "{spec}");
         assert_eq!(choice.protected.len(), protected, "{spec}");
     }
 }
@@ -194,7 +194,7 @@ fn a_node_that_is_not_ready_waits_while_the_next_one_begins() {
     let mut case = Case::new(&cordon(), &["a", "b"]);
     case.change("a", |node| node.status = None);
     let choice = case.choose();
-    assert_eq!(choice.turn, ["b"]);
+    assert_eq!(choice.start, ["b"]);
     assert_eq!(reason(&choice), reasons::NODES_NOT_READY);
 }
 
@@ -207,7 +207,10 @@ fn a_node_without_linux_is_skipped() {
     });
     let choice = case.choose();
     let why = "the node runs windows, and the command needs Linux".to_owned();
-    assert_eq!(choice.results, [("a".to_owned(), Seen::Skipped(why))]);
+    assert_eq!(
+        choice.results,
+        [("a".to_owned(), StepOutcome::Skipped(why))]
+    );
 }
 
 #[test]
@@ -249,7 +252,7 @@ fn failures_stop_the_operation_at_their_limit() {
         let choice = case.choose();
         assert_eq!(choice.stop, expected, "{spec} {ended:?}");
         assert_eq!(
-            choice.turn.is_empty(),
+            choice.start.is_empty(),
             expected.is_some(),
             "{spec} {ended:?}"
         );
@@ -274,7 +277,7 @@ fn an_upgrade_leaves_workers_alone_if_a_server_is_protected() {
         &["a", "s1"],
     );
     case.annotate("s1", ANNOTATION_DO_NOT_DISRUPT, "true");
-    assert_eq!(case.choose().turn, ["a"]);
+    assert_eq!(case.choose().start, ["a"]);
     case.node_op
         .labels_mut()
         .insert(LABEL_NODEOPUPGRADE.to_owned(), "u".to_owned());
@@ -292,17 +295,17 @@ fn ten_nodes_prepare_ahead_of_their_turn_also_before_a_window_opens_but_not_in_a
     case.entries.clear();
     let choice = case.choose();
     assert_eq!(choice.preflight, names[..10]);
-    assert_eq!(choice.turn, [""; 0]);
+    assert_eq!(choice.start, [""; 0]);
     case.step("n10", NodeStep::Waiting);
     case.step("n11", NodeStep::Preflight);
     let choice = case.choose();
     assert_eq!(choice.preflight.len(), 8);
-    assert_eq!(choice.turn, ["n10"]);
+    assert_eq!(choice.start, ["n10"]);
     for (closed, ahead) in [(reasons::WINDOW_CLOSED, 8), (reasons::PAUSED, 0)] {
-        case.closed = Some(Obstacle::new(closed, "closed"));
+        case.closed = Some(Blocker::new(closed, "closed"));
         let choice = case.choose();
         assert_eq!(
-            (choice.preflight.len(), choice.turn.len()),
+            (choice.preflight.len(), choice.start.len()),
             (ahead, 0),
             "{closed}"
         );

@@ -11,10 +11,10 @@ use k8s_openapi::api::core::v1::Node;
 use kube::core::{Selector, SelectorExt as _};
 
 use crate::cluster::{annotation, is_control_plane, is_protected, readiness, unsuitable};
-use crate::control_plane::is_guarded;
+use crate::control_plane::is_serialized;
 use crate::nodes::{Owner, cordoned_by};
 use crate::objects::is_upgrade;
-use crate::steps::{Seen, has_ended, has_preflight, is_at_work};
+use crate::timeouts::{StepOutcome, has_preflight, is_finished, is_in_progress};
 
 /// Number of nodes that may be in their preflight ahead of their turn, so that their images are there
 /// when it comes.
@@ -25,14 +25,14 @@ const MAX_AT_WORK: usize = 2_000;
 
 /// Why no further node begins, for the condition Progressing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct Blocker {
     /// Reason of the condition.
     pub reason: &'static str,
     /// The cause and what to do.
     pub message: String,
 }
 
-impl Obstacle {
+impl Blocker {
     /// Returns an obstacle with this reason and message.
     pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
@@ -70,54 +70,54 @@ pub struct View<'a> {
     /// Nodes on which another operation works.
     pub work_of_others: &'a BTreeMap<String, String>,
     /// Why no node may leave its preflight now: a pause or a closed window.
-    pub closed: Option<&'a Obstacle>,
+    pub closed: Option<&'a Blocker>,
     /// Node that this controller runs on.
     pub own_node: Option<&'a str>,
 }
 
 /// The next nodes, and why the others do not begin.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Choice {
+pub struct Selection {
     /// Nodes whose preflight begins.
     pub preflight: Vec<String>,
     /// Nodes whose turn it is.
-    pub turn: Vec<String>,
+    pub start: Vec<String>,
     /// Nodes that get a result although nothing was done there.
-    pub results: Vec<(String, Seen)>,
+    pub results: Vec<(String, StepOutcome)>,
     /// Nodes whose turn has not come, without protected ones. Some are in their preflight.
-    pub left: Vec<String>,
+    pub pending: Vec<String>,
     /// Nodes that the annotation do-not-disrupt protects.
     pub protected: Vec<String>,
     /// Why no further node will ever begin.
     pub stop: Option<Stop>,
     /// Why the first of the others does not begin now.
-    pub obstacle: Option<Obstacle>,
+    pub blocker: Option<Blocker>,
 }
 
-impl Choice {
+impl Selection {
     /// Lets all nodes wait, because of this obstacle.
-    pub fn let_all_wait(&mut self, obstacle: Obstacle) {
+    pub fn let_all_wait(&mut self, obstacle: Blocker) {
         self.preflight.clear();
-        self.left.append(&mut self.turn);
-        self.obstacle = Some(obstacle);
+        self.pending.append(&mut self.start);
+        self.blocker = Some(obstacle);
     }
 
     /// Lets these nodes wait for their turn, because of this obstacle.
-    pub fn let_wait(&mut self, has_to: impl Fn(&String) -> bool, obstacle: Obstacle) {
-        let (waiting, turn): (Vec<_>, _) = mem::take(&mut self.turn).into_iter().partition(has_to);
-        self.turn = turn;
-        self.left.extend(waiting);
-        self.obstacle = Some(obstacle);
+    pub fn let_wait(&mut self, has_to: impl Fn(&String) -> bool, obstacle: Blocker) {
+        let (waiting, turn): (Vec<_>, _) = mem::take(&mut self.start).into_iter().partition(has_to);
+        self.start = turn;
+        self.pending.extend(waiting);
+        self.blocker = Some(obstacle);
     }
 
     /// Reports whether the operation keeps the entry of a node on which it does not work yet.
     pub fn keeps(&self, name: &String) -> bool {
-        self.stop.is_none() && (self.left.contains(name) || self.turn.contains(name))
+        self.stop.is_none() && (self.pending.contains(name) || self.start.contains(name))
     }
 
     fn note(&mut self, reason: &'static str, message: impl FnOnce() -> String) {
-        self.obstacle
-            .get_or_insert_with(|| Obstacle::new(reason, message()));
+        self.blocker
+            .get_or_insert_with(|| Blocker::new(reason, message()));
     }
 }
 
@@ -192,19 +192,22 @@ fn stop(view: &View<'_>, workers: usize) -> Option<Stop> {
 }
 
 /// Chooses the next nodes.
-pub fn choose(view: &View<'_>) -> Choice {
+pub fn choose(view: &View<'_>) -> Selection {
     let spec = &view.node_op.spec;
     let selected = selected(view);
     let workers = selected
         .iter()
         .filter(|(_, node)| !is_control_plane(node))
         .count();
-    let mut choice = Choice {
+    let mut choice = Selection {
         stop: stop(view, workers),
-        ..Choice::default()
+        ..Selection::default()
     };
-    let is_guarded = |node: &Node| is_guarded(spec, node);
-    let at_work = view.entries.iter().filter(|(_, entry)| is_at_work(entry));
+    let is_serialized = |node: &Node| is_serialized(spec, node);
+    let at_work = view
+        .entries
+        .iter()
+        .filter(|(_, entry)| is_in_progress(entry));
     let mut slots = spec
         .slots(selected.len())
         .min(MAX_AT_WORK)
@@ -212,10 +215,10 @@ pub fn choose(view: &View<'_>) -> Choice {
     // A Node that is gone for a moment may belong to the control plane.
     let mut server_is_at_work = at_work
         .clone()
-        .any(|(name, _)| view.nodes.get(name).is_none_or(|node| is_guarded(node)));
+        .any(|(name, _)| view.nodes.get(name).is_none_or(|node| is_serialized(node)));
     let is_ahead = |entry: &&NodeStatus| {
         let is_down = entry.reason == Some(NodeReason::NodeNotReady);
-        !has_ended(entry) && !is_at_work(entry) && !is_down
+        !is_finished(entry) && !is_in_progress(entry) && !is_down
     };
     let ahead = view.entries.values().filter(is_ahead).count();
     let mut ahead = MAX_AHEAD.max(slots).saturating_sub(ahead);
@@ -226,7 +229,7 @@ pub fn choose(view: &View<'_>) -> Choice {
 
     // An upgrade compares the versions of workers with those of the control plane.
     let open_server = selected.iter().find(|(name, node)| {
-        let has_result = view.entries.get(*name).is_some_and(has_ended);
+        let has_result = view.entries.get(*name).is_some_and(is_finished);
         spec.disrupts() && is_control_plane(node) && !has_result && !is_protected(node)
     });
     let lost_server = selected.iter().find(|(name, node)| {
@@ -241,18 +244,20 @@ pub fn choose(view: &View<'_>) -> Choice {
     for (name, node) in selected.iter().copied() {
         let step = match view.entries.get(name) {
             None => None,
-            Some(entry) if has_ended(entry) || is_at_work(entry) => continue,
+            Some(entry) if is_finished(entry) || is_in_progress(entry) => continue,
             Some(entry) => entry.step,
         };
         if let Some(why) = unsuitable(node) {
-            choice.results.push((name.clone(), Seen::Skipped(why)));
+            choice
+                .results
+                .push((name.clone(), StepOutcome::Skipped(why)));
             continue;
         }
         if spec.disrupts() && is_protected(node) {
             choice.protected.push(name.clone());
             continue;
         }
-        choice.left.push(name.clone());
+        choice.pending.push(name.clone());
         if choice.stop.is_some() {
             continue;
         }
@@ -301,13 +306,13 @@ pub fn choose(view: &View<'_>) -> Choice {
             });
             continue;
         }
-        if is_guarded(node) {
+        if is_serialized(node) {
             if server_is_at_work {
                 continue;
             }
             server_is_at_work = true;
         }
-        choice.turn.extend(choice.left.pop());
+        choice.start.extend(choice.pending.pop());
         slots -= 1;
     }
     choice
