@@ -27,8 +27,8 @@ pub fn run(args: &BootArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     log(
-        "the node has rebooted since its turn began, so the command is not run again; to reboot a node after its \
-         command, set rebootOnSuccess: true",
+        "the node rebooted before the command had finished, so it is not run again; check on the \
+         node how far it got, and if the command itself reboots the node, use rebootOnSuccess instead",
     );
     Ok(OTHER_BOOT.into())
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use rustix::fs::{OFlags, fstat};
 use rustix::system::{RebootCommand, reboot};
 use tokio::process::Command;
@@ -30,12 +30,21 @@ const PROGRAMS: [&[&str]; 6] = [
     &["/usr/bin/systemctl", "reboot"],
 ];
 
+/// The host's answer to a reboot request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// The host will reboot, or it may: its command did not exit in time, or was killed.
+    Accepted,
+    /// The host will not reboot. Contains the cause.
+    Rejected(String),
+}
+
 /// The steps that reboot a host. Tests replace them.
 pub trait Power {
     /// Writes cached data to the disks. Gives up after a timeout.
     fn sync(&self) -> impl Future<Output = ()>;
     /// Runs the host's own `reboot`. Gives up after a timeout.
-    fn ask(&self) -> impl Future<Output = ()>;
+    fn request_reboot(&self) -> impl Future<Output = Request>;
     /// Reports whether the host has begun to shut down. False if this is unknown.
     fn is_shutting_down(&self) -> impl Future<Output = bool>;
     /// Calls reboot(2). Returns only if that fails.
@@ -45,7 +54,7 @@ pub trait Power {
 /// The host that this process runs on.
 #[derive(Clone, Debug)]
 pub struct HostPower {
-    /// Folder that shows the processes of the host: `/proc` in a Pod with hostPID.
+    /// Directory that shows the processes of the host: `/proc` in a Pod with hostPID.
     pub proc: PathBuf,
 }
 
@@ -71,19 +80,37 @@ impl Power for HostPower {
         }
     }
 
-    async fn ask(&self) {
+    async fn request_reboot(&self) -> Request {
         let commands = match programs(&self.proc.join("1/root")) {
             Ok(commands) => commands,
-            Err(error) => return log(&format!("failed to look for the host's reboot: {error:#}")),
+            Err(error) => {
+                return Request::Rejected(format!("failed to find the host's reboot: {error:#}"));
+            }
         };
+        let mut request = Request::Rejected("the host has no reboot command".to_owned());
         for command in &commands {
             let shown = command.join(" ");
-            match self.run_on_host(command).await {
-                Ok(()) => return log(&format!("the host's {shown} has taken the request")),
-                Err(error) => log(&format!("failed to run the host's {shown}: {error:#}")),
+            let cause = match timeout(PROGRAM_TIMEOUT, self.on_host(command).status()).await {
+                Ok(Ok(status)) if status.success() => {
+                    log(&format!("the host's {shown} has accepted the request"));
+                    return Request::Accepted;
+                }
+                Ok(Ok(status)) if status.code().is_some() => format!("ended with {status}"),
+                Ok(Err(error)) => format!("did not start: {error}"),
+                // A shutdown that has begun may kill or block the command.
+                Ok(Ok(_)) | Err(_) => {
+                    log(&format!("the host's {shown} was killed or timed out"));
+                    request = Request::Accepted;
+                    continue;
+                }
+            };
+            let cause = format!("the host's {shown} {cause}");
+            log(&cause);
+            if request != Request::Accepted {
+                request = Request::Rejected(cause);
             }
         }
-        log("no program of the host has taken the request to reboot");
+        request
     }
 
     /// Only systemd knows this. Other init systems kill what is left after some seconds.
@@ -99,16 +126,6 @@ impl Power for HostPower {
 }
 
 impl HostPower {
-    /// Runs a program on the host and waits until it exits.
-    async fn run_on_host(&self, command: &[&str]) -> anyhow::Result<()> {
-        let status = timeout(PROGRAM_TIMEOUT, self.on_host(command).status())
-            .await
-            .with_context(|| format!("it has not ended within {PROGRAM_TIMEOUT:?}"))?
-            .context("it does not start")?;
-        ensure!(status.success(), "it ended with {status}");
-        Ok(())
-    }
-
     /// Returns the command that runs a program in the namespaces of process 1.
     fn on_host(&self, command: &[&str]) -> Command {
         let mut enter = Command::new("/proc/self/exe");

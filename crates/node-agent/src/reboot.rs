@@ -1,10 +1,11 @@
-//! Reboots the host out of one boot, and exits after the reboot. The reboot Pod exists only after a
-//! command has succeeded, and names the boot that it may end. So a Pod that runs again, or too late,
-//! reboots nothing.
+//! Reboots the host out of one boot, and exits after the reboot.
+//!
+//! The reboot Pod exists only after a command has succeeded. It names the boot that it may end and
+//! has a time limit, so a Pod that runs again, or too late, reboots nothing.
 
 use std::future::Future;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
 use tokio::signal::unix::{SignalKind, signal};
@@ -12,9 +13,9 @@ use tokio::time::{Instant, sleep};
 
 use super::host::HostRoot;
 use super::log;
-use super::power::{HostPower, Power};
+use super::power::{HostPower, Power, Request};
 
-/// Time between two looks at the boot ID.
+/// Interval between two reads of the boot ID.
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of the `reboot` step.
@@ -24,25 +25,106 @@ pub struct RebootArgs {
     #[arg(long)]
     pub id: String,
 
-    /// Folder that shows the processes of the host. Process 1 leads to the root of the host.
+    /// Time after which no reboot is requested or forced, in seconds since 1970.
+    #[arg(long, requires = "limit_seconds")]
+    pub not_after: Option<u64>,
+
+    /// Seconds from the controller's decision until --not-after. No run lasts longer, even if the
+    /// clock of the host is behind.
+    #[arg(long, requires = "not_after")]
+    pub limit_seconds: Option<u64>,
+
+    /// Directory that shows the processes of the host. Process 1 leads to the root of the host.
     #[arg(long, default_value = "/proc")]
     pub proc: PathBuf,
 
     /// Seconds that the host has to shut down in order, before reboot(2) is called.
     #[arg(long, default_value_t = 300)]
     pub grace_seconds: u64,
+
+    /// File for the termination message of the container.
+    #[arg(long, default_value = "/dev/termination-log")]
+    pub termination_log: PathBuf,
+}
+
+/// What the agent reports to the controller in its termination message, as `CODE; DETAIL`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RebootReport {
+    /// The host rejected the reboot request.
+    RequestFailed,
+    /// The agent reset the host without an orderly shutdown.
+    Forced,
+    /// The time limit passed before the host rebooted.
+    Expired,
+}
+
+impl RebootReport {
+    const ALL: [Self; 3] = [Self::RequestFailed, Self::Forced, Self::Expired];
+
+    fn code(self) -> &'static str {
+        match self {
+            Self::RequestFailed => "RebootRequestFailed",
+            Self::Forced => "RebootForced",
+            Self::Expired => "RebootExpired",
+        }
+    }
+
+    /// Returns the termination message for this report.
+    pub fn message(self, detail: &str) -> String {
+        format!("{}; {detail}", self.code())
+    }
+
+    /// Returns the report and its detail. `None` if the message is not a report.
+    pub fn parse(message: &str) -> Option<(Self, &str)> {
+        let (code, detail) = message.split_once("; ")?;
+        let report = Self::ALL.into_iter().find(|report| report.code() == code)?;
+        Some((report, detail.trim_end()))
+    }
 }
 
 /// Result of the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+enum Ending {
     /// The host has rebooted, or was in another boot from the start.
     Rebooted,
-    /// The Pod is being deleted, and the host was not asked to reboot.
+    /// The Pod is being deleted, and the host has accepted no request.
     Stopped,
+    /// The time limit has passed.
+    Expired,
 }
 
-/// Runs the step until the host has rebooted, or until SIGTERM.
+/// When the agent may act, on the monotonic clock of this run.
+#[derive(Clone, Copy, Debug)]
+struct Schedule {
+    /// Nothing is requested or forced from this time on.
+    expires: Option<Instant>,
+    /// Time from the controller's decision to the start of this run. The kubelet restarts the
+    /// container after each rejected request, so only the clock of the host connects the runs.
+    /// `None` without a time limit.
+    age: Option<Duration>,
+}
+
+impl Schedule {
+    /// `unix_time` is the clock of the host.
+    fn new(args: &RebootArgs, unix_time: Duration) -> Self {
+        let limit = args.not_after.zip(args.limit_seconds);
+        let remaining = limit.map(|(not_after, seconds)| {
+            let limit = Duration::from_secs(seconds);
+            let remaining = Duration::from_secs(not_after).saturating_sub(unix_time);
+            (remaining.min(limit), limit)
+        });
+        Self {
+            expires: remaining.and_then(|(remaining, _)| Instant::now().checked_add(remaining)),
+            age: remaining.map(|(remaining, limit)| limit.saturating_sub(remaining)),
+        }
+    }
+
+    fn has_expired(self) -> bool {
+        self.expires.is_some_and(|end| Instant::now() >= end)
+    }
+}
+
+/// Runs the step until the host has rebooted, the time limit has passed, or SIGTERM arrives.
 pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -54,26 +136,36 @@ pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
         let power = HostPower {
             proc: args.proc.clone(),
         };
-        reboot(args, &power, terminate.recv()).await
+        let unix_time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let schedule = Schedule::new(args, unix_time);
+        reboot(args, schedule, &power, terminate.recv()).await
     });
     // Does not wait for a sync that hangs.
     runtime.shutdown_background();
-    log(match ending? {
-        Ending::Rebooted => "the host has rebooted",
-        Ending::Stopped => "stopped by SIGTERM; the host was not asked to reboot",
-    });
+    match ending? {
+        Ending::Rebooted => log("the host has rebooted"),
+        Ending::Stopped => log("stopped by SIGTERM; the host has accepted no reboot request"),
+        Ending::Expired => report(
+            args,
+            RebootReport::Expired,
+            "the time limit of the reboot Pod passed before the host rebooted; if it passed at \
+             once, the clock of the node is ahead",
+        ),
+    }
     Ok(())
 }
 
-/// Asks the host to reboot, and forces it after the grace period. `terminate` ends this only as long
-/// as the host was not asked, or if the host is shutting down: so a host may reboot as long as its
-/// reboot Pod exists, and not after that.
+/// Requests a reboot, and forces it after the grace period.
+///
+/// Once the host has accepted the request, `terminate` ends this only if the host is shutting
+/// down. So the Pod exists for as long as the agent may reboot the host.
 async fn reboot(
     args: &RebootArgs,
+    schedule: Schedule,
     power: &impl Power,
     terminate: impl Future,
 ) -> anyhow::Result<Ending> {
-    // Opened for each look, because process 1 may change its root.
+    // Opened for each read, because process 1 may change its root.
     let boot_id = || HostRoot::open(&args.proc.join("1/root"))?.boot_id();
     if boot_id()? != args.id {
         return Ok(Ending::Rebooted);
@@ -84,15 +176,42 @@ async fn reboot(
         _ = &mut terminate => return Ok(Ending::Stopped),
         () = power.sync() => {}
     }
+    if schedule.has_expired() {
+        return Ok(Ending::Expired);
+    }
     log("asking the host to reboot");
-    let asked = Instant::now();
-    power.ask().await;
+    let grace = Duration::from_secs(args.grace_seconds);
+    let requested = Instant::now();
+    let request = power.request_reboot().await;
+    if let Request::Rejected(cause) = request
+        && !power.is_shutting_down().await
+    {
+        let wait = match schedule.age {
+            // Exiting is how the controller learns of the failure. The kubelet then retries.
+            Some(age) if age < grace => {
+                report(args, RebootReport::RequestFailed, &cause);
+                bail!("the host rejected the reboot request");
+            }
+            Some(_) => Duration::ZERO,
+            None => grace,
+        };
+        let detail = format!("the host rejected the reboot request, so it was reset: {cause}");
+        return tokio::select! {
+            biased;
+            _ = &mut terminate => Ok(Ending::Stopped),
+            ending = async { sleep(wait).await; force(args, schedule, power, &detail).await } => ending,
+        };
+    }
+
     let mut terminated = false;
     while boot_id()? == args.id {
-        if asked.elapsed() >= Duration::from_secs(args.grace_seconds) {
-            log("the host has not shut down in time; forcing the reboot");
-            power.sync().await;
-            power.force()?;
+        if schedule.has_expired() {
+            return Ok(Ending::Expired);
+        }
+        if requested.elapsed() >= grace {
+            let seconds = args.grace_seconds;
+            let detail = format!("the host did not shut down within {seconds} s, so it was reset");
+            return force(args, schedule, power, &detail).await;
         }
         tokio::select! {
             biased;
@@ -105,6 +224,36 @@ async fn reboot(
         }
     }
     Ok(Ending::Rebooted)
+}
+
+/// Resets the host, unless the time limit passes first.
+async fn force(
+    args: &RebootArgs,
+    schedule: Schedule,
+    power: &impl Power,
+    detail: &str,
+) -> anyhow::Result<Ending> {
+    power.sync().await;
+    if schedule.has_expired() {
+        return Ok(Ending::Expired);
+    }
+    // The kubelet reads the message after the reset.
+    report(args, RebootReport::Forced, detail);
+    if let Err(error) = power.force() {
+        report(args, RebootReport::RequestFailed, &format!("{error:#}"));
+        return Err(error);
+    }
+    Ok(Ending::Rebooted)
+}
+
+/// Logs a report and writes it to disk as the termination message.
+fn report(args: &RebootArgs, report: RebootReport, detail: &str) {
+    log(detail);
+    let path = &args.termination_log;
+    let written = std::fs::write(path, report.message(detail));
+    if let Err(error) = written.and_then(|()| std::fs::File::open(path)?.sync_all()) {
+        log(&format!("failed to write {}: {error}", path.display()));
+    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,10 @@ struct Host {
     done: RefCell<Vec<(&'static str, u64)>>,
     /// True if the host reboots when it is asked.
     obeys: bool,
+    /// The answer to a reboot request.
+    answer: Request,
+    /// The arguments `--not-after` and `--limit-seconds`. The clock of the host starts at 1000.
+    limit: Option<(u64, u64)>,
     /// Time from the start until the host begins to shut down.
     shuts_down_after: Duration,
 }
@@ -31,6 +35,8 @@ impl Host {
             start: Instant::now(),
             done: RefCell::default(),
             obeys,
+            answer: Request::Accepted,
+            limit: None,
             shuts_down_after: HOUR,
         };
         host.boot("boot-1");
@@ -57,8 +63,27 @@ impl Host {
             id: id.to_owned(),
             proc: self.folder.path().to_owned(),
             grace_seconds: 300,
+            not_after: self.limit.map(|(not_after, _)| not_after),
+            limit_seconds: self.limit.map(|(_, seconds)| seconds),
+            termination_log: self.folder.path().join("termination-log"),
         };
-        reboot(&args, self, sleep(lifetime)).await
+        let unix_time = Duration::from_secs(1000) + self.start.elapsed();
+        let schedule = Schedule::new(&args, unix_time);
+        reboot(&args, schedule, self, sleep(lifetime)).await
+    }
+
+    /// Returns a host whose `reboot` exits with 1.
+    fn rejecting(limit: Option<(u64, u64)>) -> Self {
+        Self {
+            answer: Request::Rejected("exit status: 1".to_owned()),
+            limit,
+            ..Self::new(false)
+        }
+    }
+
+    fn report(&self) -> Option<RebootReport> {
+        let message = fs::read_to_string(self.folder.path().join("termination-log")).ok()?;
+        Some(RebootReport::parse(&message)?.0)
     }
 }
 
@@ -68,11 +93,12 @@ impl Power for Host {
         sleep(Duration::from_secs(1)).await;
     }
 
-    async fn ask(&self) {
+    async fn request_reboot(&self) -> Request {
         self.note("ask");
         if self.obeys {
             self.boot("boot-2");
         }
+        self.answer.clone()
     }
 
     async fn is_shutting_down(&self) -> bool {
@@ -80,6 +106,7 @@ impl Power for Host {
     }
 
     fn force(&self) -> anyhow::Result<()> {
+        assert_eq!(self.report(), Some(RebootReport::Forced));
         self.note("force");
         bail!("reboot(2) came back")
     }
@@ -126,5 +153,54 @@ async fn sigterm_ends_an_agent_that_has_asked_once_the_host_is_shutting_down() {
         assert!(error.to_string().contains("is shutting down"), "{error}");
         let seconds = host.start.elapsed().as_secs();
         assert!((20..23).contains(&seconds), "after {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_requested_after_the_time_limit() {
+    let host = Host {
+        limit: Some((1000, 20)),
+        ..Host::new(true)
+    };
+    let ending = host.leave("boot-1", HOUR).await.unwrap();
+    assert_eq!((ending, host.done()), (Ending::Expired, vec!["sync"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_forced_after_the_time_limit_even_if_the_clock_of_the_host_is_behind() {
+    for not_after in [1020, 1_000_000] {
+        let host = Host {
+            limit: Some((not_after, 20)),
+            ..Host::new(false)
+        };
+        let ending = host.leave("boot-1", HOUR).await.unwrap();
+        assert_eq!(
+            (ending, host.done()),
+            (Ending::Expired, vec!["sync", "ask"])
+        );
+        assert_eq!(host.start.elapsed().as_secs(), 20);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_request_is_reported_at_once_and_forced_only_after_the_grace_period() {
+    let host = Host::rejecting(Some((1600, 600)));
+    host.leave("boot-1", HOUR).await.unwrap_err();
+    assert_eq!(host.report(), Some(RebootReport::RequestFailed));
+    assert_eq!(host.done(), ["sync", "ask"]);
+    // The kubelet restarts the container.
+    sleep(Duration::from_mins(5)).await;
+    host.leave("boot-1", HOUR).await.unwrap_err();
+    assert_eq!(host.done().last(), Some(&"force"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_request_is_not_forced_once_the_pod_is_being_deleted() {
+    // The second Pod is older than the grace period, and is deleted during the last sync.
+    for limit in [None, Some((1200, 600))] {
+        let host = Host::rejecting(limit);
+        let ending = host.leave("boot-1", Duration::from_millis(1500)).await;
+        assert_eq!(ending.unwrap(), Ending::Stopped);
+        assert!(!host.done().contains(&"force"));
     }
 }
