@@ -158,7 +158,7 @@ async fn install(cluster: &Cluster, nodes: &RealNodes) {
 /// Checks that the node has rebooted this many times and takes Pods again, and that an Event of the
 /// NodeOp says why it was not drained.
 async fn assert_is_back(world: &World<NodeOp>, nodes: &RealNodes, name: &str, reboots: usize) {
-    world.event(name, "PodsKept", "no other node is open").await;
+    world.event(name, "PodsKept", "fits no other node").await;
     assert_eq!(ends(nodes), vec![End::Reboot; reboots]);
     assert!(!is_cordoned(&world.node(NODE).await));
 }

@@ -1,9 +1,13 @@
 //! The interface between the controllers and the commands that they run on nodes.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, EnumString};
 
-/// The value of the environment variable [`ENV_NODE_ROLE`](crate::names::ENV_NODE_ROLE).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, EnumString)]
+/// The role of a node. In kebab case, this is the value of the environment variable `NODE_ROLE`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, AsRefStr, EnumString, Serialize, Deserialize, JsonSchema,
+)]
 #[strum(serialize_all = "kebab-case")]
 pub enum NodeRole {
     /// The node runs an API server or a member of the datastore.

@@ -139,7 +139,14 @@ pub fn has_ended(conditions: &[Condition]) -> bool {
 
 /// Adds the conditions by which kstatus tells a NodeOp or NodeOpUpgrade that goes on from one that
 /// is done or has failed. Flux waits for objects by kstatus. They follow from the other conditions.
+///
+/// Only Progressing keeps a long message, so that `kubectl describe` does not repeat it.
 pub fn add_kstatus(conditions: &mut Vec<Condition>) {
+    for condition in conditions.iter_mut() {
+        if condition.type_ != types::PROGRESSING {
+            shorten(&mut condition.message);
+        }
+    }
     let ours = [types::READY, types::RECONCILING, types::STALLED];
     conditions.retain(|known| !ours.contains(&&*known.type_));
     let find = |name: &str| conditions.iter().find(|known| known.type_ == name).cloned();
@@ -163,5 +170,16 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
             status: "True".to_owned(),
             ..failed
         });
+    }
+}
+
+/// Cuts a message to one short line that points to the rest.
+fn shorten(message: &mut String) {
+    const MAX_BYTES: usize = 120;
+    const REST: &str = "… (see status.message)";
+    let first_line = message.find('\n').unwrap_or(message.len());
+    if first_line < message.len() || message.len() > MAX_BYTES {
+        message.truncate(message.floor_char_boundary(first_line.min(MAX_BYTES - REST.len())));
+        message.push_str(REST);
     }
 }

@@ -2,12 +2,15 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::rollout::PreviewObstacle;
 
 /// Reason why a node waits, or how it ended. Programs may rely on these words. The message next to
 /// them is for people and may change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, IntoStaticStr,
+)]
 pub enum NodeReason {
     /// Result: the preflight command found nothing to do, or the node does not run Linux.
     Skipped,
@@ -22,7 +25,7 @@ pub enum NodeReason {
     DrainTimedOut,
     /// Result: the command failed.
     CommandFailed,
-    /// Result: the node rebooted while the command ran, so the command was not run again.
+    /// Result or warning: the node rebooted although the operation had not requested it.
     Rebooted,
     /// Result: the Job of the node was deleted before its result was seen.
     JobDeleted,
@@ -40,19 +43,30 @@ pub enum NodeReason {
     ImagePullFailed,
     /// Wait or result: a Pod of the operation cannot start.
     PodNotStarting,
-    /// Wait or result: the API server refuses a Pod or Job of this node.
+    /// Wait or result: the API server rejects a Pod or Job of this node.
     PodRefused,
-    /// Wait or result: another control-plane node is not Ready, so this one is not disturbed.
+    /// Wait or result: the API server rejects another request that this node needs.
+    RequestRejected,
+    /// Wait or result: another control-plane node is not Ready, so this one is not disrupted.
     ControlPlaneNotReady,
+    /// Wait or result: the Node of this control-plane node was deleted during its disruption, and no
+    /// replacement is Ready.
+    ControlPlaneNodeLost,
+    /// Wait or result: the Pod of the command was deleted, but does not terminate.
+    PodNotTerminating,
+    /// Wait or result: the command has finished, but an injected sidecar keeps its Pod running.
+    SidecarRunning,
 
     /// Wait: the preflight command runs.
     Checking,
+    /// Wait: the Pod of the command is starting, for example because its image is being pulled.
+    PodStarting,
     /// Wait: Pods are being evicted.
     Draining,
     /// Wait: PodDisruptionBudgets or failing evictions keep Pods on the node, or evicted Pods do
     /// not end.
     DrainBlocked,
-    /// Wait or obstacle: these Pods stay on the node, and restart with its reboot.
+    /// Warning: these Pods stay on the node, and restart in place when it reboots.
     PodsKept,
     /// Wait: a Pod of the Job failed; the Job retries.
     Retrying,
@@ -66,6 +80,10 @@ pub enum NodeReason {
     Protected,
     /// Wait: the command succeeded, and volumes of evicted Pods are still attached to the node.
     VolumesAttached,
+    /// Warning: the host rejected the reboot request, or the reboot Pod reached its time limit.
+    RebootRequestFailed,
+    /// Warning: the host was reset without an orderly shutdown.
+    RebootForced,
 
     /// A reason from a newer version of this operator.
     #[serde(other)]
@@ -77,7 +95,7 @@ impl PreviewObstacle {
     pub fn on_node(node: &str, reason: NodeReason, message: String) -> Self {
         Self {
             node: Some(node.to_owned()),
-            reason: format!("{reason:?}"),
+            reason: <&str>::from(reason).to_owned(),
             message,
         }
     }

@@ -19,7 +19,10 @@ pub use crate::concurrency::Concurrency;
 pub use crate::node_reason::NodeReason;
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
-pub use status::{NodeCounts, NodeOpStatus, NodePhase, NodeStatus, NodeStep, Phase, RebootStatus};
+pub use status::{
+    CordonOwner, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning,
+    OperationScope, Phase, PreflightBasis, RebootStatus, Soak, Timers,
+};
 
 // The fields mean what they mean in the Go operator. All new fields are optional.
 /// The command to run, the nodes to run it on, and the precautions to take.
@@ -106,7 +109,7 @@ pub struct NodeOpSpec {
     pub uncordon_on_failure: bool,
 
     /// Options for evicting Pods from the node before the command runs. A node that reboots is
-    /// not drained if no other node is open to its Pods.
+    /// not drained of Pods that fit no other node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_options: Option<DrainOptions>,
 
@@ -143,14 +146,16 @@ pub struct NodeOpSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<VerifyCommand>,
 
-    /// Seconds that a node may take from the permission to reboot until it is Ready again.
+    /// Seconds that a node may take from the reboot request until it is Ready again. No reboot is
+    /// requested or forced after two thirds of this time, or after ten minutes.
     #[serde(default = "default_reboot_timeout_seconds")]
     #[schemars(range(min = 1))]
     pub reboot_timeout_seconds: i32,
 
     /// Seconds that a selected node may be not Ready before it counts as failed. A control-plane
     /// node that waits for another control-plane node that is not Ready fails after the same time.
-    /// Time before the turn of the node does not count. 0 means no limit.
+    /// Repeated outages within a step add up. Time in which the operation is paused or outside its
+    /// windows does not count for a node that has not started. 0 means no timeout.
     #[serde(default = "default_node_ready_timeout_seconds")]
     #[schemars(range(min = 0))]
     pub node_ready_timeout_seconds: i32,

@@ -10,7 +10,9 @@ use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, NodeSystemInfo,
     Pod, PodTemplateSpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
+    ManagedFieldsEntry, ObjectMeta, OwnerReference,
+};
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource;
 
@@ -37,8 +39,14 @@ const IMAGE_REASONS: [&str; 7] = [
     "RegistryUnavailable",
     "SignatureValidationFailed",
 ];
+/// Reasons of terminated containers whose command did not get to its own result: the node rebooted
+/// under it, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
+/// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
+const INTERRUPTED_REASONS: [&str; 3] = ["Unknown", "ContainerStatusUnknown", "StartError"];
 /// Beginning of the names of containers that only pull and check an image.
 pub const IMAGE_CONTAINER: &str = "image-";
+/// The `activeDeadlineSeconds` by which the controller ends a Job.
+pub const DEADLINE_IN_THE_PAST: i64 = 1;
 /// Maximum bytes of the output of a command in a message. The cause of a failure is at its end.
 const MAX_OUTPUT_BYTES: usize = 512;
 
@@ -65,7 +73,9 @@ pub fn is_controlled_by(object: &ObjectMeta, owner: &ObjectMeta) -> bool {
 
 /// Drops the parts of a Node that nobody reads and that are large: the controller caches all Nodes.
 pub fn trim_node(node: &mut Node) {
-    node.metadata.managed_fields = None;
+    if let Some(managers) = &mut node.metadata.managed_fields {
+        managers.retain(manages_cordon);
+    }
     if let Some(status) = &mut node.status {
         status.images = None;
         status.features = None;
@@ -136,7 +146,7 @@ pub fn serves_control_plane(node: &Node) -> Result<(), String> {
 }
 
 /// Reports whether Pods can start on the node.
-pub fn is_open(node: &Node) -> bool {
+pub fn is_schedulable(node: &Node) -> bool {
     !is_cordoned(node) && readiness(node).is_ok()
 }
 
@@ -144,6 +154,18 @@ pub fn is_open(node: &Node) -> bool {
 pub fn is_cordoned(node: &Node) -> bool {
     let spec = node.spec.as_ref();
     spec.is_some_and(|spec| spec.unschedulable == Some(true))
+}
+
+/// Returns the field managers of `spec.unschedulable`: the clients that have set the current cordon.
+pub fn cordon_managers(node: &Node) -> impl Iterator<Item = &str> {
+    let managers = node.metadata.managed_fields.iter().flatten();
+    let managers = managers.filter(|entry| manages_cordon(entry));
+    managers.map(|entry| entry.manager.as_deref().unwrap_or_default())
+}
+
+fn manages_cordon(entry: &ManagedFieldsEntry) -> bool {
+    let fields = entry.fields_v1.as_ref();
+    fields.is_some_and(|fields| fields.0["f:spec"].get("f:unschedulable").is_some())
 }
 
 fn info(node: &Node) -> Option<&NodeSystemInfo> {
@@ -236,6 +258,15 @@ pub fn job_result(job: &Job) -> Option<JobResult<'_>> {
     })
 }
 
+/// Reports whether the controller has ended the Job. Its result follows when no Pod is left.
+pub fn is_ended(job: &Job) -> bool {
+    let deadline = job
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.active_deadline_seconds);
+    deadline == Some(DEADLINE_IN_THE_PAST)
+}
+
 /// Returns the phase of a Pod.
 pub fn phase(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.phase.as_deref()
@@ -286,11 +317,45 @@ pub fn is_lost(pod: &Pod) -> bool {
         .spec
         .as_ref()
         .and_then(|spec| spec.restart_policy.as_deref());
+    let reason = failed_container(pod).and_then(|failed| failed.reason.as_deref());
+    let is_interrupted = reason.is_some_and(|reason| INTERRUPTED_REASONS.contains(&reason));
     pod.status.as_ref().is_some_and(|status| {
-        status.phase.as_deref() == Some("Failed")
-            && (status.reason.is_some()
+        if status.phase.as_deref() == Some("Failed") {
+            status.reason.is_some()
+                || is_interrupted
                 || restarts == Some("OnFailure")
-                || pod.metadata.deletion_timestamp.is_some())
+                || pod.metadata.deletion_timestamp.is_some()
+        } else {
+            // The kubelet may report the container before the phase.
+            is_interrupted && restarts != Some("OnFailure")
+        }
+    })
+}
+
+/// Returns the name of a running container that an admission webhook has added to the Pod. A native
+/// sidecar is an init container, and does not count: the kubelet stops it.
+pub fn running_sidecar(pod: &Pod) -> Option<&str> {
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let sidecar = containers.find(|container| {
+        let state = container.state.as_ref();
+        container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
+    })?;
+    Some(&sidecar.name)
+}
+
+fn failed_container(pod: &Pod) -> Option<&ContainerStateTerminated> {
+    let mut ended = containers(pod).filter_map(|found| found.state.as_ref()?.terminated.as_ref());
+    ended.find(|ended| ended.exit_code != 0)
+}
+
+/// Like [`failure`], but with the output of the command first, because that says what happened.
+/// `command` names the command, such as `preflight`.
+pub fn describe_failure(command: &str, pod: &Pod) -> Option<String> {
+    let failure = failure(pod)?;
+    let output = failed_container(pod).map(output).unwrap_or_default();
+    Some(match failure.strip_suffix(&format!(": {output}")) {
+        Some(exit) => format!("{output} ({command} {exit})"),
+        None => format!("{command} {failure}"),
     })
 }
 
@@ -322,8 +387,7 @@ pub fn failure(pod: &Pod) -> Option<String> {
     {
         return Some(explained(reason, status.message.as_deref()));
     }
-    let mut ended = containers(pod).filter_map(|found| found.state.as_ref()?.terminated.as_ref());
-    let failed = ended.find(|ended| ended.exit_code != 0)?;
+    let failed = failed_container(pod)?;
     let reason = match failed.reason.as_deref() {
         None | Some("Error") => String::new(),
         Some(reason) => format!(" ({reason})"),

@@ -1,4 +1,4 @@
-//! What all looks at operations share.
+//! What all reconciles share.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::cluster::{is_control_plane, is_controlled_by};
 use crate::health::HealthChecks;
+use crate::memory::{Heartbeats, Outages, Pacing};
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 
@@ -38,7 +39,7 @@ pub struct Caches {
     pub node_ops: Store<WatchedNodeOp>,
 }
 
-/// What all looks share. It lives as long as this process leads.
+/// What all reconciles share. It lives as long as this process leads.
 pub struct Context {
     /// Requests to the API server.
     pub requests: Requests,
@@ -52,9 +53,15 @@ pub struct Context {
     pub own_node: Option<String>,
     /// Results of health checks.
     pub health: HealthChecks,
+    /// When each operation needs its next reconcile.
+    pub pacing: Pacing,
+    /// Recent outages of the API server, which do not count against timeouts.
+    pub outages: Outages,
+    /// The heartbeats of control-plane nodes.
+    pub heartbeats: Heartbeats,
     /// Metrics.
     pub metrics: Metrics,
-    /// When this process began to lead. Limits do not count the time before that, because nobody watched.
+    /// When this process became the leader. Earlier time does not count against timeouts.
     pub leads_since: Instant,
     /// The UID of the cluster, once it was needed.
     pub cluster: OnceCell<String>,

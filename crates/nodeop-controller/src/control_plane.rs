@@ -1,50 +1,80 @@
-//! Every rule about the control plane. Operations disturb one control-plane node at a time in the
-//! whole cluster, and only while the others are Ready. `allowControlPlaneParallel` switches this off.
+//! Every rule about the control plane. Operations disrupt one control-plane node at a time in the
+//! whole cluster, and only while the others work. `allowControlPlaneParallel` switches this off.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use api_types::nodeop::{NodeOp, NodeOpSpec, NodeStep};
+use api_types::agent::NodeRole;
+use api_types::nodeop::{NodeOp, NodeOpSpec, NodeReason, NodeStatus};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::api::{Result, unless_changed};
-use operator_runtime::stored;
-use operator_runtime::untrusted;
+use operator_runtime::{stored, untrusted};
 use serde_json::json;
 
 use crate::cluster::{is_control_plane, serves_control_plane};
 use crate::context::Context;
-use crate::nodes::{self, Owner};
+use crate::entry::{is_in_progress, role};
+use crate::nodes::{self, Owner, claimed_by};
+use crate::reconcile_context::ReconcileContext;
 
-/// Name of the Lease that says whose turn it is. It needs no release: it counts only while its NodeOp
-/// works on a control-plane node.
-const LEASE: &str = "nodeop-control-plane";
+/// Name of the Lease that is the lock of the control plane. It is never released: it counts only while
+/// its NodeOp has a control-plane node in progress.
+const LOCK: &str = "nodeop-control-plane";
+/// Namespace of the Leases that kubelets renew as their heartbeat.
+const HEARTBEAT_NAMESPACE: &str = "kube-node-lease";
+/// The duration of a kubelet's Lease unless it is configured otherwise.
+const DEFAULT_HEARTBEAT_SECONDS: i32 = 40;
 /// Time after an outage of the API server in which Kubernetes may still show dead nodes as Ready:
 /// the next kube-controller-manager takes over, and then waits 50 s for each kubelet.
 const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 /// What to do about a control-plane node that stays down.
 pub const IF_GONE: &str = "if its machine is gone, delete the Node and its etcd member";
 
-/// Reports whether the operation may disturb this node only alone.
-pub fn is_serialized(spec: &NodeOpSpec, node: &Node) -> bool {
-    spec.disrupts() && !spec.allow_control_plane_parallel && is_control_plane(node)
+/// Reports whether the operation may disrupt a node of this role only while no other such node is
+/// disrupted or down.
+pub fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
+    spec.disrupts() && !spec.allow_control_plane_parallel && role == NodeRole::ControlPlane
 }
 
-/// Returns another control-plane node on which the cluster cannot count now, and why.
-pub fn missing(nodes: &BTreeMap<String, Arc<Node>>, name: &str) -> Option<(String, String)> {
-    let mut others = nodes
-        .iter()
-        .filter(|(other, node)| *other != name && is_control_plane(node));
-    others.find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
+fn others<'a>(
+    nodes: &'a BTreeMap<String, Arc<Node>>,
+    name: &'a str,
+) -> impl Iterator<Item = (&'a String, &'a Arc<Node>)> {
+    let nodes = nodes.iter();
+    nodes.filter(move |(other, node)| *other != name && is_control_plane(node))
 }
 
-/// Returns how long a control-plane node must not be disturbed yet, because another one may be down
-/// without being reported. Only operations that this process has taken over wait: it began to lead
-/// when the API server had been away, or another process.
-pub fn until_reported(
+/// Returns another control-plane node that is down, and the cause.
+pub fn other_down(nodes: &BTreeMap<String, Arc<Node>>, name: &str) -> Option<(String, String)> {
+    others(nodes, name)
+        .find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
+}
+
+/// Reports whether a control-plane node has joined in place of the one whose Node is gone, and works.
+pub fn has_replacement(
+    nodes: &BTreeMap<String, Arc<Node>>,
+    name: &str,
+    entry: &NodeStatus,
+) -> bool {
+    nodes.iter().any(|(candidate, node)| {
+        let is_new = if candidate == name {
+            !nodes::is_same(node, entry)
+        } else {
+            entry.since.is_some() && node.metadata.creation_timestamp >= entry.since
+        };
+        is_new && is_control_plane(node) && serves_control_plane(node).is_ok()
+    })
+}
+
+/// Returns how long no control-plane node may be disrupted yet, because another one may be down
+/// without being reported. Only operations that this process has taken over wait: it became the leader
+/// after an outage of the API server, or of another process.
+fn until_reported(
     node_op: &NodeOp,
     nodes: &BTreeMap<String, Arc<Node>>,
     leads_for: SignedDuration,
@@ -53,117 +83,215 @@ pub fn until_reported(
     let created = node_op.creation_timestamp();
     let is_older = created.is_none_or(|created| created.0 < now - leads_for);
     let control_plane = nodes.values().filter(|node| is_control_plane(node));
-    let left = MAX_REPORT_DELAY - leads_for;
-    (is_older && control_plane.count() > 1 && left.is_positive()).then_some(left)
+    let remaining = MAX_REPORT_DELAY - leads_for;
+    (is_older && control_plane.count() > 1 && remaining.is_positive()).then_some(remaining)
 }
 
-/// Does the same as [`missing`], but asks the API server about each other control-plane node.
-pub async fn missing_live(
-    context: &Context,
-    nodes: &BTreeMap<String, Arc<Node>>,
+/// Returns why the control plane cannot spare this node now. Reads every other control-plane node from
+/// the API server.
+pub async fn blocker(
+    ctx: &ReconcileContext<'_>,
     name: &str,
-) -> Result<Option<(String, String)>> {
-    let others = nodes
-        .iter()
-        .filter(|(other, node)| *other != name && is_control_plane(node));
-    for (other, _) in others {
-        if let Some(node) = nodes::read(context, other).await?
-            && let Err(cause) = serves_control_plane(&node)
+) -> Result<Option<(NodeReason, String)>> {
+    let mut down = None;
+    for (other, _) in others(&ctx.nodes, name) {
+        let Some(node) = nodes::read(ctx.context, other).await? else {
+            continue;
+        };
+        if let Some(claimant) = claimed_by(&node)
+            && goes_first(ctx, &claimant, other, name).await?
         {
-            return Ok(Some((other.clone(), cause)));
+            let message = format!(
+                "waiting for NodeOp {}, which disrupts control-plane node {other}",
+                claimant.display()
+            );
+            return Ok(Some((NodeReason::ControlPlaneBusy, message)));
         }
+        let cause = match serves_control_plane(&node) {
+            Err(cause) => cause,
+            Ok(()) if has_heartbeat(ctx.context, other).await? => continue,
+            Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
+        };
+        let message =
+            format!("waiting until control-plane node {other} is Ready: {cause}; {IF_GONE}");
+        // The others are read all the same: with a wrong clock, only a second read shows a heartbeat.
+        down.get_or_insert((NodeReason::ControlPlaneNotReady, message));
     }
-    Ok(None)
+    if down.is_some() {
+        return Ok(down);
+    }
+    let remaining = until_reported(ctx.node_op, &ctx.nodes, ctx.observed.leads_for, ctx.now);
+    Ok(remaining.map(|_| {
+        let message = "waiting for up to 90 s after a change of the leader, until Kubernetes has \
+                       reported which control-plane nodes are down";
+        (NodeReason::ControlPlaneBusy, message.to_owned())
+    }))
 }
 
-/// Returns the operation that works on a control-plane node now, if it is another one.
-pub async fn work_of_other(context: &Context, node_op: &NodeOp) -> Result<Option<String>> {
-    let lease = read_lease(context).await?;
-    let other = owner_of(lease.as_ref()).filter(|other| *other != Owner::of(node_op));
-    let Some(other) = other else {
-        return Ok(None);
-    };
-    Ok(is_in_progress(context, &other)
-        .await?
-        .then(|| other.display()))
-}
-
-/// Takes the turn for `node_op`, whose status already says that it works on a control-plane node.
-/// Returns false if it is the turn of another operation.
+/// Reports whether the claimed control-plane node `other` goes before the node `name`.
 ///
-/// The Lease is written each time, also if it names this operation already: another one that has read
-/// it before then hits a conflict.
-pub async fn take_turn(context: &Context, node_op: &NodeOp) -> Result<bool> {
+/// Two such nodes are claimed at once only if an operation does not take the lock, or if a worker gets
+/// the role during its disruption. If both wait, the lock decides between two operations, and the name
+/// within one.
+async fn goes_first(
+    ctx: &ReconcileContext<'_>,
+    claimant: &Owner,
+    other: &str,
+    name: &str,
+) -> Result<bool> {
+    let node_op = match read_holder(ctx.context, claimant).await? {
+        Holder::Gone => return Ok(false),
+        Holder::Unreadable => return Ok(true),
+        Holder::Found(node_op) => node_op,
+    };
+    let entry = node_op
+        .status
+        .as_ref()
+        .and_then(|status| status.node_statuses.get(other));
+    Ok(entry.is_some_and(|entry| {
+        let waits = entry.reason == Some(NodeReason::ControlPlaneBusy);
+        is_in_progress(entry) && (!waits || (*claimant == ctx.owner && other < name))
+    }))
+}
+
+/// Reports whether the node's kubelet has renewed its Lease lately.
+///
+/// A dead node is shown as Ready for 50 s, and for longer after an outage of the API server. A kubelet
+/// renews its Lease four times per duration, so half the duration without a renewal is evidence that
+/// comes sooner. A node without a Lease is judged by its conditions alone.
+async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
+    let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
+    let spec = lease.and_then(|lease| lease.spec).unwrap_or_default();
+    let Some(MicroTime(renewed)) = spec.renew_time else {
+        return Ok(true);
+    };
+    let duration = spec
+        .lease_duration_seconds
+        .unwrap_or(DEFAULT_HEARTBEAT_SECONDS);
+    let max_age = Duration::from_secs(duration.unsigned_abs().into()) / 2;
+    let has_changed = context.heartbeats.has_changed(node, renewed, max_age);
+    let age = context.requests.now().duration_since(renewed);
+    Ok(has_changed || age.unsigned_abs() <= max_age)
+}
+
+/// Returns the other operation that holds the lock, as `namespace/name`.
+pub async fn other_lock_holder(context: &Context, node_op: &NodeOp) -> Result<Option<String>> {
+    let lock = read_lock(context).await?;
+    let other = other_holder(context, lock.as_ref(), &Owner::of(node_op)).await?;
+    Ok(other.map(|other| other.display()))
+}
+
+/// Makes sure that `node_op` holds the lock. Returns false if another operation does.
+pub async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
+    let lock = read_lock(context).await?;
+    Ok(owner_of(lock.as_ref()) == Some(Owner::of(node_op))
+        || acquire_lock(context, node_op).await?)
+}
+
+/// Acquires the lock for `node_op`, whose status already has a control-plane node in progress. Returns
+/// false if another operation holds it.
+///
+/// The Lease is written even if it names this operation already, so that another operation that has
+/// read it earlier gets a conflict.
+pub async fn acquire_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let requests = &context.requests;
     let namespace = &requests.lease_namespace;
-    let me = Owner::of(node_op);
-    let lease = read_lease(context).await?;
-    if let Some(other) = owner_of(lease.as_ref())
-        && other != me
-        && is_in_progress(context, &other).await?
+    let owner = Owner::of(node_op);
+    let lock = read_lock(context).await?;
+    if other_holder(context, lock.as_ref(), &owner)
+        .await?
+        .is_some()
     {
         return Ok(false);
     }
     let spec = LeaseSpec {
-        holder_identity: Some(me.to_string()),
+        holder_identity: Some(owner.to_string()),
         acquire_time: Some(MicroTime(requests.now())),
         ..LeaseSpec::default()
     };
-    let action = format!("take lease {namespace}/{LEASE} for nodeop {}", me.display());
-    let written = if let Some(lease) = lease {
-        let patch =
-            json!({"metadata": {"resourceVersion": lease.resource_version()}, "spec": spec});
+    let action = format!(
+        "take lease {namespace}/{LOCK} for nodeop {}",
+        owner.display()
+    );
+    let written = if let Some(lock) = lock {
+        let patch = json!({"metadata": {"resourceVersion": lock.resource_version()}, "spec": spec});
         let namespace = Some(namespace.as_str());
-        let request = requests.patch_metadata::<Lease>(namespace, LEASE, &action, &patch);
+        let request = requests.patch_metadata::<Lease>(namespace, LOCK, &action, &patch);
         request.await
     } else {
-        let lease = Lease {
+        let lock = Lease {
             metadata: ObjectMeta {
-                name: Some(LEASE.to_owned()),
+                name: Some(LOCK.to_owned()),
                 ..ObjectMeta::default()
             },
             spec: Some(spec),
         };
         let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
         let params = requests.post_params();
-        let created = requests.write(&action, api.create(&params, &lease)).await;
-        created.map(|_| ())
+        let created = requests.write(&action, api.create(&params, &lock)).await;
+        created.map(drop)
     };
     Ok(unless_changed(written)?.is_some())
 }
 
-async fn read_lease(context: &Context) -> Result<Option<Lease>> {
+async fn read_lock(context: &Context) -> Result<Option<Lease>> {
+    read_lease(context, &context.requests.lease_namespace, LOCK).await
+}
+
+async fn read_lease(context: &Context, namespace: &str, name: &str) -> Result<Option<Lease>> {
     let requests = &context.requests;
-    let namespace = &requests.lease_namespace;
     let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get lease {namespace}/{LEASE}");
-    requests.read(&action, untrusted::get(&api, LEASE)).await
+    let action = format!("get lease {namespace}/{name}");
+    requests.read(&action, untrusted::get(&api, name)).await
 }
 
-fn owner_of(lease: Option<&Lease>) -> Option<Owner> {
-    Owner::parse(lease?.spec.as_ref()?.holder_identity.as_deref()?)
+fn owner_of(lock: Option<&Lease>) -> Option<Owner> {
+    Owner::parse(lock?.spec.as_ref()?.holder_identity.as_deref()?)
 }
 
-/// Reports whether this operation works on a control-plane node. One that cannot be read counts as at
-/// work until somebody deletes it.
-async fn is_in_progress(context: &Context, other: &Owner) -> Result<bool> {
-    let found = stored::read::<NodeOp>(&context.requests, &other.namespace, &other.name).await?;
-    let node_op = match found {
-        None => return Ok(false),
-        Some(Err(unreadable)) => return Ok(unreadable.object.uid().as_ref() == Some(&other.uid)),
-        Some(Ok(node_op)) => node_op,
+/// Returns the operation that the lock names, if it is not `owner` and has a control-plane node in
+/// progress.
+async fn other_holder(
+    context: &Context,
+    lock: Option<&Lease>,
+    owner: &Owner,
+) -> Result<Option<Owner>> {
+    let Some(other) = owner_of(lock).filter(|other| other != owner) else {
+        return Ok(None);
     };
-    let nodes = context.nodes();
-    // A Node that is gone for a moment may belong to the control plane.
-    let is_control_plane =
-        |name: &String| nodes.get(name).is_none_or(|node| is_control_plane(node));
-    let entries = node_op
-        .status
-        .iter()
-        .flat_map(|status| &status.node_statuses);
-    let mut at_work = entries.filter(|(_, entry)| entry.step.is_some_and(NodeStep::has_slot));
-    let is_same = node_op.uid().as_ref() == Some(&other.uid);
-    Ok(is_same && at_work.any(|(name, _)| is_control_plane(name)))
+    let holds = match read_holder(context, &other).await? {
+        Holder::Gone => false,
+        Holder::Unreadable => true,
+        Holder::Found(node_op) => {
+            let nodes = context.nodes();
+            let mut entries = node_op
+                .status
+                .iter()
+                .flat_map(|status| &status.node_statuses);
+            entries.any(|(name, entry)| {
+                let node = nodes.get(name).map(AsRef::as_ref);
+                is_in_progress(entry) && role(entry, node) == NodeRole::ControlPlane
+            })
+        }
+    };
+    Ok(holds.then_some(other))
+}
+
+/// The operation that a lock or a claim names.
+enum Holder {
+    Found(Box<NodeOp>),
+    /// It counts as in progress until it is corrected or deleted.
+    Unreadable,
+    Gone,
+}
+
+async fn read_holder(context: &Context, owner: &Owner) -> Result<Holder> {
+    let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
+    Ok(match found {
+        Some(Ok(node_op)) if Owner::of(&node_op) == *owner => Holder::Found(Box::new(node_op)),
+        Some(Err(unreadable)) if Owner::of(&unreadable.object) == *owner => Holder::Unreadable,
+        _ => Holder::Gone,
+    })
 }
 
 #[cfg(test)]

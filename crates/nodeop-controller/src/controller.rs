@@ -1,5 +1,6 @@
 //! Watches the cluster, and starts a look at each NodeOp that a change concerns.
 
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
@@ -24,13 +25,15 @@ use tokio::sync::OnceCell;
 
 use crate::args::Args;
 use crate::cluster::{
-    boot_id, controller, job_result, label, progress, readiness, trim_job, trim_node, trim_pod,
+    boot_id, controller, job_result, label, progress, readiness_since, serves_control_plane,
+    trim_job, trim_node, trim_pod,
 };
 use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::deletion::sweep_forever;
 use crate::health::HealthChecks;
+use crate::memory::{Heartbeats, Outages, Pacing};
 use crate::metrics::Metrics;
 use crate::reconcile;
+use crate::sweep::sweep_forever;
 
 /// Maximum delay between two tries to find the image of the node agent.
 const MAX_DELAY: Duration = Duration::from_secs(30);
@@ -89,6 +92,9 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
         own_node: args.node_name,
         health: HealthChecks::default(),
         metrics,
+        pacing: Pacing::default(),
+        outages: Outages::default(),
+        heartbeats: Heartbeats::default(),
         cluster: OnceCell::new(),
     });
     tokio::spawn(sweep_forever(Arc::downgrade(&context)));
@@ -118,7 +124,7 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Keeps a cache up to date, and returns the objects of which a fact has changed that a decision reads:
+/// Keeps a cache up to date, and returns the objects that were deleted or whose `facts` have changed:
 /// kubelets update their Node every few minutes, and a Job changes several times while it runs.
 fn changes<K, F>(
     watch: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
@@ -132,15 +138,28 @@ where
     let hash = move |object: &K| {
         let mut hasher = DefaultHasher::new();
         facts(object).hash(&mut hasher);
-        Some(hasher.finish())
+        hasher.finish()
     };
-    let changed = watch
-        .reflect(writer)
-        .applied_objects()
-        .predicate_filter(hash, PredicateConfig::default());
-    changed
-        .filter_map(|object| future::ready(object.ok()))
-        .boxed()
+    let mut known: HashMap<ObjectRef<K>, u64> = HashMap::new();
+    let changed = watch.reflect(writer).filter_map(move |event| {
+        future::ready(match event {
+            Ok(Event::Apply(object) | Event::InitApply(object)) => {
+                let facts = hash(&object);
+                let before = known.insert(ObjectRef::from_obj(&object), facts);
+                (before != Some(facts)).then_some(object)
+            }
+            Ok(Event::Delete(object)) => {
+                known.remove(&ObjectRef::from_obj(&object)).map(|_| object)
+            }
+            // Objects may have been deleted while the watch was down.
+            Ok(Event::Init) => {
+                known.clear();
+                None
+            }
+            Ok(Event::InitDone) | Err(_) => None,
+        })
+    });
+    changed.boxed()
 }
 
 fn facts_of_node(node: &Node) -> impl Hash + use<> {
@@ -152,7 +171,9 @@ fn facts_of_node(node: &Node) -> impl Hash + use<> {
         metadata.deletion_timestamp.is_some(),
         unschedulable,
         boot_id(node).map(str::to_owned),
-        readiness(node),
+        // Includes the readiness.
+        serves_control_plane(node),
+        readiness_since(node),
     )
 }
 
@@ -173,11 +194,10 @@ async fn drain<S: Stream + Unpin>(stream: &mut S) {
 
 /// Returns the NodeOps that have not ended. A change of a Node may concern each of them.
 fn open_node_ops(context: &Context) -> Vec<ObjectRef<WatchedNodeOp>> {
-    let operations = &context.metrics.operations;
     let mut node_ops = context.caches.node_ops.state();
     node_ops.retain(|known| {
-        let generation = known.metadata.generation.unwrap_or_default();
-        !operations.has_ended(&known.uid().unwrap_or_default(), generation)
+        let uid = known.uid().unwrap_or_default();
+        !context.pacing.is_finished(&uid, known.metadata.generation)
     });
     node_ops
         .iter()

@@ -1,8 +1,8 @@
-//! Drains a node: lists its Pods, chooses those that have to go, and evicts them. Each look at the
-//! node does this again, until no such Pod is left.
+//! Drains a node: lists its Pods, chooses those that have to leave, and evicts them. Each reconcile of
+//! the node does this again, until no such Pod is left.
 //!
-//! The rules are those of `kubectl drain`, with one exception: on a node that reboots, a Pod stays,
-//! and restarts with the node, if it may not be evicted or no other node admits it.
+//! The rules are those of `kubectl drain`, with one exception: on a node that reboots, a Pod restarts in
+//! place if the options forbid evicting it, or if it fits no other node.
 
 pub mod budgets;
 pub mod placement;
@@ -10,8 +10,8 @@ pub mod placement;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use api_types::nodeop::{DrainOptions, NodeOp, NodeReason};
-use futures::{StreamExt as _, stream};
+use api_types::nodeop::{DrainOptions, NodeReason};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
 use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
@@ -20,21 +20,30 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{ListParams, PostParams, Request};
 use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
+use operator_runtime::names::cut_text;
 use operator_runtime::untrusted;
 use operator_runtime::webhook;
 
-use crate::cluster::{controller, is_open, name, phase};
+use crate::cluster::{controller, is_cordoned, name, phase, readiness, readiness_since};
 use crate::context::Context;
 use crate::nodes::{claimed_by, cordoned_by};
+use crate::reconcile_context::ReconcileContext;
 use crate::status::first_few;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
 /// Time from the end of a Pod's grace period after which it should be gone.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
-/// Time after which a reboot does not wait any more for a Pod whose containers have ended: the reboot
+/// Time after its eviction for which a Pod whose containers have ended holds a reboot: only the reboot
 /// frees volumes that cannot be unmounted.
 const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
+/// Time for which a node that is not Ready still counts as a place for Pods. It is the default
+/// `rebootTimeoutSeconds`, after which no node is expected back either.
+const MAX_SHORT_OUTAGE: SignedDuration = SignedDuration::from_mins(30);
+/// Maximum number of Pods that the warning about a restart in place names.
+const KEPT_PODS_SHOWN: usize = 10;
+/// Maximum size of the API server's message about a denied eviction, in bytes.
+const MAX_DENIAL_BYTES: usize = 250;
 /// Cause in a 429 by a PodDisruptionBudget. A 429 without it is throttling.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/#how-api-initiated-eviction-works>
 const CAUSE_BUDGET: &str = "DisruptionBudget";
@@ -128,14 +137,20 @@ pub fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
             continue;
         }
         if let Some(gone_by) = &pod.metadata.deletion_timestamp {
-            if rules.reboots && has_ended(&pod) && rules.now > gone_by.0 + MAX_AFTER_END {
+            let grace = pod
+                .metadata
+                .deletion_grace_period_seconds
+                .unwrap_or_default();
+            let overdue = rules.now.duration_since(gone_by.0);
+            let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
+            if rules.reboots && has_ended(&pod) && terminating_for >= MAX_AFTER_END {
                 choice.kept.push(Left::new(
                     &pod,
                     false,
                     "it has ended, but stays in Terminating",
                 ));
             } else {
-                let late = rules.now > gone_by.0 + MAX_TERMINATION_DELAY;
+                let late = overdue > MAX_TERMINATION_DELAY;
                 choice
                     .ending
                     .push(Left::new(&pod, late, ending(&pod, rules.options, late)));
@@ -145,8 +160,11 @@ pub fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
         match protection(&pod, is_daemon, rules.options) {
             Some(option) if rules.reboots => choice.kept.push(Left::new(&pod, false, option)),
             Some(option) => choice.forbidden.push(Left::new(&pod, true, option)),
-            None if rules.reboots && !fits_elsewhere(&pod, rules) && !is_guarded(&pod, rules) => {
-                let why = "no other node is open to it";
+            None if rules.reboots
+                && !fits_elsewhere(&pod, rules)
+                && !has_storage_budget(&pod, rules) =>
+            {
+                let why = "it fits no other node";
                 choice.kept.push(Left::new(&pod, false, why));
             }
             None => choice.evict.push(pod),
@@ -185,21 +203,28 @@ fn protection(pod: &Pod, is_daemon: bool, options: &DrainOptions) -> Option<&'st
     }
 }
 
-/// Reports whether another node admits the Pod. Nodes that are being drained count, because they will be
-/// open again.
+/// Reports whether another node admits the Pod, now or soon.
 fn fits_elsewhere(pod: &Pod, rules: &Rules<'_>) -> bool {
     let affinities = claims(pod).filter_map(|claim| rules.volumes.get(&claim));
     let affinities: Vec<NodeSelector> = affinities.cloned().collect();
     let mut others = rules.nodes.iter().filter(|(name, _)| **name != rules.node);
-    others.any(|(_, node)| {
-        let is_drained = claimed_by(node).is_some() && cordoned_by(node).is_some();
-        (is_open(node) || is_drained) && placement::admits(node, pod, &affinities)
-    })
+    others.any(|(_, node)| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
+}
+
+/// Reports whether a node takes Pods now, or will when an operation or a short outage ends. Otherwise
+/// one such moment would end the drain, and the Pods would restart regardless of their budgets.
+pub fn takes_pods(node: &Node, now: Timestamp) -> bool {
+    if claimed_by(node).is_some() {
+        return !is_cordoned(node) || cordoned_by(node).is_some();
+    }
+    let is_recent =
+        readiness_since(node).is_none_or(|since| now.duration_since(since) < MAX_SHORT_OUTAGE);
+    !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
 }
 
 /// Reports whether a custom resource watches over the Pod by a budget. Storage such as Rook and Longhorn
 /// binds its Pods to their nodes, and its budgets keep a second node from going down with their data.
-fn is_guarded(pod: &Pod, rules: &Rules<'_>) -> bool {
+fn has_storage_budget(pod: &Pod, rules: &Rules<'_>) -> bool {
     let budgets = budgets::covering(&rules.budgets, pod);
     let mut budgets = budgets.iter();
     rules.nodes.len() > 1 && budgets.any(|budget| budgets::custom_resource(budget, pod).is_some())
@@ -259,9 +284,11 @@ fn ending(pod: &Pod, options: &DrainOptions, is_late: bool) -> String {
     }
 }
 
-/// Returns what will keep the node from being drained for ever, if something does. This comes before
-/// the cordon.
-pub fn hopeless(choice: &PodChoice, rules: &Rules<'_>) -> Option<(NodeReason, String)> {
+/// Returns what would block the drain permanently, if something does.
+fn permanent_blocker(
+    choice: &PodChoice,
+    budgets: &[PodDisruptionBudget],
+) -> Option<(NodeReason, String)> {
     if !choice.forbidden.is_empty() {
         let pods = counted(&choice.forbidden);
         let message =
@@ -269,17 +296,11 @@ pub fn hopeless(choice: &PodChoice, rules: &Rules<'_>) -> Option<(NodeReason, St
         return Some((NodeReason::DrainForbidden, message));
     }
     let blocked = choice.evict.iter().filter_map(|pod| {
-        let why = budgets::hopeless(&budgets::covering(&rules.budgets, pod), pod)?;
+        let why = budgets::permanent_blocker(&budgets::covering(budgets, pod), pod)?;
         Some(Left::new(pod, true, why))
     });
     let blocked: Vec<Left> = blocked.collect();
     (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, counted(&blocked)))
-}
-
-/// Names the Pods that stay on a node until its reboot. None if there are none.
-pub fn kept(choice: &PodChoice) -> Option<String> {
-    let pods = counted(&choice.kept);
-    (!choice.kept.is_empty()).then(|| format!("left on the node during its reboot: {pods}"))
 }
 
 /// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
@@ -291,50 +312,104 @@ fn counted(left: &[Left]) -> String {
     format!("{} {pods}: {names}", left.len())
 }
 
-/// Reads what [`choose`] needs to know about the cluster to drain `node`, since this time. None if the
-/// operation drains no nodes.
-pub async fn rules<'a>(
-    context: &'a Context,
-    node_op: &'a NodeOp,
-    nodes: &'a BTreeMap<String, Arc<Node>>,
+/// What a drain of one node would do now.
+#[derive(Debug)]
+pub struct DrainPlan {
+    choice: PodChoice,
+    options: DrainOptions,
+    /// The PodDisruptionBudgets that cover a Pod to evict.
+    budgets: Vec<PodDisruptionBudget>,
+}
+
+/// Reads the Pods of a node and plans its drain, which started at `since`. `None` if the operation does
+/// not drain.
+pub async fn plan(
+    ctx: &ReconcileContext<'_>,
     node: &str,
     since: Option<Timestamp>,
-) -> Result<Option<Rules<'a>>> {
-    let options = node_op.spec.drain_options.as_ref();
-    let Some(options) = options.filter(|options| options.enabled) else {
+) -> Result<Option<DrainPlan>> {
+    if !ctx.node_op.spec.drains() {
         return Ok(None);
+    }
+    let pods = pods(ctx.context, Some(node)).await?;
+    plan_for(ctx, node, pods, since).await.map(Some)
+}
+
+/// Plans the drain of a node that has these Pods. Budgets and volumes are read only if a Pod depends on
+/// them, and once for all nodes of a pass.
+pub async fn plan_for(
+    ctx: &ReconcileContext<'_>,
+    node: &str,
+    pods: Vec<Pod>,
+    since: Option<Timestamp>,
+) -> Result<DrainPlan> {
+    let context = ctx.context;
+    let spec = &ctx.node_op.spec;
+    let options = spec.drain_options.clone().unwrap_or_default();
+    let mut rules = Rules {
+        options: &options,
+        reboots: spec.reboot_on_success,
+        nodes: &ctx.nodes,
+        node: node.to_owned(),
+        volumes: HashMap::new(),
+        budgets: Vec::new(),
+        own_jobs: own_jobs(context),
+        own_namespace: &context.requests.lease_namespace,
+        since,
+        now: ctx.now,
     };
-    let reboots = node_op.spec.reboot_on_success;
-    let volumes = if reboots && nodes.len() > 1 {
-        list::<PersistentVolume>(context, &ListParams::default()).await?
-    } else {
-        Vec::new()
-    };
-    let volumes = volumes.into_iter().filter_map(|volume| {
-        let spec = volume.spec?;
-        let claim = spec.claim_ref?;
-        Some((
-            (claim.namespace?, claim.name?),
-            spec.node_affinity?.required?,
-        ))
-    });
+    let mut choice = choose(pods.clone(), &rules);
+    if !choice.evict.is_empty() || !choice.kept.is_empty() {
+        let all = ListParams::default();
+        let budgets = ctx.budgets.get_or_try_init(|| list(context, &all)).await?;
+        let covers_a_pod =
+            |budget: &&PodDisruptionBudget| pods.iter().any(|pod| budgets::selects(budget, pod));
+        rules.budgets = budgets.iter().filter(covers_a_pod).cloned().collect();
+        if rules.reboots && choice.evict.iter().flat_map(claims).next().is_some() {
+            rules.volumes = volumes_of_cluster(ctx)
+                .await?
+                .iter()
+                .filter_map(node_affinity)
+                .collect();
+        }
+        choice = choose(pods, &rules);
+    }
+    let budgets = rules.budgets;
+    Ok(DrainPlan {
+        choice,
+        options,
+        budgets,
+    })
+}
+
+/// Returns the UIDs of the Jobs of all NodeOps.
+fn own_jobs(context: &Context) -> BTreeSet<String> {
     let jobs = context.caches.jobs.state();
     let jobs = jobs.iter().filter(|job| {
         let owner = controller(&job.metadata);
         owner.is_some_and(|owner| owner.kind == "NodeOp")
     });
-    Ok(Some(Rules {
-        options,
-        reboots,
-        nodes,
-        node: node.to_owned(),
-        volumes: volumes.collect(),
-        budgets: list(context, &ListParams::default()).await?,
-        own_jobs: jobs.filter_map(|job| job.uid()).collect(),
-        own_namespace: &context.requests.lease_namespace,
-        since,
-        now: context.requests.now(),
-    }))
+    jobs.filter_map(|job| job.uid()).collect()
+}
+
+async fn volumes_of_cluster<'a>(
+    ctx: &'a ReconcileContext<'_>,
+) -> Result<&'a Vec<PersistentVolume>> {
+    let all = ListParams::default();
+    ctx.volumes
+        .get_or_try_init(|| list(ctx.context, &all))
+        .await
+}
+
+/// Returns namespace and name of the claim that is bound to a volume.
+fn claim_of(volume: &PersistentVolume) -> Option<(String, String)> {
+    let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
+    claim.namespace.clone().zip(claim.name.clone())
+}
+
+fn node_affinity(volume: &PersistentVolume) -> Option<((String, String), NodeSelector)> {
+    let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
+    claim_of(volume).zip(affinity.required.clone())
 }
 
 /// Returns the Pods of a node, or of all nodes.
@@ -361,13 +436,11 @@ where
 pub struct Drain {
     /// The Pods that still have to go. The drain is done if there are none.
     pub left: Vec<Left>,
-    /// The Pods that stay until the reboot, in a sentence.
-    pub kept: Option<String>,
 }
 
 impl Drain {
     /// Returns the reason and the message for the status of the node.
-    pub fn waits(&self) -> (NodeReason, String) {
+    pub fn wait_reason(&self) -> (NodeReason, String) {
         let is_blocked = self.left.iter().any(|left| left.is_blocked);
         let reason = if is_blocked {
             NodeReason::DrainBlocked
@@ -381,46 +454,132 @@ impl Drain {
     }
 }
 
-/// Evicts the Pods of a node that have to go, and returns what is left.
-pub async fn drain(context: &Context, node: &str, rules: &Rules<'_>) -> Result<Drain> {
-    let choice = choose(pods(context, Some(node)).await?, rules);
-    let kept = kept(&choice);
-    let mut left = choice.ending;
-    left.extend(choice.forbidden);
-    let evictions = choice.evict.into_iter().map(|pod| async {
-        let result = evict(context, &pod, rules.options).await;
-        (pod, result)
-    });
-    let evictions: Vec<_> = evictions.collect();
-    let results: Vec<_> = stream::iter(evictions)
-        .buffer_unordered(EVICTIONS_IN_FLIGHT)
-        .collect()
-        .await;
-    for (pod, result) in results {
-        context.metrics.evicted(result.as_ref().err());
-        let Err(error) = result else {
-            left.push(Left::new(&pod, false, "terminating"));
-            continue;
-        };
-        let code = error.status().map(|status| status.code);
-        let by_budget = budgets::explain(&budgets::covering(&rules.budgets, &pod), &pod);
-        match (code, by_budget) {
-            (Some(404), _) => {}
-            (_, Some(why)) if may_be_budget(&error) => left.push(Left::new(&pod, true, why)),
-            // The Pod has changed, or the API server asks for a pause.
-            (Some(409 | 429), _) => left.push(Left::new(&pod, false, "not evicted yet")),
-            _ => {
-                let refusal = error.refusal();
-                let why = refusal.and_then(|(code, message)| webhook::explain(code, message));
-                left.push(Left::new(
-                    &pod,
-                    true,
-                    why.unwrap_or_else(|| error.to_string()),
-                ));
-            }
+impl DrainPlan {
+    /// Reports whether no Pod has to leave the node any more.
+    pub fn is_done(&self) -> bool {
+        let choice = &self.choice;
+        choice.evict.is_empty() && choice.ending.is_empty() && choice.forbidden.is_empty()
+    }
+
+    /// Names the Pods that will restart in place. `None` if there are none.
+    pub fn kept_pods(&self) -> Option<String> {
+        let mut kept: Vec<&Left> = self.choice.kept.iter().collect();
+        kept.sort_unstable();
+        let shown = kept.iter().take(KEPT_PODS_SHOWN);
+        let mut names: Vec<_> = shown
+            .map(|left| format!("{} ({})", left.pod, left.why))
+            .collect();
+        if kept.len() > KEPT_PODS_SHOWN {
+            names.push(format!("and {} more", kept.len() - KEPT_PODS_SHOWN));
+        }
+        let names = names.join(", ");
+        match kept.len() {
+            0 => None,
+            1 => Some(format!(
+                "1 Pod restarts in place when the node reboots: {names}"
+            )),
+            count => Some(format!(
+                "{count} Pods restart in place when the node reboots: {names}"
+            )),
         }
     }
-    Ok(Drain { left, kept })
+
+    /// Returns what would block the drain permanently. This is checked before the cordon.
+    ///
+    /// A budget that covers only some Pods of a workload, such as the primary of a database, does not
+    /// count: the workload's operator moves that role to another Pod when it sees the cordon.
+    pub async fn permanent_blocker(
+        mut self,
+        context: &Context,
+    ) -> Result<Option<(NodeReason, String)>> {
+        let mut blocked = Vec::new();
+        for pod in std::mem::take(&mut self.choice.evict) {
+            let covering = budgets::covering(&self.budgets, &pod);
+            if budgets::permanent_blocker(&covering, &pod).is_none() {
+                continue;
+            }
+            if let [budget] = covering[..]
+                && has_sibling_outside(context, &pod, budget).await?
+            {
+                continue;
+            }
+            blocked.push(pod);
+        }
+        self.choice.evict = blocked;
+        Ok(permanent_blocker(&self.choice, &self.budgets))
+    }
+
+    /// Evicts the Pods that have to leave, and returns those that are still there.
+    pub async fn evict(self, context: &Context) -> Drain {
+        let mut left = self.choice.ending;
+        left.extend(self.choice.forbidden);
+        let evictions = self.choice.evict.into_iter().map(|pod| async {
+            let result = evict(context, &pod, &self.options).await;
+            (pod, result)
+        });
+        let evictions: Vec<_> = evictions.collect();
+        let mut results = stream::iter(evictions).buffer_unordered(EVICTIONS_IN_FLIGHT);
+        while let Some((pod, result)) = results.next().await {
+            context.metrics.evicted(result.as_ref().err());
+            left.push(match result {
+                Ok(()) => {
+                    let namespace = pod.namespace();
+                    tracing::info!(namespace, pod = name(&pod), "evicted a pod");
+                    Left::new(&pod, false, "terminating")
+                }
+                Err(error) => not_evicted(&pod, &error, &self.budgets),
+            });
+        }
+        Drain { left }
+    }
+}
+
+/// Reports whether the Pod's controller has another running Pod that the budget does not select.
+async fn has_sibling_outside(
+    context: &Context,
+    pod: &Pod,
+    budget: &PodDisruptionBudget,
+) -> Result<bool> {
+    let Some(owner) = controller(&pod.metadata) else {
+        return Ok(false);
+    };
+    let fields = format!("metadata.namespace={}", pod.namespace().unwrap_or_default());
+    let api: Api<Pod> = Api::all(context.requests.clients.api.clone());
+    let siblings =
+        untrusted::stream(&api, &ListParams::default().fields(&fields)).try_any(|other| {
+            let is_sibling =
+                controller(&other.metadata).is_some_and(|found| found.uid == owner.uid);
+            let runs = phase(&other) == Some("Running");
+            future::ready(is_sibling && runs && !budgets::selects(budget, &other))
+        });
+    context.requests.read("list pods", siblings).await
+}
+
+/// Explains a failed eviction.
+fn not_evicted(pod: &Pod, error: &ApiError, budgets: &[PodDisruptionBudget]) -> Left {
+    if may_be_budget(error)
+        && let Some(why) = budgets::explain(&budgets::covering(budgets, pod), pod)
+    {
+        return Left::new(pod, true, why);
+    }
+    let details = error.status().and_then(|status| status.details.as_ref());
+    let is_throttled = details.is_some_and(|details| details.retry_after_seconds > 0);
+    match error.refusal() {
+        // The Pod is gone or was replaced, which the next list shows.
+        Some((404 | 409, _)) => Left::new(pod, false, "terminating"),
+        Some((429, _)) if is_throttled => {
+            Left::new(pod, true, "the API server is throttling evictions")
+        }
+        // Admission webhooks deny evictions with 429, so that drains retry.
+        Some((429, message)) => {
+            let message = cut_text(message, MAX_DENIAL_BYTES);
+            Left::new(pod, true, format!("its eviction was denied: {message}"))
+        }
+        refusal => {
+            let why = refusal.and_then(|(code, message)| webhook::explain(code, message));
+            Left::new(pod, true, why.unwrap_or_else(|| error.to_string()))
+        }
+    }
 }
 
 /// Reports whether a PodDisruptionBudget may be the cause: by name, or because several budgets select
@@ -473,7 +632,8 @@ async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<(
 
 /// Reports whether a volume is still attached to the node that no Pod there uses. While the node is
 /// down, a Pod with this volume could not start elsewhere for minutes.
-pub async fn has_loose_volumes(context: &Context, node: &str) -> Result<bool> {
+pub async fn has_unused_volumes(ctx: &ReconcileContext<'_>, node: &str) -> Result<bool> {
+    let context = ctx.context;
     let attachments = list::<VolumeAttachment>(context, &ListParams::default()).await?;
     let of_node = attachments
         .into_iter()
@@ -486,12 +646,9 @@ pub async fn has_loose_volumes(context: &Context, node: &str) -> Result<bool> {
     }
     let pods = pods(context, Some(node)).await?;
     let used: BTreeSet<(String, String)> = pods.iter().flat_map(claims).collect();
-    let volumes = list::<PersistentVolume>(context, &ListParams::default()).await?;
-    Ok(volumes.into_iter().any(|volume| {
-        let is_attached = attached.contains(name(&volume));
-        let claim = volume.spec.and_then(|spec| spec.claim_ref);
-        let claim = claim.and_then(|claim| Some((claim.namespace?, claim.name?)));
-        is_attached && claim.is_some_and(|claim| !used.contains(&claim))
+    Ok(volumes_of_cluster(ctx).await?.iter().any(|volume| {
+        attached.contains(name(volume))
+            && claim_of(volume).is_some_and(|claim| !used.contains(&claim))
     }))
 }
 

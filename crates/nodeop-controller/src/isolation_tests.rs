@@ -5,8 +5,9 @@ use api_types::names::{LABEL_NODE, LABEL_NODEOP};
 use serde_json::{Value, json};
 
 use crate::context::{Caches, Context};
-use crate::nodes::{Owner, work_of_others};
-use crate::testing::{context, node_op, parse, plain, requests};
+use crate::nodes::Owner;
+use crate::other_operations::OtherOperations;
+use crate::testing::{context, cordon, node_op, parse, plain, requests};
 
 /// Namespace, kind, name and UID of the `NodeOp` of [`node_op`].
 const GENUINE: [&str; 4] = ["shop", "NodeOp", "rollout", "uid-1"];
@@ -34,7 +35,12 @@ fn context_with_owner([namespace, kind, name, uid]: [&str; 4]) -> Context {
 #[tokio::test]
 async fn a_job_holds_a_node_only_if_namespace_kind_name_and_uid_of_its_owner_match() {
     let waiting = Owner::parse("shop/other@uid-2").unwrap();
-    let holds_node = |owner| !work_of_others(&context_with_owner(owner), &waiting, true).is_empty();
+    let spec = node_op(&cordon()).spec;
+    let holds_node = |owner| {
+        let context = context_with_owner(owner);
+        let others = OtherOperations::from_cache(&context, &waiting, &spec, &context.nodes());
+        !others.busy_nodes.is_empty()
+    };
     assert!(holds_node(GENUINE));
     for part in 0..GENUINE.len() {
         let mut forged = GENUINE;

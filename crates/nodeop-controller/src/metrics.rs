@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api_types::conditions::{reasons, types};
 use api_types::nodeop::{NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep, Phase};
@@ -20,7 +19,6 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use strum::VariantNames as _;
-use tokio::time::Instant;
 
 /// Upper bounds of the buckets for the duration of a look, in seconds.
 const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
@@ -165,10 +163,6 @@ struct Operation {
     steps: Vec<(&'static str, Option<Timestamp>)>,
     /// Why no further node begins, and since when.
     waits: Option<(&'static str, Timestamp)>,
-    /// The generation with which the operation has ended.
-    ended: Option<i64>,
-    /// End of the last look.
-    looked: Option<Instant>,
 }
 
 impl Operations {
@@ -189,30 +183,6 @@ impl Operations {
         let waits = WAITS.into_iter().find(|wait| *wait == reason);
         let since = seen.waits.filter(|(known, _)| Some(*known) == waits);
         seen.waits = waits.map(|reason| since.unwrap_or((reason, now)));
-    }
-
-    /// Records the end of a look. `ended` is the generation with which the operation has ended, if it
-    /// has.
-    pub fn looked(&self, uid: &str, ended: Option<i64>) {
-        let mut known = self.0.lock();
-        let seen = known.entry(uid.to_owned()).or_default();
-        (seen.looked, seen.ended) = (Some(Instant::now()), ended);
-    }
-
-    /// Reports whether the operation has ended, and has not been edited since.
-    pub fn has_ended(&self, uid: &str, generation: i64) -> bool {
-        let known = self.0.lock();
-        known
-            .get(uid)
-            .is_some_and(|seen| seen.ended == Some(generation))
-    }
-
-    /// Returns how much of a pause after the last look is left.
-    pub fn pause_left(&self, uid: &str, pause: Duration) -> Option<Duration> {
-        let looked = self.0.lock().get(uid)?.looked?;
-        pause
-            .checked_sub(looked.elapsed())
-            .filter(|left| !left.is_zero())
     }
 
     /// Forgets all operations but these.

@@ -1,26 +1,31 @@
-//! Marks and cordons of nodes. One patch of a Node, with its uid and resourceVersion, names the
-//! operation that works there and cordons the node. Only that cordon is ever removed.
+//! Claims and cordons of nodes.
+//!
+//! One patch of a Node, with its UID and resourceVersion, names the operation that may disrupt it and
+//! cordons it. Only a cordon that an operation has set is ever removed. The cordon that an earlier
+//! failure has left keeps naming that operation until another command has run on the node.
 
-use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
-use api_types::names::{
-    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_NODE, LABEL_OPERATION,
-};
+use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_OPERATION};
+use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Resource, ResourceExt as _};
-use operator_runtime::api::{ApiError, Result, unless_changed};
+use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::names::is_object_name;
+use operator_runtime::report::Report;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::cluster::{annotation, controller, is_cordoned, job_result, label};
+use crate::cluster::{annotation, boot_id, controller, cordon_managers, is_cordoned};
 use crate::context::Context;
 use crate::objects::label_value;
 
-/// Attempts to change a Node that somebody else changes at the same time.
+/// Attempts to change a Node that another client changes at the same time.
 const MAX_ATTEMPTS: usize = 5;
+/// The field managers that our cordon can have. The API server merges the oldest of more than ten
+/// managers into the second one. Source: `capmanagers.go` in k8s.io/apimachinery.
+const OWN_MANAGERS: [&str; 2] = [env!("CARGO_PKG_NAME"), "ancient-changes"];
 
 /// A NodeOp that an annotation names, as `namespace/name@uid`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -54,7 +59,7 @@ impl Owner {
         })
     }
 
-    /// Parses the value of an annotation. Returns none if a name is invalid: the kubelet of a node
+    /// Parses the value of an annotation. Returns `None` if a name is invalid: the kubelet of a node
     /// can write annotations too, and the names become part of a request.
     pub fn parse(value: &str) -> Option<Self> {
         let (full_name, uid) = value.rsplit_once('@')?;
@@ -72,8 +77,8 @@ impl Owner {
         format!("{}/{}", self.namespace, self.name)
     }
 
-    /// Reports whether both have the same namespace and name, so that one has replaced the other.
-    pub fn is_namesake(&self, other: &Self) -> bool {
+    /// Reports whether both have the same namespace and name, as a NodeOp and its replacement do.
+    pub fn has_same_name(&self, other: &Self) -> bool {
         self.namespace == other.namespace && self.name == other.name
     }
 }
@@ -84,84 +89,126 @@ impl fmt::Display for Owner {
     }
 }
 
-/// Returns the NodeOp that works on the node and may disturb it.
+/// What happens to the cordon of a node that is released. An administrator's cordon always stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cordon {
+    /// The node works, or is needed: the cordon of any operation is removed.
+    RemoveAny,
+    /// The node is as it was: only this operation's cordon is removed.
+    RemoveOwn,
+    /// This operation has failed there: the cordon stays, and names it from now on.
+    TakeOver,
+    /// The cordon stays as it is.
+    Keep,
+}
+
+/// What happens to the operation's claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    Remove,
+    Keep,
+}
+
+/// A step of an operation that is published as an Event on the Node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeEvent {
+    /// The node was made unschedulable.
+    Cordoned,
+    /// Its Pods are being evicted.
+    Draining,
+    /// The reboot Pod was created.
+    Rebooting,
+    /// The node was made schedulable.
+    Uncordoned,
+}
+
+/// Returns the NodeOp that may disrupt the node.
 pub fn claimed_by(node: &Node) -> Option<Owner> {
     Owner::parse(annotation(node, ANNOTATION_CLAIMED_BY)?)
 }
 
-/// Returns the NodeOp whose cordon the node has. None if the node is schedulable, or if somebody else
-/// cordoned it.
+/// Returns the NodeOp whose cordon the node has. `None` if the node is schedulable, or if another
+/// client has cordoned it.
+///
+/// The annotation survives `kubectl uncordon` and a later `kubectl cordon`. The field managers of
+/// `spec.unschedulable` reveal that, even if no reconcile saw the node in between.
 pub fn cordoned_by(node: &Node) -> Option<Owner> {
-    Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?).filter(|_| is_cordoned(node))
+    let is_ours = cordon_managers(node).all(|manager| OWN_MANAGERS.contains(&manager));
+    let owner = Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?);
+    owner.filter(|_| is_cordoned(node) && is_ours)
 }
 
-/// Returns the nodes where this operation has to wait for another one, each with namespace and
-/// name of the other: it has marked the node. With `jobs`, a running Job of it counts too, because
-/// a reboot would interrupt its command.
-pub fn work_of_others(context: &Context, me: &Owner, jobs: bool) -> BTreeMap<String, String> {
-    let mut work = BTreeMap::new();
-    if jobs {
-        let node_ops = context.caches.node_ops.state();
-        let existing: HashSet<Owner> = node_ops.iter().map(|found| Owner::of(&**found)).collect();
-        for job in context.caches.jobs.state() {
-            // Anybody can write labels, so only the Jobs of an existing NodeOp count.
-            if let Some(owner) = Owner::named_by(&job.metadata)
-                && owner != *me
-                && existing.contains(&owner)
-                && job_result(&job).is_none()
-                && let Some(node) = label(&*job, LABEL_NODE)
-            {
-                work.insert(node.to_owned(), owner.display());
-            }
-        }
-    }
-    for node in context.caches.nodes.state() {
-        if let Some(other) = claimed_by(&node).filter(|other| other != me) {
-            work.insert(node.name_any(), other.display());
-        }
-    }
-    work
+/// Reports whether this is the Node with which the entry started, and not one that took its name.
+pub fn is_same(node: &Node, entry: &NodeStatus) -> bool {
+    entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
 }
 
-/// Returns the patch by which `me` marks the node, and cordons it if `cordon` is true. Takes over the
-/// cordon that an ended operation has left, but not the cordon of a person.
-fn claim_patch(node: &Node, me: &Owner, cordon: bool) -> Value {
+/// Returns the patch by which `owner` claims the node, and cordons it if `cordon` is true.
+fn claim_patch(node: &Node, owner: &Owner, cordon: bool) -> Value {
     let mut patch = versioned(node);
-    patch["metadata"]["labels"] = json!({LABEL_OPERATION: label_value(&me.name)});
+    patch["metadata"]["labels"] = json!({LABEL_OPERATION: label_value(&owner.name)});
     let annotations = &mut patch["metadata"]["annotations"];
-    annotations[ANNOTATION_CLAIMED_BY] = json!(me.to_string());
-    if cordoned_by(node).is_some() {
-        annotations[ANNOTATION_CORDONED_BY] = json!(me.to_string());
-    } else if cordon && !is_cordoned(node) {
-        annotations[ANNOTATION_CORDONED_BY] = json!(me.to_string());
+    annotations[ANNOTATION_CLAIMED_BY] = json!(owner.to_string());
+    if cordon && !is_cordoned(node) {
+        annotations[ANNOTATION_CORDONED_BY] = json!(owner.to_string());
         patch["spec"]["unschedulable"] = json!(true);
-    } else {
-        // Somebody has made the node schedulable, and perhaps cordoned it again since.
+    } else if cordoned_by(node).is_none() {
         annotations[ANNOTATION_CORDONED_BY] = Value::Null;
     }
     patch
 }
 
-/// Returns the patch that removes what `me` has on the node: the mark if `unmark` is true, and its
-/// cordon if `uncordon` is true. None if there is nothing to remove.
-fn release_patch(node: &Node, me: &Owner, unmark: bool, uncordon: bool) -> Option<Value> {
+/// The change by which an operation releases a node.
+#[derive(Debug, PartialEq)]
+struct Release {
+    /// `None` if nothing has to change.
+    patch: Option<Value>,
+    /// The cordon that the node has afterwards.
+    cordon: Option<CordonOwner>,
+}
+
+fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Release {
+    let claimant = claimed_by(node);
     let mut patch = versioned(node);
-    if unmark && claimed_by(node).as_ref() == Some(me) {
+    if claim == Claim::Remove && claimant.as_ref() == Some(owner) {
         patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
         patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
     }
-    let named = annotation(node, ANNOTATION_CORDONED_BY).and_then(Owner::parse);
-    if uncordon && named.as_ref() == Some(me) {
-        patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
-        if is_cordoned(node) {
-            patch["spec"]["unschedulable"] = Value::Null;
+    // An operation that has claimed the node relies on its cordon, whoever has set it.
+    let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
+    let cordon = if is_claimed_by_other {
+        Cordon::Keep
+    } else {
+        cordon
+    };
+    let is_own = cordoned_by(node).map(|holder| holder == *owner);
+    let remaining = match (is_own, cordon) {
+        (None, _) => {
+            if annotation(node, ANNOTATION_CORDONED_BY).is_some() {
+                patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
+            }
+            is_cordoned(node).then_some(CordonOwner::Administrator)
         }
-    }
+        (Some(_), Cordon::RemoveAny) | (Some(true), Cordon::RemoveOwn) => {
+            patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
+            patch["spec"]["unschedulable"] = Value::Null;
+            None
+        }
+        (Some(true), Cordon::TakeOver | Cordon::Keep) => Some(CordonOwner::Operation),
+        (Some(false), Cordon::TakeOver) => {
+            patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = json!(owner.to_string());
+            Some(CordonOwner::Operation)
+        }
+        (Some(false), Cordon::RemoveOwn | Cordon::Keep) => Some(CordonOwner::EarlierOperation),
+    };
     let has_changes = patch["metadata"]["annotations"].is_object();
-    has_changes.then_some(patch)
+    Release {
+        patch: has_changes.then_some(patch),
+        cordon: remaining,
+    }
 }
 
-/// Returns a patch that the API server refuses if the node was changed since it was read.
+/// Returns a patch that the API server rejects if the node has changed since it was read.
 fn versioned(node: &Node) -> Value {
     let metadata = &node.metadata;
     json!({"metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version}})
@@ -175,135 +222,103 @@ pub async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
     context.requests.read(&action, request).await
 }
 
-/// Marks a node for `me`, and cordons it if `cordon` is true. Returns false if the node has changed
-/// since it was read: look at it again.
-pub async fn claim(context: &Context, node: &Node, me: &Owner, cordon: bool) -> Result<bool> {
-    let patch = claim_patch(node, me, cordon);
-    let written = write(context, node, me, &patch).await;
-    Ok(unless_changed(written)?.is_some())
+/// Reads the node's current boot ID from the API server.
+pub async fn read_boot_id(context: &Context, name: &str) -> Result<Option<String>> {
+    let node = read(context, name).await?;
+    Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
 }
 
-/// Removes what `me` has on a node: its mark if `unmark` is true, and its cordon if `uncordon` is
-/// true. Reads the node first, because a cache may not show a new mark yet.
+/// Claims a node for `owner`, and cordons it if `cordon` is true. Returns false if the node has changed
+/// since it was read.
+pub async fn claim(context: &Context, node: &Node, owner: &Owner, cordon: bool) -> Result<bool> {
+    let patch = claim_patch(node, owner, cordon);
+    let is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
+    if is_written && cordon && !is_cordoned(node) {
+        announce(context, node, owner, NodeEvent::Cordoned).await;
+    }
+    Ok(is_written)
+}
+
+/// Removes the claim of `owner` from a node, and handles its cordon. Returns the cordon that remains.
 pub async fn release(
     context: &Context,
     name: &str,
-    me: &Owner,
-    unmark: bool,
-    uncordon: bool,
-) -> Result<()> {
-    for attempt in 1..=MAX_ATTEMPTS {
+    owner: &Owner,
+    cordon: Cordon,
+) -> Result<Option<CordonOwner>> {
+    update(context, name, owner, Claim::Remove, cordon).await
+}
+
+/// Removes the cordon of any operation from a node that `owner` keeps claimed.
+pub async fn uncordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+    let updated = update(context, name, owner, Claim::Keep, Cordon::RemoveAny);
+    updated.await.map(drop)
+}
+
+/// Removes the annotation about a cordon that an administrator has removed or replaced.
+pub async fn forget_cordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+    let updated = update(context, name, owner, Claim::Keep, Cordon::Keep);
+    updated.await.map(drop)
+}
+
+/// Reads the node first, because a cache may not show a new claim yet.
+async fn update(
+    context: &Context,
+    name: &str,
+    owner: &Owner,
+    claim: Claim,
+    cordon: Cordon,
+) -> Result<Option<CordonOwner>> {
+    let mut attempts = 1..MAX_ATTEMPTS;
+    loop {
         let Some(node) = read(context, name).await? else {
-            return Ok(());
+            return Ok(None);
         };
-        let Some(patch) = release_patch(&node, me, unmark, uncordon) else {
-            return Ok(());
+        let release = plan_release(&node, owner, claim, cordon);
+        let Some(patch) = &release.patch else {
+            return Ok(release.cordon);
         };
-        match write(context, &node, me, &patch).await {
-            Err(error) if attempt < MAX_ATTEMPTS && has_changed(&error) => {}
-            written => return written,
+        match write(context, &node, owner, patch).await {
+            Ok(()) => {
+                if is_cordoned(&node) && release.cordon.is_none() {
+                    announce(context, &node, owner, NodeEvent::Uncordoned).await;
+                }
+                return Ok(release.cordon);
+            }
+            Err(error) => {
+                let has_changed = matches!(error.refusal(), Some((404 | 409, _)));
+                if !has_changed || attempts.next().is_none() {
+                    return Err(error);
+                }
+            }
         }
     }
-    Ok(())
 }
 
-fn has_changed(error: &ApiError) -> bool {
-    matches!(error.refusal(), Some((404 | 409, _)))
-}
-
-async fn write(context: &Context, node: &Node, me: &Owner, patch: &Value) -> Result<()> {
+async fn write(context: &Context, node: &Node, owner: &Owner, patch: &Value) -> Result<()> {
     let name = node.name_any();
-    let action = format!("patch node {name} for nodeop {}", me.display());
-    let request = context
-        .requests
-        .patch_metadata::<Node>(None, &name, &action, patch);
+    let action = format!("patch node {name} for nodeop {}", owner.display());
+    let requests = &context.requests;
+    let request = requests.patch_metadata::<Node>(None, &name, &action, patch);
     request.await
 }
 
-#[cfg(test)]
-mod tests {
-    use simulation::merge;
-
-    use super::*;
-    use crate::testing::parse;
-
-    const ME: &str = "shop/rollout@uid-2";
-    const OTHER: &str = "shop/rollout@uid-1";
-
-    fn node(cordoned_by: Option<&str>, claimed_by: Option<&str>, is_cordoned: bool) -> Node {
-        let mut node = json!({"metadata": {"name": "a", "uid": "u", "resourceVersion": "7"},
-            "spec": {"unschedulable": is_cordoned}});
-        let annotations =
-            json!({ANNOTATION_CORDONED_BY: cordoned_by, ANNOTATION_CLAIMED_BY: claimed_by});
-        merge(
-            &mut node,
-            &json!({"metadata": {"annotations": annotations}}),
-        );
-        parse(&node)
-    }
-
-    fn owner(text: &str) -> Owner {
-        Owner::parse(text).unwrap()
-    }
-
-    #[test]
-    fn one_patch_marks_and_cordons_a_node_that_has_not_changed() {
-        let patch = claim_patch(&node(None, None, false), &owner(ME), true);
-        let annotations = json!({ANNOTATION_CLAIMED_BY: ME, ANNOTATION_CORDONED_BY: ME});
-        let metadata = json!({"uid": "u", "resourceVersion": "7", "labels": {LABEL_OPERATION: "rollout"},
-            "annotations": annotations});
-        assert_eq!(
-            patch,
-            json!({"metadata": metadata, "spec": {"unschedulable": true}})
-        );
-    }
-
-    #[test]
-    fn a_cordon_of_an_operation_is_taken_over_and_that_of_a_person_is_not() {
-        for (before, cordon, cordoned_by, sets_cordon) in [
-            (node(Some(OTHER), None, true), true, json!(ME), false),
-            (node(Some(OTHER), None, true), false, json!(ME), false),
-            (node(None, None, true), true, Value::Null, false),
-            (node(Some(OTHER), None, false), false, Value::Null, false),
-            (node(Some(OTHER), None, false), true, json!(ME), true),
-        ] {
-            let patch = claim_patch(&before, &owner(ME), cordon);
-            let found = &patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY];
-            assert_eq!(*found, cordoned_by, "{before:?}");
-            assert_eq!(patch["spec"].is_object(), sets_cordon, "{before:?}");
-        }
-    }
-
-    #[test]
-    fn only_the_mark_and_cordon_of_the_operation_are_removed() {
-        let me = owner(ME);
-        let ours = node(Some(ME), Some(ME), true);
-        let patch = release_patch(&ours, &me, true, true).unwrap();
-        let annotations = json!({ANNOTATION_CLAIMED_BY: null, ANNOTATION_CORDONED_BY: null});
-        assert_eq!(patch["metadata"]["annotations"], annotations);
-        assert_eq!(patch["metadata"]["resourceVersion"], "7");
-        assert_eq!(patch["spec"], json!({"unschedulable": null}));
-        let kept = release_patch(&ours, &me, true, false).unwrap();
-        assert_eq!(
-            kept["metadata"]["annotations"],
-            json!({ANNOTATION_CLAIMED_BY: null})
-        );
-        assert!(kept["spec"].is_null());
-        for others in [
-            node(Some(OTHER), Some(OTHER), true),
-            node(None, None, true),
-            node(None, None, false),
-        ] {
-            assert_eq!(release_patch(&others, &me, true, true), None);
-        }
-    }
-
-    #[test]
-    fn an_annotation_that_names_no_node_op_names_nobody() {
-        let invalid = "shop/rollout rollout@uid shop/../x@uid shop/rollout@ a/b/c@uid";
-        for text in invalid.split(' ') {
-            assert_eq!(Owner::parse(text), None, "{text}");
-        }
-        assert_eq!(owner(ME).to_string(), ME);
-    }
+/// Publishes an Event on the Node, so that `kubectl describe node` shows which operation disrupted it.
+pub async fn announce(context: &Context, node: &Node, owner: &Owner, event: NodeEvent) {
+    let (reason, what) = match event {
+        NodeEvent::Cordoned => ("Cordoned", "cordoned"),
+        NodeEvent::Draining => ("Draining", "is draining"),
+        NodeEvent::Rebooting => ("Rebooting", "is rebooting"),
+        NodeEvent::Uncordoned => ("Uncordoned", "uncordoned"),
+    };
+    let message = format!("NodeOp {} {what} the node", owner.display());
+    let report = Report::<()> {
+        key: owner.uid.clone(),
+        ..Report::new(reason, false, message)
+    };
+    let regarding = node.object_ref(&());
+    context.requests.publish(regarding, "Operate", report).await;
 }
+
+#[cfg(test)]
+mod tests;

@@ -24,6 +24,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
 use kube::{Resource as _, ResourceExt as _};
 use node_agent::boot::OTHER_BOOT;
 use operator_runtime::mesh;
@@ -44,6 +45,7 @@ const AGENT_FOLDER: &str = "/kairos-node-agent";
 const COPIED_AGENT: &str = "/kairos-node-agent/node-agent";
 const AGENT_VOLUME: &str = "agent";
 const HOST_VOLUME: &str = "host-root";
+const REBOOT_SUFFIX: &str = "reboot";
 /// Annotation of Jobs that `kubectl create job --from` creates.
 const ANNOTATION_INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
 
@@ -429,25 +431,52 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
     pod(node_op, node, settings, "verify", None, pod_spec)
 }
 
+/// The time after which a reboot Pod neither requests nor forces a reboot.
+///
+/// The agent enforces it by the node's clock, which also stops a Pod that starts late. The agent and the
+/// kubelet enforce it as a duration too, in case that clock is behind.
+#[derive(Clone, Copy, Debug)]
+pub struct RebootLimit {
+    /// The time, on the controller's clock.
+    pub not_after: Timestamp,
+    /// Seconds from now until then. At least 1.
+    pub seconds: i64,
+}
+
+/// Returns the name of the Pod that reboots a node.
+pub fn reboot_pod_name(node_op: &NodeOp, node: &str) -> String {
+    format!("{}-{REBOOT_SUFFIX}", job_name(node_op, node))
+}
+
 /// Returns the Pod that reboots one node, if the node is in this boot. After the reboot, the kubelet
 /// starts the container again, which sees another boot and succeeds.
-pub fn reboot_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings, boot: &str) -> Pod {
+pub fn reboot_pod(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    boot: &str,
+    limit: RebootLimit,
+) -> Pod {
+    let not_after = format!("--not-after={}", limit.not_after.as_second());
+    let seconds = format!("--limit-seconds={}", limit.seconds);
+    let arguments = ["reboot", "--id", boot, &not_after, &seconds];
     let container = Container {
         security_context: Some(SecurityContext {
             read_only_root_filesystem: Some(true),
             ..privileged()
         }),
-        ..agent_container(&node_op.spec, settings, &["reboot", "--id", boot])
+        ..agent_container(&node_op.spec, settings, &arguments)
     };
     let pod_spec = PodSpec {
         // Process 1 of the host leads to the host's root, boot ID and `reboot`.
         host_pid: Some(true),
+        active_deadline_seconds: Some(limit.seconds),
         restart_policy: Some("OnFailure".to_owned()),
         containers: vec![container],
         ..PodSpec::default()
     };
     let mark = Some(LABEL_REBOOT);
-    pod(node_op, node, settings, "reboot", mark, pod_spec)
+    pod(node_op, node, settings, REBOOT_SUFFIX, mark, pod_spec)
 }
 
 /// Returns the Job that has to succeed before the first node, as `kubectl create job --from` makes it

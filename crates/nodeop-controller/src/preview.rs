@@ -1,4 +1,4 @@
-//! Says what a paused operation would do, and what stands in the way.
+//! Says what a paused operation would do, and what would block it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,22 +8,46 @@ use api_types::nodeop::NodeReason;
 use api_types::rollout::{Preview, PreviewGroup, PreviewObstacle};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
 
 use crate::cluster::{is_control_plane, is_protected, readiness, unsuitable};
-use crate::control_plane::{IF_GONE, is_serialized, missing};
-use crate::drain;
-use crate::node_steps::ReconcileContext;
+use crate::control_plane::{IF_GONE, is_serialized, other_down};
+use crate::objects::role_of;
+use crate::reconcile_context::ReconcileContext;
 use crate::selection::{View, selected};
 use crate::status::signed;
+use crate::{admission, drain, gates};
 
-/// Maximum number of obstacles in a preview, and of nodes that it names in each group.
+/// Maximum number of blockers in a preview, and of nodes that it names in each group.
 const MAX_SHOWN: usize = 20;
+/// Age at which a preview is made again.
+const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
 
-/// Returns the preview of an operation that has not begun.
-pub async fn preview(look: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
+/// Returns the preview for the status. Only a paused operation that has not started has one.
+pub async fn refresh(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Option<Preview>> {
+    let status = ctx.node_op.status.as_ref();
+    if !ctx.node_op.spec.paused || status.is_some_and(|status| status.start_time.is_some()) {
+        return Ok(None);
+    }
+    let status =
+        status.filter(|status| status.observed_generation == ctx.node_op.metadata.generation);
+    let is_recent = |preview: &&Preview| {
+        let time = preview.time.as_ref();
+        time.is_some_and(|time| ctx.now.duration_since(time.0) < MAX_AGE)
+    };
+    match status
+        .and_then(|status| status.preview.as_ref())
+        .filter(is_recent)
+    {
+        Some(recent) => Ok(Some(recent.clone())),
+        None => preview(ctx, view).await.map(Some),
+    }
+}
+
+async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
-    let mut obstacles = of_operation(look).await;
+    let mut obstacles = of_operation(ctx, selected.first().map(|(name, _)| name.as_str())).await?;
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
         if let Some((reason, message)) = of_node(view, name, node) {
@@ -31,14 +55,14 @@ pub async fn preview(look: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pre
             obstacles.push(PreviewObstacle::on_node(name, reason, message));
         }
     }
-    obstacles.extend(of_drains(look, &selected).await?);
-    obstacles.sort_by_key(|obstacle| obstacle.reason == format!("{:?}", NodeReason::PodsKept));
+    obstacles.extend(of_drains(ctx, &selected).await?);
+    obstacles.sort_by_key(|obstacle| obstacle.reason == <&str>::from(NodeReason::PodsKept));
     let obstacle_count = signed(obstacles.len());
     obstacles.truncate(MAX_SHOWN);
-    let group = |name: &str, servers: bool| {
-        let nodes = selected
-            .iter()
-            .filter(|(name, node)| is_control_plane(node) == servers && !blocked.contains(name));
+    let group = |name: &str, control_plane: bool| {
+        let nodes = selected.iter().filter(|(name, node)| {
+            is_control_plane(node) == control_plane && !blocked.contains(name)
+        });
         let nodes: Vec<String> = nodes.map(|(name, _)| (*name).clone()).collect();
         PreviewGroup {
             name: name.to_owned(),
@@ -52,7 +76,7 @@ pub async fn preview(look: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pre
     ];
     groups.retain(|group| group.nodes > 0);
     Ok(Preview {
-        time: Some(Time(look.now)),
+        time: Some(Time(ctx.now)),
         nodes: signed(selected.len()),
         groups,
         obstacle_count,
@@ -61,34 +85,48 @@ pub async fn preview(look: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pre
 }
 
 /// Returns what would keep all nodes from starting, and what a reboot does to the whole cluster.
-async fn of_operation(look: &ReconcileContext<'_>) -> Vec<PreviewObstacle> {
-    let spec = &look.node_op.spec;
+async fn of_operation(
+    ctx: &ReconcileContext<'_>,
+    first_node: Option<&str>,
+) -> Result<Vec<PreviewObstacle>> {
+    let spec = &ctx.node_op.spec;
     let obstacle = |reason: &str, message: String| PreviewObstacle {
         node: None,
         reason: reason.to_owned(),
         message,
     };
     let mut found = Vec::new();
-    let closed = look
-        .closed
+    let closed = ctx
+        .closed_gates
         .iter()
         .filter(|closed| closed.reason != reasons::PAUSED);
     found.extend(closed.map(|closed| obstacle(closed.reason, closed.message.clone())));
+    if let Some(node) = first_node
+        && let Some(why) = admission::dry_run(ctx, node).await?
+    {
+        found.push(obstacle(reasons::POD_REFUSED, why));
+    }
+    if let Some(before) = &spec.rollout.before_first_node
+        && gates::read_cron_job(ctx, &before.cron_job).await?.is_none()
+    {
+        let why = gates::missing_cron_job(ctx, &before.cron_job);
+        found.push(obstacle(reasons::BEFORE_FIRST_NODE_FAILED, why));
+    }
     let checks = &spec.rollout.health_checks;
-    if let Err(problem) = look
+    if let Err(problem) = ctx
         .context
         .health
-        .result(&look.context.requests, checks)
+        .result(&ctx.context.requests, checks)
         .await
     {
         found.push(obstacle(reasons::HEALTH_CHECK, problem));
     }
-    let servers = look
+    let control_plane = ctx
         .nodes
         .values()
         .filter(|node| is_control_plane(node))
         .count();
-    if servers == 2 && spec.reboot_on_success {
+    if control_plane == 2 && spec.reboot_on_success {
         let message = "the cluster has two control-plane nodes; if they run etcd, the Kubernetes API stops while one of \
                        them reboots, because two members need each other";
         found.push(obstacle(
@@ -96,7 +134,7 @@ async fn of_operation(look: &ReconcileContext<'_>) -> Vec<PreviewObstacle> {
             message.to_owned(),
         ));
     }
-    found
+    Ok(found)
 }
 
 /// Returns what keeps this node from starting now.
@@ -117,12 +155,12 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
             format!("the node is not Ready: {cause}; if its machine is gone, delete the Node");
         return Some((NodeReason::NodeNotReady, message));
     }
-    if let Some(other) = view.work_of_others.get(name) {
+    if let Some(other) = view.busy_nodes.get(name) {
         let message = format!("NodeOp {other} works on the node");
         return Some((NodeReason::NodeClaimed, message));
     }
-    if is_serialized(spec, node)
-        && let Some((other, cause)) = missing(view.nodes, name)
+    if is_serialized(spec, role_of(node))
+        && let Some((other, cause)) = other_down(view.nodes, name)
     {
         let message = format!("control-plane node {other} is not Ready: {cause}; {IF_GONE}");
         return Some((NodeReason::ControlPlaneNotReady, message));
@@ -133,14 +171,13 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
 /// Returns the Pods that would keep nodes from being drained, and those that would stay until the
 /// reboot.
 async fn of_drains(
-    look: &ReconcileContext<'_>,
+    ctx: &ReconcileContext<'_>,
     selected: &[(&String, &Node)],
 ) -> Result<Vec<PreviewObstacle>> {
-    let context = look.context;
-    let rules = drain::rules(context, look.node_op, &look.nodes, "", None).await?;
-    let Some(mut rules) = rules else {
+    let context = ctx.context;
+    if !ctx.node_op.spec.drains() {
         return Ok(Vec::new());
-    };
+    }
     let mut of_nodes: BTreeMap<String, Vec<Pod>> = BTreeMap::new();
     for pod in drain::pods(context, None).await? {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
@@ -151,12 +188,13 @@ async fn of_drains(
     }
     let mut found = Vec::new();
     for (name, _) in selected {
-        rules.node.clone_from(name);
-        let choice = drain::choose(of_nodes.remove(*name).unwrap_or_default(), &rules);
-        if let Some((reason, message)) = drain::hopeless(&choice, &rules) {
+        let pods = of_nodes.remove(*name).unwrap_or_default();
+        let plan = drain::plan_for(ctx, name, pods, None).await?;
+        let kept = plan.kept_pods();
+        if let Some((reason, message)) = plan.permanent_blocker(context).await? {
             found.push(PreviewObstacle::on_node(name, reason, message));
         }
-        if let Some(kept) = drain::kept(&choice) {
+        if let Some(kept) = kept {
             found.push(PreviewObstacle::on_node(name, NodeReason::PodsKept, kept));
         }
     }

@@ -1,62 +1,52 @@
-//! Chooses the next nodes, and says why none begins. Pure functions.
+//! Selects the next nodes, and says why none starts. Pure functions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
+use api_types::agent::NodeRole;
 use api_types::conditions::reasons;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
-use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep};
+use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, OperationScope};
 use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt as _};
 
+use crate::blocker::Blocker;
 use crate::cluster::{annotation, is_control_plane, is_protected, readiness, unsuitable};
 use crate::control_plane::is_serialized;
+use crate::entry::{StepOutcome, has_preflight, has_started, is_finished, is_in_progress, role};
 use crate::nodes::{Owner, cordoned_by};
-use crate::objects::is_upgrade;
-use crate::timeouts::{StepOutcome, has_preflight, is_finished, is_in_progress};
+use crate::objects::{is_upgrade, role_of};
 
-/// Number of nodes that may be in their preflight ahead of their turn, so that their images are there
+/// Number of nodes that may run their preflight ahead of their slot, so that they have their images
 /// when it comes.
 const MAX_AHEAD: usize = 10;
+/// Maximum number of nodes in progress, whatever `concurrency` says: their entries must fit into the
+/// status.
+const MAX_IN_PROGRESS: usize = 2_000;
+/// Time for which a node in its preflight keeps later nodes from starting before it.
+const MAX_ORDER_WAIT: SignedDuration = SignedDuration::from_mins(5);
 
-/// Maximum number of nodes at work, whatever `concurrency` says: their entries must fit into the status.
-const MAX_AT_WORK: usize = 2_000;
-
-/// Why no further node begins, for the condition Progressing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Blocker {
-    /// Reason of the condition.
-    pub reason: &'static str,
-    /// The cause and what to do.
-    pub message: String,
-}
-
-impl Blocker {
-    /// Returns an obstacle with this reason and message.
-    pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self { reason, message }
-    }
-}
-
-/// Why no further node will ever begin.
+/// Why no further node will ever start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// A node failed, and `stopOnFailure` is set.
     Failure,
     /// More nodes failed than `maxFailures` allows.
     TooManyFailures,
-    /// This control-plane node failed or is protected: a kubelet must not get newer than its API server,
-    /// and nothing may be disturbed while another one is down.
+    /// This control-plane node failed or is protected: a kubelet must not get newer than its API
+    /// server, and nothing may be disrupted while another control-plane node is down.
     ControlPlane(String),
-    /// The Job before the first node has failed. Contains the sentence about it.
+    /// The Node of this control-plane node was deleted, and no replacement has joined.
+    ControlPlaneNodeLost(String),
+    /// The pre-rollout Job has failed. Contains the message about it.
     BeforeFirstNode(String),
     /// A new NodeOp takes the place of this one.
     Replaced,
 }
 
-/// What the choice depends on.
+/// What the selection depends on.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     /// The operation.
@@ -65,77 +55,96 @@ pub struct View<'a> {
     pub selector: &'a Selector,
     /// All Nodes of the cluster.
     pub nodes: &'a BTreeMap<String, Arc<Node>>,
-    /// The nodes that have begun, as this look has left them.
+    /// The entries of the status.
     pub entries: &'a BTreeMap<String, NodeStatus>,
-    /// Nodes on which another operation works.
-    pub work_of_others: &'a BTreeMap<String, String>,
-    /// Why no node may leave its preflight now: a pause or a closed window.
-    pub closed: Option<&'a Blocker>,
-    /// Node that this controller runs on.
+    /// Nodes on which another operation works, each with that operation.
+    pub busy_nodes: &'a BTreeMap<String, String>,
+    /// Why no node may start now, such as a pause or a closed window.
+    pub closed_gate: Option<&'a Blocker>,
+    /// The node that this controller runs on.
     pub own_node: Option<&'a str>,
+    /// The current time.
+    pub now: Timestamp,
 }
 
-/// The next nodes, and why the others do not begin.
+impl View<'_> {
+    fn is_control_plane(&self, name: &str, entry: &NodeStatus) -> bool {
+        role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
+    }
+
+    /// Returns the entries of control-plane nodes, whatever their labels are now.
+    fn control_plane_entries(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
+        let entries = self.entries.iter();
+        entries.filter(|(name, entry)| self.is_control_plane(name, entry))
+    }
+}
+
+/// The next nodes, and why the others do not start.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Selection {
-    /// Nodes whose preflight begins.
+    /// Nodes whose preflight starts.
     pub preflight: Vec<String>,
-    /// Nodes whose turn it is.
+    /// Nodes that get a slot.
     pub start: Vec<String>,
     /// Nodes that get a result although nothing was done there.
     pub results: Vec<(String, StepOutcome)>,
-    /// Nodes whose turn has not come, without protected ones. Some are in their preflight.
+    /// Nodes that wait for a slot, without protected ones. Some are in their preflight.
     pub pending: Vec<String>,
-    /// Nodes that the annotation do-not-disrupt protects.
+    /// Nodes that the annotation `do-not-disrupt` protects.
     pub protected: Vec<String>,
-    /// Why no further node will ever begin.
+    /// Unfinished nodes that have the cordon of an earlier NodeOp of the same name.
+    pub inherited_cordons: Vec<String>,
+    /// Why no further node will ever start.
     pub stop: Option<Stop>,
-    /// Why the first of the others does not begin now.
+    /// Why the first pending node does not start now.
     pub blocker: Option<Blocker>,
+    /// The facts that later selections build on.
+    pub scope: OperationScope,
 }
 
 impl Selection {
-    /// Lets all nodes wait, because of this obstacle.
-    pub fn let_all_wait(&mut self, obstacle: Blocker) {
+    /// Defers all nodes and preflights because of this blocker.
+    pub fn defer_all(&mut self, blocker: Blocker) {
         self.preflight.clear();
-        self.pending.append(&mut self.start);
-        self.blocker = Some(obstacle);
+        self.defer(|_| true, blocker);
     }
 
-    /// Lets these nodes wait for their turn, because of this obstacle.
-    pub fn let_wait(&mut self, has_to: impl Fn(&String) -> bool, obstacle: Blocker) {
-        let (waiting, turn): (Vec<_>, _) = mem::take(&mut self.start).into_iter().partition(has_to);
-        self.start = turn;
-        self.pending.extend(waiting);
-        self.blocker = Some(obstacle);
+    /// Takes the slot from the nodes that match, because of this blocker.
+    pub fn defer(&mut self, matches: impl Fn(&String) -> bool, blocker: Blocker) {
+        let (deferred, start): (Vec<_>, _) =
+            mem::take(&mut self.start).into_iter().partition(matches);
+        self.start = start;
+        self.pending.extend(deferred);
+        self.blocker = Some(blocker);
     }
 
-    /// Reports whether the operation keeps the entry of a node on which it does not work yet.
+    /// Reports whether the operation keeps the entry of a node that has no slot.
     pub fn keeps(&self, name: &String) -> bool {
         self.stop.is_none() && (self.pending.contains(name) || self.start.contains(name))
     }
 
+    /// Sets the blocker, unless an earlier node has one.
     fn note(&mut self, reason: &'static str, message: impl FnOnce() -> String) {
         self.blocker
             .get_or_insert_with(|| Blocker::new(reason, message()));
     }
 }
 
-/// Returns the selected nodes in starting order: control plane first, in each group first the nodes
-/// whose cordon a replaced operation has left, then by name. The node of this controller is last.
+/// Returns the selected nodes in starting order: the control plane first, and in each group first the
+/// nodes that a replaced operation has left cordoned, then by name. The controller's own node is last.
 ///
 /// Nodes that are newer than the start of the operation do not belong to it, because a machine that
-/// was reset comes back under another name. A node that has begun stays, whatever its labels are.
+/// was reset comes back under another name.
 pub fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
     let spec = &view.node_op.spec;
     let status = view.node_op.status.as_ref();
     let start = status.and_then(|status| status.start_time.as_ref());
-    let me = Owner::of(view.node_op);
+    let owner = Owner::of(view.node_op);
     let is_selected = |name: &String, node: &Node| {
-        let is_new = start.is_some_and(|start| {
-            let created = node.metadata.creation_timestamp.as_ref();
-            created.is_some_and(|created| created.0 > start.0)
-        });
+        let created = node.metadata.creation_timestamp.as_ref();
+        let is_new = created
+            .zip(start)
+            .is_some_and(|(created, start)| created > start);
         let no_labels = BTreeMap::new();
         let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
         !is_new
@@ -144,178 +153,275 @@ pub fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
             && (view.selector.matches(labels) || spec.include_nodes.contains(name))
     };
     let nodes = view.nodes.iter().map(|(name, node)| (name, node.as_ref()));
-    let mut nodes: Vec<(&String, &Node)> = nodes
+    let mut nodes: Vec<_> = nodes
         .filter(|(name, node)| is_selected(name, node))
         .collect();
     nodes.sort_by_cached_key(|(name, node)| {
-        let is_handed_over = cordoned_by(node).is_some_and(|other| other.is_namesake(&me));
         let is_own = view.own_node == Some(name.as_str());
-        (!is_control_plane(node), !is_handed_over, is_own)
+        (
+            !is_control_plane(node),
+            !has_inherited_cordon(node, &owner),
+            is_own,
+        )
     });
     nodes
 }
 
-/// Returns why no further node will ever begin, if that is so. Workers that were never Ready do not
-/// count: they say nothing about the operation.
-fn stop(view: &View<'_>, workers: usize) -> Option<Stop> {
+fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
+    cordoned_by(node).is_some_and(|other| other != *owner && other.has_same_name(owner))
+}
+
+/// Returns the counts behind percentages. They never shrink, because the command itself may change the
+/// labels by which its nodes were selected.
+fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
+    let status = view.node_op.status.as_ref();
+    let recorded = status.and_then(|status| status.scope).unwrap_or_default();
+    let workers = selected.iter().filter(|(_, node)| !is_control_plane(node));
+    let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    OperationScope {
+        cordons: view.node_op.spec.cordons(),
+        nodes: recorded.nodes.max(signed(selected.len())),
+        workers: recorded.workers.max(signed(workers.count())),
+    }
+}
+
+fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
+    let nodes = usize::try_from(scope.nodes).unwrap_or_default();
+    let in_progress = view.entries.values().filter(|entry| is_in_progress(entry));
+    let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);
+    slots.saturating_sub(in_progress.count())
+}
+
+/// Reports whether a node without a slot is neither down nor used by another operation.
+fn is_preparing(entry: &NodeStatus) -> bool {
+    let is_unavailable = matches!(
+        entry.reason,
+        Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed)
+    );
+    !is_finished(entry) && !is_in_progress(entry) && !is_unavailable
+}
+
+/// Returns the nodes that would get a slot now if they had passed their preflight.
+pub fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
+    if view.closed_gate.is_some() || !view.entries.values().any(is_preparing) {
+        return BTreeSet::new();
+    }
+    let selected = selected(view);
+    let slots = free_slots(view, scope(view, &selected));
+    let names = selected.into_iter().map(|(name, _)| name);
+    let preparing = names.filter(|name| view.entries.get(*name).is_some_and(is_preparing));
+    preparing.take(slots).cloned().collect()
+}
+
+/// Returns why no further node will ever start, if that is so. Workers that were never Ready do not
+/// count, because they say nothing about the operation.
+fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     let spec = &view.node_op.spec;
     if annotation(view.node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE) {
         return Some(Stop::Replaced);
     }
     let mut failed_workers = 0;
-    let mut failed_server = None;
-    for (name, entry) in view.entries {
-        let is_server = view
-            .nodes
-            .get(name)
-            .is_some_and(|node| is_control_plane(node));
-        let never_ready =
-            entry.reason == Some(NodeReason::NodeNotReady) && entry.job_name.is_none();
-        if entry.phase != NodePhase::Failed {
-            continue;
-        }
-        if entry.reason == Some(NodeReason::ControlPlaneNotReady) {
-            return Some(Stop::ControlPlane(name.clone()));
-        }
-        if is_server {
-            failed_server = Some(name);
-        } else if !never_ready {
-            failed_workers += 1;
+    let mut has_failed_control_plane = false;
+    let entries = view.entries.iter();
+    for (name, entry) in entries.filter(|(_, entry)| entry.phase == NodePhase::Failed) {
+        match entry.reason {
+            Some(NodeReason::ControlPlaneNotReady) => {
+                return Some(Stop::ControlPlane(name.clone()));
+            }
+            Some(NodeReason::ControlPlaneNodeLost) => {
+                return Some(Stop::ControlPlaneNodeLost(name.clone()));
+            }
+            _ if view.is_control_plane(name, entry) => has_failed_control_plane = true,
+            Some(NodeReason::NodeNotReady) if !has_started(entry) => {}
+            _ => failed_workers += 1,
         }
     }
-    if spec.stop_on_failure && (failed_server.is_some() || failed_workers > 0) {
+    if spec.stop_on_failure && (has_failed_control_plane || failed_workers > 0) {
         return Some(Stop::Failure);
     }
-    let max = spec.rollout.max_failures.as_ref()?;
-    let too_many = failed_server.is_some() || failed_workers > max.rounded_down(workers);
-    too_many.then_some(Stop::TooManyFailures)
+    let workers = usize::try_from(scope.workers).unwrap_or_default();
+    let max = spec.rollout.max_failures.as_ref()?.rounded_down(workers);
+    (has_failed_control_plane || failed_workers > max).then_some(Stop::TooManyFailures)
 }
 
-/// Chooses the next nodes.
-pub fn choose(view: &View<'_>) -> Selection {
+/// What the control plane means for the workers of an operation.
+enum Workers<'a> {
+    MayStart,
+    /// This control-plane node has no result yet.
+    WaitFor(&'a String),
+    /// This control-plane node keeps its old system.
+    NeverStart(&'a String),
+}
+
+/// Workers wait for the control plane whenever its result can matter to them. It cannot in a plain
+/// command without a failure limit, which therefore does not wait an hour for a dead control-plane node.
+fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<'a> {
+    let spec = &view.node_op.spec;
+    let is_upgrade = is_upgrade(view.node_op);
+    let has_failure_limit = spec.stop_on_failure || spec.rollout.max_failures.is_some();
+    if !(spec.disrupts() || has_failure_limit || is_upgrade) {
+        return Workers::MayStart;
+    }
+    let mut unfinished = selected.iter().filter(|(name, node)| {
+        is_control_plane(node) && !view.entries.get(*name).is_some_and(is_finished)
+    });
+    let is_left_out = |node: &Node| spec.disrupts() && is_protected(node);
+    let pending = unfinished.clone().find(|(_, node)| !is_left_out(node));
+    let in_progress = view
+        .control_plane_entries()
+        .find(|(_, entry)| is_in_progress(entry));
+    if let Some(name) = in_progress
+        .map(|(name, _)| name)
+        .or(pending.map(|(name, _)| *name))
+    {
+        return Workers::WaitFor(name);
+    }
+    // A kubelet must not get newer than its API server.
+    let mut entries = view.control_plane_entries();
+    if let Some((name, _)) = entries.find(|(_, entry)| entry.phase == NodePhase::Failed)
+        && (spec.reboot_on_success || is_upgrade)
+    {
+        return Workers::NeverStart(name);
+    }
+    match unfinished.next() {
+        Some((protected, _)) if is_upgrade => Workers::NeverStart(protected),
+        _ => Workers::MayStart,
+    }
+}
+
+/// The capacity that remains while nodes are selected in starting order.
+struct Capacity {
+    slots: usize,
+    /// Number of further preflights that may run ahead of their slot.
+    preflights: usize,
+    /// True once a node waits for its preflight, so that no later node starts before it.
+    is_order_held: bool,
+    /// True if a control-plane node is being disrupted.
+    is_control_plane_busy: bool,
+}
+
+/// Selects the next nodes.
+pub fn select(view: &View<'_>) -> Selection {
     let spec = &view.node_op.spec;
     let selected = selected(view);
-    let workers = selected
-        .iter()
-        .filter(|(_, node)| !is_control_plane(node))
-        .count();
-    let mut choice = Selection {
-        stop: stop(view, workers),
+    let scope = scope(view, &selected);
+    let workers = workers(view, &selected);
+    let slots = free_slots(view, scope);
+    let preparing = view.entries.values().filter(|entry| is_preparing(entry));
+    let mut capacity = Capacity {
+        slots,
+        preflights: MAX_AHEAD.max(slots).saturating_sub(preparing.count()),
+        is_order_held: false,
+        is_control_plane_busy: view
+            .control_plane_entries()
+            .any(|(_, entry)| is_in_progress(entry)),
+    };
+    let mut selection = Selection {
+        stop: stop(view, scope),
+        inherited_cordons: inherited_cordons(view),
+        scope,
         ..Selection::default()
     };
-    let is_serialized = |node: &Node| is_serialized(spec, node);
-    let at_work = view
-        .entries
-        .iter()
-        .filter(|(_, entry)| is_in_progress(entry));
-    let mut slots = spec
-        .slots(selected.len())
-        .min(MAX_AT_WORK)
-        .saturating_sub(at_work.clone().count());
-    // A Node that is gone for a moment may belong to the control plane.
-    let mut server_is_at_work = at_work
-        .clone()
-        .any(|(name, _)| view.nodes.get(name).is_none_or(|node| is_serialized(node)));
-    let is_ahead = |entry: &&NodeStatus| {
-        let is_down = entry.reason == Some(NodeReason::NodeNotReady);
-        !is_finished(entry) && !is_in_progress(entry) && !is_down
-    };
-    let ahead = view.entries.values().filter(is_ahead).count();
-    let mut ahead = MAX_AHEAD.max(slots).saturating_sub(ahead);
-    // Images are pulled before a window opens.
-    let may_prepare = view
-        .closed
-        .is_none_or(|closed| closed.reason == reasons::WINDOW_CLOSED);
-
-    // An upgrade compares the versions of workers with those of the control plane.
-    let open_server = selected.iter().find(|(name, node)| {
-        let has_result = view.entries.get(*name).is_some_and(is_finished);
-        spec.disrupts() && is_control_plane(node) && !has_result && !is_protected(node)
-    });
-    let lost_server = selected.iter().find(|(name, node)| {
-        let failed = view
-            .entries
-            .get(*name)
-            .is_some_and(|entry| entry.phase == NodePhase::Failed);
-        let stays_old = is_upgrade(view.node_op) && is_protected(node);
-        is_control_plane(node) && spec.reboot_on_success && (failed || stays_old)
-    });
-
     for (name, node) in selected.iter().copied() {
-        let step = match view.entries.get(name) {
-            None => None,
-            Some(entry) if is_finished(entry) || is_in_progress(entry) => continue,
-            Some(entry) => entry.step,
-        };
+        let entry = view.entries.get(name);
+        if entry.is_some_and(|entry| is_finished(entry) || is_in_progress(entry)) {
+            continue;
+        }
         if let Some(why) = unsuitable(node) {
-            choice
+            selection
                 .results
                 .push((name.clone(), StepOutcome::Skipped(why)));
             continue;
         }
         if spec.disrupts() && is_protected(node) {
-            choice.protected.push(name.clone());
+            selection.protected.push(name.clone());
             continue;
         }
-        choice.pending.push(name.clone());
-        if choice.stop.is_some() {
+        selection.pending.push(name.clone());
+        if selection.stop.is_some() {
             continue;
         }
-        if !is_control_plane(node) {
-            if let Some((server, _)) = open_server {
-                choice.note(reasons::CONTROL_PLANE_BUSY, || {
-                    format!("workers wait for control-plane node {server}")
+        if let Some(gate) = view.closed_gate {
+            selection.note(gate.reason, || gate.message.clone());
+        }
+        match workers {
+            Workers::WaitFor(other) if !is_control_plane(node) => {
+                selection.note(reasons::CONTROL_PLANE_BUSY, || {
+                    format!("workers wait for control-plane node {other}")
                 });
-                continue;
             }
-            if let Some((server, _)) = lost_server {
-                choice.stop = Some(Stop::ControlPlane((*server).clone()));
-                continue;
+            Workers::NeverStart(other) if !is_control_plane(node) => {
+                selection.stop = Some(Stop::ControlPlane(other.clone()));
             }
+            _ => advance(view, name, node, &mut capacity, &mut selection),
         }
-        if let Err(cause) = readiness(node) {
-            // Its preflight waits until the node is Ready, for a limited time.
-            if step.is_none() && view.closed.is_none() {
-                choice.preflight.push(name.clone());
-            }
-            choice.note(reasons::NODES_NOT_READY, || {
-                format!("waiting until {name} is Ready: {cause}; if its machine is gone, delete the Node")
-            });
-            continue;
-        }
-        if has_preflight(spec) && step != Some(NodeStep::Waiting) {
-            if step.is_none() && ahead > 0 && may_prepare {
-                choice.preflight.push(name.clone());
-                ahead -= 1;
-            }
-            if let Some(closed) = view.closed {
-                choice.note(closed.reason, || closed.message.clone());
-            }
-            continue;
-        }
-        if let Some(closed) = view.closed {
-            choice.note(closed.reason, || closed.message.clone());
-            continue;
-        }
-        if slots == 0 {
-            continue;
-        }
-        if let Some(other) = view.work_of_others.get(name) {
-            choice.note(reasons::NODES_CLAIMED, || {
-                format!("{name}: waiting for NodeOp {other}, which works on the node; to go on sooner, end it")
-            });
-            continue;
-        }
-        if is_serialized(node) {
-            if server_is_at_work {
-                continue;
-            }
-            server_is_at_work = true;
-        }
-        choice.start.extend(choice.pending.pop());
-        slots -= 1;
     }
-    choice
+    selection
+}
+
+/// Gives the last pending node its preflight or its slot, if it can have it.
+fn advance(
+    view: &View<'_>,
+    name: &String,
+    node: &Node,
+    capacity: &mut Capacity,
+    selection: &mut Selection,
+) {
+    let spec = &view.node_op.spec;
+    let entry = view.entries.get(name);
+    if let Some(other) = view.busy_nodes.get(name) {
+        selection.note(reasons::NODES_CLAIMED, || {
+            format!("{name}: waiting for NodeOp {other}, which works on the node")
+        });
+        return;
+    }
+    if let Err(cause) = readiness(node) {
+        // Its entry counts the time until nodeReadyTimeoutSeconds.
+        if entry.is_none() && view.closed_gate.is_none() {
+            selection.preflight.push(name.clone());
+        }
+        selection.note(reasons::NODES_NOT_READY, || {
+            format!(
+                "waiting until {name} is Ready: {cause}; if its machine is gone, delete the Node"
+            )
+        });
+        return;
+    }
+    if has_preflight(spec) && entry.and_then(|entry| entry.step) != Some(NodeStep::Waiting) {
+        // Images are pulled before a window opens, but not during a pause.
+        let may_prepare = view
+            .closed_gate
+            .is_none_or(|gate| gate.reason == reasons::WINDOW_CLOSED);
+        let starts_preflight = entry.is_none() && may_prepare && capacity.preflights > 0;
+        if starts_preflight {
+            selection.preflight.push(name.clone());
+            capacity.preflights -= 1;
+        }
+        let since = entry.and_then(|entry| entry.since.as_ref());
+        let is_recent =
+            since.is_some_and(|since| view.now.duration_since(since.0) < MAX_ORDER_WAIT);
+        capacity.is_order_held |= starts_preflight || is_recent;
+        return;
+    }
+    let is_serialized = is_serialized(spec, role_of(node));
+    let must_wait = view.closed_gate.is_some()
+        || capacity.is_order_held
+        || capacity.slots == 0
+        || (is_serialized && capacity.is_control_plane_busy);
+    if must_wait {
+        return;
+    }
+    capacity.is_control_plane_busy |= is_serialized;
+    capacity.slots -= 1;
+    selection.start.extend(selection.pending.pop());
+}
+
+fn inherited_cordons(view: &View<'_>) -> Vec<String> {
+    let owner = Owner::of(view.node_op);
+    let nodes = view.nodes.iter().filter(|(name, node)| {
+        has_inherited_cordon(node, &owner) && !view.entries.get(*name).is_some_and(is_finished)
+    });
+    nodes.map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]

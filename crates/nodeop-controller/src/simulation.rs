@@ -17,16 +17,17 @@ use operator_runtime::api::Requests;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cleanup::has_finalizer;
 use crate::cluster::is_control_plane;
 use crate::context::Context;
-use crate::deletion::{has_finalizer, sweep_forever};
+use crate::entry::is_in_progress;
 use crate::nodes::{Owner, claimed_by};
 use crate::reconcile::reconcile;
 use crate::status::is_terminal;
+use crate::sweep::sweep_forever;
 use crate::testing::{
     Watches, answer, context, list, node, node_path, parse, requests, time_since,
 };
-use crate::timeouts::is_in_progress;
 
 /// Number of schedules if `SIMULATION_TIMES` does not multiply it.
 const SCHEDULES: u64 = 100;

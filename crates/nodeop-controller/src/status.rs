@@ -1,8 +1,9 @@
-//! Computes phase, counts, conditions and message of a NodeOp from the entries of its nodes and the
-//! choice of the next ones, and the Events that follow from a change. Pure functions.
+//! Computes the phase, counts, conditions and message of a NodeOp from the entries of its nodes and
+//! the selection of the next ones. Pure functions.
 
 use std::collections::BTreeMap;
 
+use api_types::agent::NodeRole;
 use api_types::conditions::{add_kstatus, has_ended, reasons, types};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
@@ -13,18 +14,20 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
-use operator_runtime::names::{cut_text, short_hash};
-use operator_runtime::report::Report;
+use operator_runtime::names::cut_text;
 
+use crate::blocker::Blocker;
 use crate::cluster::label;
+use crate::entry::{is_finished, is_in_progress};
 use crate::objects::is_upgrade;
-use crate::selection::{Blocker, Selection, Stop};
-use crate::timeouts::is_in_progress;
+use crate::selection::{Selection, Stop};
 
 /// Size of the entries, in bytes, above which those of finished nodes keep only their result. The API
-/// server refuses objects of about 1.5 MiB.
+/// server rejects objects of about 1.5 MiB.
 const COMPACT_BYTES: usize = 512 * 1024;
-/// Size of the entries, in bytes, above which no further node begins.
+/// Number of entries below which a status cannot reach that size, so that it need not be measured.
+const MIN_COMPACT_ENTRIES: usize = 100;
+/// Size of the entries, in bytes, above which no further node starts.
 pub const FULL_BYTES: usize = 900 * 1024;
 /// Maximum bytes of the message of a condition.
 const MAX_CONDITION_BYTES: usize = 1024;
@@ -42,22 +45,31 @@ pub fn first_few<T>(items: &[T], separator: &str, show: impl Fn(&T) -> String) -
     shown.join(separator)
 }
 
-/// Reports whether the operation has ended.
+/// Reports whether the operation has finished.
 pub fn is_terminal(node_op: &NodeOp) -> bool {
     let status = node_op.status.as_ref();
     status.is_some_and(|status| has_ended(&status.conditions))
 }
 
-/// Returns the end of an operation that the Go operator has begun, which writes a phase and no
-/// conditions. Its commands must not run a second time.
+/// Returns the operation with the spec that it runs by. One that has started by cordoning nodes keeps
+/// doing so when its drain is switched off, or it would lose all limits of a disruptive operation.
+pub fn with_scope(mut node_op: NodeOp) -> NodeOp {
+    let scope = node_op.status.as_ref().and_then(|status| status.scope);
+    node_op.spec.cordon |= scope.is_some_and(|scope| scope.cordons);
+    node_op
+}
+
+/// Returns the final status of an operation that the Go operator has started, whose commands must not
+/// run a second time. That operator writes a phase without the condition Complete.
 pub fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> {
     let mut after = node_op.status.clone()?;
-    let phase = after.phase.filter(|_| after.conditions.is_empty())?;
+    let is_ours = conditions::find(&after.conditions, types::COMPLETE).is_some();
+    let phase = after.phase.filter(|_| !is_ours)?;
     let verdict = Verdict {
         phase: if phase == Phase::Completed { phase } else { Phase::Failed },
         is_progressing: false,
         reason: reasons::ADOPTED,
-        message: "the Go operator began this operation, and nothing continues it; for nodes that are not done, create \
+        message: "the Go operator started this operation, and nothing continues it; for nodes that are not done, create \
                   a new NodeOp"
             .to_owned(),
     };
@@ -74,20 +86,32 @@ struct Verdict {
     message: String,
 }
 
-/// Returns the status that follows from these entries and this choice.
+/// Returns the status that follows from these entries and this selection.
 pub fn next(
     node_op: &NodeOp,
     mut entries: BTreeMap<String, NodeStatus>,
-    choice: &Selection,
+    selection: &Selection,
     rollout: RolloutStatus,
     now: Timestamp,
 ) -> NodeOpStatus {
     let before = node_op.status.clone().unwrap_or_default();
-    let counts = count(&entries, choice);
-    let verdict = verdict(node_op, &entries, choice, &counts);
-    let has_begun = !entries.values().all(|entry| entry.node_uid.is_none());
+    let counts = count(&entries, selection);
+    let verdict = verdict(node_op, &entries, selection, &counts);
+    let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
     let is_over = verdict.phase.is_terminal();
-    for (name, entry) in &mut entries {
+    for entry in entries.values_mut() {
+        if entry.step == Some(NodeStep::Waiting) {
+            entry.message = Some(waiting_for(selection.blocker.as_ref()).to_owned());
+        }
+    }
+    let is_large = entries.len() >= MIN_COMPACT_ENTRIES && size(&entries) > COMPACT_BYTES;
+    if is_large {
+        compact(&mut entries);
+    }
+    for (name, entry) in entries
+        .iter_mut()
+        .filter(|(_, entry)| !(is_large && is_finished(entry)))
+    {
         let then = before.node_statuses.get(name);
         let is_same = then.is_some_and(|then| timeless(then) == timeless(entry));
         entry.last_updated = if is_same {
@@ -96,19 +120,21 @@ pub fn next(
             Some(Time(now))
         };
     }
-    compact(&mut entries);
     let mut after = NodeOpStatus {
         phase: Some(verdict.phase),
         start_time: before
             .start_time
-            .or_else(|| (has_begun || is_over).then_some(Time(now))),
+            .or_else(|| (has_started || is_over).then_some(Time(now))),
         completion_time: is_over.then_some(Time(now)),
         observed_generation: node_op.metadata.generation,
         message: Some(verdict.message.clone()),
         summary: Some(counts),
+        scope: (has_started || before.scope.is_some()).then_some(selection.scope),
         current: current(&entries),
         rollout: Some(rollout).filter(|rollout| *rollout != RolloutStatus::default()),
-        preview: before.preview.filter(|_| node_op.spec.paused && !has_begun),
+        preview: before
+            .preview
+            .filter(|_| node_op.spec.paused && !has_started),
         node_statuses: entries,
         last_updated: before.last_updated,
         conditions: before.conditions,
@@ -117,19 +143,29 @@ pub fn next(
     after
 }
 
+/// Says in a few words what a node in the step Waiting waits for. The operation's message has the rest.
+fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
+    match blocker.map(|blocker| blocker.reason) {
+        Some(reasons::PAUSED) => "waiting until spec.paused is false",
+        Some(reasons::WINDOW_CLOSED) => "waiting for the next maintenance window",
+        Some(reasons::INVALID_SPEC) => "waiting until the spec is corrected",
+        Some(reasons::HEALTH_CHECK) => "waiting for the health checks to pass",
+        Some(reasons::BEFORE_FIRST_NODE | reasons::BEFORE_FIRST_NODE_FAILED) => {
+            "waiting for the Job of spec.beforeFirstNode"
+        }
+        Some(reasons::CONTROL_PLANE_BUSY) => "waiting for another control-plane node",
+        _ => "waiting for earlier nodes",
+    }
+}
+
 /// Makes the status say that the controller cannot work on the operation, for example because the API
-/// server refuses a request. The entries stay.
-pub fn block(
-    status: &mut NodeOpStatus,
-    generation: Option<i64>,
-    obstacle: Blocker,
-    now: Timestamp,
-) {
+/// server rejects a request. The entries stay.
+pub fn block(status: &mut NodeOpStatus, generation: Option<i64>, blocker: Blocker, now: Timestamp) {
     let verdict = Verdict {
         phase: status.phase.unwrap_or_default(),
         is_progressing: false,
-        reason: obstacle.reason,
-        message: obstacle.message,
+        reason: blocker.reason,
+        message: blocker.message,
     };
     (status.phase, status.message) = (Some(verdict.phase), Some(verdict.message.clone()));
     status.observed_generation = generation;
@@ -173,14 +209,14 @@ fn timeless(entry: &NodeStatus) -> NodeStatus {
     }
 }
 
-fn count(entries: &BTreeMap<String, NodeStatus>, choice: &Selection) -> NodeCounts {
+fn count(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> NodeCounts {
     let number = |predicate: &dyn Fn(&NodeStatus) -> bool| {
         signed(entries.values().filter(|entry| predicate(entry)).count())
     };
     let running = number(&is_in_progress);
     let completed = number(&|entry| entry.phase == NodePhase::Completed);
     let failed = number(&|entry| entry.phase == NodePhase::Failed);
-    let pending = signed(choice.pending.len() + choice.protected.len());
+    let pending = signed(selection.pending.len() + selection.protected.len());
     let total = running + completed + failed + pending;
     NodeCounts {
         total,
@@ -201,21 +237,21 @@ pub fn signed(count: usize) -> i64 {
 fn verdict(
     node_op: &NodeOp,
     entries: &BTreeMap<String, NodeStatus>,
-    choice: &Selection,
+    selection: &Selection,
     counts: &NodeCounts,
 ) -> Verdict {
     let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
-    let none_is_left = choice.pending.is_empty() || choice.stop.is_some();
+    let none_is_left = selection.pending.is_empty() || selection.stop.is_some();
     // An operation on no node waits for one, and so does one whose nodes are all protected. But one that
-    // has begun or names its nodes is done when none of them is left.
+    // has started or names its nodes is done when none of them is left.
     let spec = &node_op.spec;
     let names_nodes = !(spec.include_nodes.is_empty() && spec.exclude_nodes.is_empty());
     let status = node_op.status.as_ref();
-    let has_begun = status.is_some_and(|status| status.start_time.is_some());
-    let has_none = (names_nodes || has_begun) && choice.protected.is_empty();
-    let has_results = !entries.is_empty() || choice.stop.is_some() || has_none;
+    let has_started = status.is_some_and(|status| status.start_time.is_some());
+    let has_none = (names_nodes || has_started) && selection.protected.is_empty();
+    let has_results = !entries.is_empty() || selection.stop.is_some() || has_none;
     if is_idle && none_is_left && has_results {
-        return ended(node_op, entries, choice, counts);
+        return final_verdict(node_op, entries, selection, counts);
     }
     let done = of_nodes(counts.completed, counts.total);
     let waiting = |reason, message| Verdict {
@@ -228,24 +264,24 @@ fn verdict(
         reason,
         message,
     };
-    if let Some(obstacle) = &choice.blocker
-        && entries.values().all(waits_for_its_turn)
+    if let Some(blocker) = &selection.blocker
+        && entries.values().all(is_idle_node)
     {
-        return waiting(obstacle.reason, obstacle.message.clone());
+        return waiting(blocker.reason, blocker.message.clone());
     }
     if counts.total == 0 {
         let message = "no node matches spec.nodeSelector; label the nodes or correct the selector";
         return waiting(reasons::NO_MATCHING_NODES, message.to_owned());
     }
-    if entries.is_empty() && choice.pending.is_empty() {
+    if entries.is_empty() && selection.pending.is_empty() {
         let message = format!(
             "every selected node has the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}; remove it to include a node",
-            first_few(&choice.protected, ", ", String::clone)
+            first_few(&selection.protected, ", ", String::clone)
         );
         return waiting(reasons::NODES_PROTECTED, message);
     }
     let (running, failed) = (counts.running, counts.failed);
-    let state = match blocker(entries) {
+    let state = match common_wait(entries) {
         Some(blocker) => format!("; {blocker}"),
         None if running == 0 => format!(", {failed} failed; images are being pulled"),
         None => format!(", {running} running, {failed} failed"),
@@ -259,10 +295,13 @@ fn verdict(
 }
 
 /// Reports whether the operation does nothing on the node now.
-fn waits_for_its_turn(entry: &NodeStatus) -> bool {
-    let is_down =
-        entry.step == Some(NodeStep::Preflight) && entry.reason == Some(NodeReason::NodeNotReady);
-    entry.phase.is_terminal() || entry.step == Some(NodeStep::Waiting) || is_down
+fn is_idle_node(entry: &NodeStatus) -> bool {
+    let is_unavailable = entry.step == Some(NodeStep::Preflight)
+        && matches!(
+            entry.reason,
+            Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed)
+        );
+    is_finished(entry) || entry.step == Some(NodeStep::Waiting) || is_unavailable
 }
 
 fn skips(counts: &NodeCounts) -> String {
@@ -272,23 +311,24 @@ fn skips(counts: &NodeCounts) -> String {
     }
 }
 
-/// Returns phase, reason and message of an operation that has ended.
-fn ended(
+/// Returns phase, reason and message of an operation that has finished.
+fn final_verdict(
     node_op: &NodeOp,
     entries: &BTreeMap<String, NodeStatus>,
-    choice: &Selection,
+    selection: &Selection,
     counts: &NodeCounts,
 ) -> Verdict {
     let (total, failed) = (counts.total, counts.failed);
-    let protected = match choice.protected.as_slice() {
+    let protected = match selection.protected.as_slice() {
         [] => String::new(),
         names => format!(
             "; not started because of the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}",
             first_few(names, ", ", String::clone)
         ),
     };
-    let is_replaced = choice.stop == Some(Stop::Replaced);
-    if failed == 0 && choice.pending.is_empty() && !(is_replaced && entries.is_empty()) {
+    let left_out = format!("{protected}{}", still_cordoned(entries, selection));
+    let is_replaced = selection.stop == Some(Stop::Replaced);
+    if failed == 0 && selection.pending.is_empty() && !(is_replaced && entries.is_empty()) {
         let nodes = match total {
             _ if !protected.is_empty() => of_nodes(counts.completed, total),
             0 => "0 nodes".to_owned(),
@@ -302,7 +342,7 @@ fn ended(
             .filter(|_| counts.skipped == total)
             .and_then(|(name, entry)| Some(format!("; {name}: {}", entry.message.as_ref()?)));
         let message = format!(
-            "{nodes} completed{}{protected}{}",
+            "{nodes} completed{}{left_out}{}",
             skips(counts),
             why.unwrap_or_default()
         );
@@ -332,17 +372,17 @@ fn ended(
         });
         format!("{} failed: {names}", of_nodes(failed, total))
     };
-    let nodes = match choice.pending.len() {
+    let nodes = match selection.pending.len() {
         0 => String::new(),
         1 => "; 1 node was not started".to_owned(),
         left => format!("; {left} nodes were not started"),
     };
-    let (reason, why) = match &choice.stop {
+    let (reason, why) = match &selection.stop {
         Some(Stop::Replaced) => (
             reasons::REPLACED,
             ", because a new NodeOp takes the place of this one".to_owned(),
         ),
-        _ if choice.pending.is_empty() => (reasons::NODE_FAILED, String::new()),
+        _ if selection.pending.is_empty() => (reasons::NODE_FAILED, String::new()),
         Some(Stop::BeforeFirstNode(why)) => (
             reasons::BEFORE_FIRST_NODE_FAILED,
             format!(", because {why}"),
@@ -353,6 +393,10 @@ fn ended(
             format!(
                 ", because control-plane node {node} was not changed, and no kubelet may be newer than its API server"
             ),
+        ),
+        Some(Stop::ControlPlaneNodeLost(node)) => (
+            reasons::STOPPED,
+            format!(", because control-plane node {node} is gone and etcd may have lost a member"),
         ),
         Some(Stop::Failure) | None => (reasons::STOPPED, " (stopOnFailure)".to_owned()),
     };
@@ -365,8 +409,27 @@ fn ended(
         phase: Phase::Failed,
         is_progressing: false,
         reason,
-        message: format!("{what}{nodes}{why}{protected}{retry}"),
+        message: format!("{what}{nodes}{why}{left_out}{retry}"),
     }
+}
+
+/// Names the nodes that stay cordoned without having failed here. The message of a failed node says so
+/// itself.
+fn still_cordoned(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> String {
+    let completed = entries
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Completed);
+    let cordoned = completed
+        .filter(|(_, entry)| entry.cordon.is_some())
+        .map(|(name, _)| name);
+    let names: Vec<&String> = cordoned.chain(&selection.inherited_cordons).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; still cordoned: {}",
+        first_few(&names, ", ", |name| (*name).clone())
+    )
 }
 
 /// Says how to try again on the nodes that did not succeed.
@@ -379,8 +442,12 @@ fn how_to_retry(node_op: &NodeOp) -> String {
              {namespace} --overwrite {ANNOTATION_RETRY_NODES}=\"$(date +%s)\""
         );
     }
-    "to try again, create a new NodeOp whose nodeSelector selects the nodes that did not succeed"
-        .to_owned()
+    format!(
+        "to try again on the nodes that did not succeed, run kubectl kairos retry {} --namespace {}, \
+         or create a new NodeOp that selects them",
+        node_op.name_any(),
+        node_op.namespace().unwrap_or_default()
+    )
 }
 
 /// Returns `2 of 3 nodes`, or `0 of 1 node` if there is only one.
@@ -389,28 +456,32 @@ fn of_nodes(count: i64, total: i64) -> String {
     format!("{count} of {total} {nodes}")
 }
 
-/// If all nodes at work wait for something, returns the first of them with its message.
-fn blocker(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
-    let has_begun = entries.values().any(is_in_progress);
-    let at_work = entries
+/// If all nodes in progress wait for something, returns the first of them with its message.
+fn common_wait(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
+    let has_started = entries.values().any(is_in_progress);
+    let in_progress = entries
         .iter()
-        .filter(|(_, entry)| is_in_progress(entry) || (!has_begun && !entry.phase.is_terminal()));
-    let at_work: Vec<_> = at_work.collect();
-    let waits =
-        |entry: &NodeStatus| entry.message.is_some() && entry.reason != Some(NodeReason::Draining);
-    if !at_work.iter().all(|(_, entry)| waits(entry)) {
+        .filter(|(_, entry)| is_in_progress(entry) || (!has_started && !entry.phase.is_terminal()));
+    let in_progress: Vec<_> = in_progress.collect();
+    let waits = |entry: &NodeStatus| {
+        !matches!(
+            entry.reason,
+            None | Some(NodeReason::Draining | NodeReason::Checking)
+        )
+    };
+    if !in_progress.iter().all(|(_, entry)| waits(entry)) {
         return None;
     }
-    let (name, entry) = at_work.first()?;
+    let (name, entry) = in_progress.first()?;
     let message = cut_text(entry.message.as_deref()?, MAX_NODE_BYTES);
-    Some(match at_work.len() - 1 {
+    Some(match in_progress.len() - 1 {
         0 => format!("{name}: {message}"),
         1 => format!("{name}: {message}; and 1 more node waits"),
         more => format!("{name}: {message}; and {more} more nodes wait"),
     })
 }
 
-/// Returns the names and steps of the nodes that have begun, or none if there are none.
+/// Returns the names and steps of the nodes that have started, or none if there are none.
 fn current(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
     let open = entries
         .iter()
@@ -421,7 +492,11 @@ fn current(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
     if open.iter().any(|(_, step)| step.has_slot()) {
         open.retain(|(_, step)| step.has_slot());
     }
-    (!open.is_empty()).then(|| first_few(&open, ", ", |(name, step)| format!("{name} ({step:?})")))
+    (!open.is_empty()).then(|| {
+        first_few(&open, ", ", |(name, step)| {
+            format!("{name} ({})", step.name())
+        })
+    })
 }
 
 /// Returns the size of the entries in bytes of JSON.
@@ -429,103 +504,28 @@ pub fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
     serde_json::to_vec(entries).map_or(0, |json| json.len())
 }
 
-/// Keeps the status of a large operation small enough for the API server.
+/// Keeps the status of a large operation small enough for the API server. Every field that a decision
+/// reads stays.
 fn compact(entries: &mut BTreeMap<String, NodeStatus>) {
-    if entries.len() < 500 || size(entries) <= COMPACT_BYTES {
-        return;
-    }
     for entry in entries.values_mut() {
         if entry.phase.is_terminal() {
             *entry = NodeStatus {
                 phase: entry.phase,
                 reason: entry.reason,
                 reboot_status: entry.reboot_status,
+                state: entry.state,
+                cordon: entry.cordon,
+                role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
+                report: entry
+                    .report
+                    .take()
+                    .filter(|_| entry.phase == NodePhase::Failed),
                 ..NodeStatus::default()
             };
         } else {
             entry.message = None;
         }
     }
-}
-
-/// Returns the Events about the changes from `before` to `after`: for each node that gets a result or
-/// waits for something new, and for each new state of the operation. A new cause is a new Event.
-pub fn reports(before: &NodeOpStatus, after: &NodeOpStatus) -> Vec<Report> {
-    let mut reports = Vec::new();
-    for (name, entry) in &after.node_statuses {
-        let then = before.node_statuses.get(name);
-        let message = entry.message.as_deref().unwrap_or_default();
-        if entry.phase.is_terminal() {
-            if then.is_some_and(|then| then.phase.is_terminal()) {
-                continue;
-            }
-            let (reason, note) = match entry.phase {
-                NodePhase::Failed => (reasons::NODE_FAILED, format!("{name} failed: {message}")),
-                _ if entry.reason == Some(NodeReason::Skipped) => {
-                    ("NodeSkipped", format!("{name}: {message}"))
-                }
-                _ => ("NodeCompleted", format!("{name} completed")),
-            };
-            let is_warning = entry.phase == NodePhase::Failed;
-            reports.push(Report::of_node(name, reason, is_warning, note));
-            continue;
-        }
-        let Some(reason) = entry.reason.filter(|reason| needs_attention(*reason)) else {
-            continue;
-        };
-        if then.is_some_and(|then| then.reason == entry.reason && then.message == entry.message) {
-            continue;
-        }
-        // The kubelet puts a new ID into each message about the same Pod.
-        let key = match reason {
-            NodeReason::PodNotStarting => String::new(),
-            _ => short_hash(&[message]),
-        };
-        let note = format!("{name}: {message}");
-        reports.push(Report {
-            key,
-            ..Report::of_node(name, &format!("{reason:?}"), true, note)
-        });
-    }
-    reports.extend(of_operation(before, after));
-    reports
-}
-
-/// Reports whether a person may have to help a node that waits for this reason.
-fn needs_attention(reason: NodeReason) -> bool {
-    matches!(
-        reason,
-        NodeReason::DrainBlocked
-            | NodeReason::PodRefused
-            | NodeReason::PodNotStarting
-            | NodeReason::ImagePullFailed
-            | NodeReason::ControlPlaneNotReady
-            | NodeReason::NodeNotReady
-    )
-}
-
-fn of_operation(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<Report> {
-    let now = conditions::find(&after.conditions, types::PROGRESSING)?;
-    let then = conditions::find(&before.conditions, types::PROGRESSING);
-    // While nodes are at work, the message counts them.
-    let is_new = then.is_none_or(|then| {
-        then.reason != now.reason || (now.status == "False" && then.message != now.message)
-    });
-    // A failed operation gets its own reason, to distinguish it from a failed node.
-    let reason = match after.phase {
-        Some(Phase::Failed) => "OperationFailed",
-        _ => now.reason.as_str(),
-    };
-    let is_warning = reasons::is_problem(reason);
-    let key = if now.status == "False" {
-        short_hash(&[&now.message])
-    } else {
-        String::new()
-    };
-    is_new.then(|| Report {
-        key,
-        ..Report::new(reason, is_warning, now.message.clone())
-    })
 }
 
 #[cfg(test)]

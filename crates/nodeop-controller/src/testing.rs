@@ -22,11 +22,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{trim_job, trim_node, trim_pod};
 use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::deletion::sweep_forever;
 use crate::health::HealthChecks;
+use crate::memory::{Heartbeats, Outages, Pacing};
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 use crate::reconcile::reconcile;
+use crate::sweep::sweep_forever;
 
 /// Returns the settings of a controller without flags.
 pub(crate) fn settings() -> BuildSettings {
@@ -98,6 +99,9 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
         own_node: None,
         health: HealthChecks::default(),
         metrics: Metrics::register(&mut Registry::default()),
+        pacing: Pacing::default(),
+        outages: Outages::default(),
+        heartbeats: Heartbeats::default(),
         cluster: OnceCell::new(),
     }
 }
@@ -177,13 +181,21 @@ const LISTS: [&str; 7] = [
     "volumeattachments",
 ];
 
+/// Requests that the API server of a [`World`] rejects.
+enum Rejected {
+    /// Their method and path contain this text.
+    Request(String),
+    /// Their body contains this text.
+    Body(String),
+}
+
 /// A cluster of plain objects, in which nothing happens by itself, and a controller with fresh caches.
 /// Its tests need a runtime with paused time.
 pub(crate) struct World {
     /// The API server.
     pub(crate) server: ApiServer,
     objects: Arc<Mutex<Objects>>,
-    refusals: Arc<Mutex<Vec<(String, u16)>>>,
+    refusals: Arc<Mutex<Vec<(Rejected, u16)>>>,
     context: Arc<Context>,
     watches: Watches,
     /// If true, the caches keep showing what they show.
@@ -195,13 +207,18 @@ impl World {
     /// nodes begin with `server`.
     pub(crate) fn new(spec: &Value, nodes: &[&str]) -> Self {
         let objects = Arc::new(Mutex::new(Objects::default()));
-        let refusals: Arc<Mutex<Vec<(String, u16)>>> = Arc::default();
+        let refusals: Arc<Mutex<Vec<(Rejected, u16)>>> = Arc::default();
         let begun = Instant::now();
         let (stored, refused) = (objects.clone(), refusals.clone());
         let server = ApiServer::start(move |call| {
             let name = format!("{} {}", call.method, call.path);
+            let body = format!("{}$", call.body);
+            let matches = |rejected: &Rejected| match rejected {
+                Rejected::Request(part) => name.contains(part),
+                Rejected::Body(part) => body.contains(part) && !call.path.ends_with("/status"),
+            };
             let refused = refused.lock().unwrap();
-            if let Some((_, code)) = refused.iter().find(|(part, _)| name.contains(part)) {
+            if let Some((_, code)) = refused.iter().find(|(rejected, _)| matches(rejected)) {
                 return match code {
                     0 => Reply::Never,
                     code => Reply::refusal(*code, "Forbidden"),
@@ -280,7 +297,26 @@ impl World {
     /// With 0, they get no answer.
     pub(crate) fn reject(&self, request: &str, code: u16) {
         let mut refusals = self.refusals.lock().unwrap();
-        refusals.push((request.to_owned(), code));
+        refusals.push((Rejected::Request(request.to_owned()), code));
+    }
+
+    /// Makes the API server reject requests whose JSON body contains this text, as an admission policy
+    /// does. `$` stands for the end of the body.
+    pub(crate) fn reject_body(&self, text: &str, code: u16) {
+        let mut refusals = self.refusals.lock().unwrap();
+        refusals.push((Rejected::Body(text.to_owned()), code));
+    }
+
+    /// Returns the controller's time.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.context.requests.now()
+    }
+
+    /// Replaces the controller with a new process, which remembers nothing.
+    pub(crate) fn restart(&mut self) {
+        let (caches, watches) = Watches::new();
+        self.context = Arc::new(context(self.context.requests.clone(), caches));
+        self.watches = watches;
     }
 
     /// Lets the API server answer again.

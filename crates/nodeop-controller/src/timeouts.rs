@@ -1,443 +1,454 @@
-//! What follows for a node from what was seen there. Pure functions.
+//! The timeout of every wait, and the timers that count against it. Pure functions.
 //!
-//! An entry of the status has a step, a reason if the node does not simply go on, and the time since
-//! which the limit of this situation runs. Another reason with the same limit does not restart it.
+//! [`Timeouts::of`] maps each pair of step and reason to a deadline, "requested" or "queued". Each
+//! deadline has a timer whose seconds are kept in the node's entry, so neither a flapping condition
+//! nor a restart of the controller resets it. Only the controller's clock is used.
 
-use api_types::nodeop::{NodeOpSpec, NodePhase, NodeReason, NodeStatus, NodeStep, RebootStatus};
+use std::ops::Range;
+
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Timers};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use operator_runtime::names::cut_text;
+use strum::AsRefStr;
 
-/// Maximum bytes of the message of one node.
-const MAX_MESSAGE_BYTES: usize = 1000;
-/// Time that the images of an operation may take to arrive, as long as they do.
-const MAX_PULL_SECONDS: i64 = 2 * 3600;
+use crate::entry::{self, StepOutcome, is_finished};
+
+/// Time that a pull may take as long as it reports no error.
+const PULL_SECONDS: i64 = 2 * 3600;
 /// Time after which no Job is created any more: the first one may have run, and Kubernetes may have
 /// deleted it after its TTL, which is at least this long.
-pub const MAX_STARTING_SECONDS: i64 = 600;
-/// Time that a Pod may take to start on a node after its reboot, if there is no verify command.
-const MAX_VERIFY_SECONDS: i64 = 300;
+pub const JOB_CREATION_SECONDS: i64 = 600;
+/// Time that a check Pod may take if the spec has no command for it.
+const DEFAULT_CHECK_SECONDS: i64 = 300;
 /// Maximum wait for the volumes of evicted Pods.
-const MAX_DETACH_SECONDS: i64 = 120;
+const DETACH_SECONDS: i64 = 120;
+/// Time in which a sidecar may exit by itself after the command.
+const SIDECAR_SECONDS: i64 = 60;
+/// Time that the Pod of a command may take to terminate after its grace period.
+pub const TERMINATION_SECONDS: i64 = 600;
+/// Maximum time limit of a reboot Pod. It covers the five minutes before a forced reset.
+const MAX_REBOOT_LIMIT_SECONDS: i64 = 600;
+/// A running timer is saved once per period. A crash of the controller loses at most this much.
+const CHECKPOINT_SECONDS: i64 = 60;
 
-/// What a look at a node has shown.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StepOutcome {
-    /// The step goes on.
-    InProgress,
-    /// The step cannot go on for this reason.
-    Wait(NodeReason, String),
-    /// The next step follows.
+/// What bounds a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timeout {
+    /// The wait ends when the timer reaches these seconds.
+    Deadline(Timer, i64, Expiry),
+    /// The user asked for the wait, or for no timeout.
+    Requested,
+    /// The node waits for another node or operation, whose own waits are bounded.
+    Queued,
+}
+
+/// Counts the time that a node spends in the waits of one timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr)]
+#[strum(serialize_all = "camelCase")]
+pub enum Timer {
+    /// An image is being pulled.
+    Pull,
+    /// A Pod is rejected or cannot start.
+    PodStart,
+    /// Another request is rejected.
+    Request,
+    /// The preflight or the verification runs.
+    Check,
+    /// The node is not Ready.
+    NodeReady,
+    /// Another control-plane node is down.
+    ControlPlane,
+    /// Pods are being evicted.
+    Drain,
+    /// The Job is being created.
+    JobCreation,
+    /// The Pod of the command does not end.
+    Termination,
+    /// Volumes are still attached.
+    Detach,
+    /// The node is rebooting, or its Node is gone.
+    Reboot,
+    /// The node has to stay Ready.
+    Soak,
+}
+
+/// What happens at a deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// The node fails for this reason.
+    Fail(NodeReason),
+    /// The node proceeds to this step.
     Next(NodeStep),
-    /// The operation succeeded. Contains the last words of the verify command.
-    Completed(String),
-    /// There was nothing to do, for this reason.
-    Skipped(String),
-    /// The operation failed.
-    Failed(NodeReason, String),
+    /// The step ends the Job. The node gets its result when no Pod can run the command any more.
+    EndJob,
 }
 
-impl StepOutcome {
-    /// Reports whether the node has a result.
-    pub fn is_end(&self) -> bool {
-        matches!(
-            self,
-            Self::Completed(_) | Self::Skipped(_) | Self::Failed(..)
-        )
+/// Whether a node that has not started could start now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// Only its own preflight keeps it from starting, or it has started.
+    Due,
+    /// It pulls its images ahead of time. A registry outage now is no reason to fail it.
+    Ahead,
+}
+
+/// The time in which this process has watched the cluster. No other time counts.
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    /// How long this process has been the leader.
+    pub leads_for: SignedDuration,
+    /// When it could not reach the API server.
+    pub outages: Vec<Range<Timestamp>>,
+}
+
+impl Observed {
+    /// Returns the observed seconds between two times.
+    pub fn seconds(&self, from: Timestamp, now: Timestamp) -> i64 {
+        let now = now.as_second();
+        let from = from.as_second().max(now - self.leads_for.as_secs());
+        let overlap = |outage: &Range<Timestamp>| {
+            (outage.end.as_second().min(now) - outage.start.as_second().max(from)).max(0)
+        };
+        (now - from - self.outages.iter().map(overlap).sum::<i64>()).max(0)
     }
 }
 
-/// Reports whether the node has a result.
-pub fn is_finished(entry: &NodeStatus) -> bool {
-    entry.phase.is_terminal()
-}
-
-/// Reports whether the operation works on the node. Before that, nothing has changed there.
-pub fn is_in_progress(entry: &NodeStatus) -> bool {
-    !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
-}
-
-/// Reports whether the command may have run on the node.
-pub fn has_run(step: Option<NodeStep>) -> bool {
-    !matches!(
-        step,
-        None | Some(
-            NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting
-        )
-    )
-}
-
-/// Reports whether a Pod pulls the images and checks the node before its turn.
-pub fn has_preflight(spec: &NodeOpSpec) -> bool {
-    spec.disrupts() || spec.preflight.is_some()
-}
-
-/// Returns the entry of a node that begins with this step.
-pub fn begin(step: NodeStep, node_uid: Option<String>, now: Timestamp) -> NodeStatus {
-    NodeStatus {
-        phase: phase(step),
-        step: Some(step),
-        since: Some(Time(now)),
-        node_uid,
-        ..NodeStatus::default()
-    }
-}
-
-fn phase(step: NodeStep) -> NodePhase {
-    match step {
-        NodeStep::Preflight | NodeStep::Waiting => NodePhase::Preflight,
-        _ => NodePhase::Running,
-    }
-}
-
-/// The limits of one operation.
+/// The timeouts of one node of an operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts<'a> {
     /// The spec of the operation.
     pub spec: &'a NodeOpSpec,
     /// Seconds that a Pod may fail to start.
     pub pod_start_seconds: i64,
-    /// How long this process has led. Time that nobody watched does not count.
-    pub leads_for: SignedDuration,
-}
-
-/// What ends a situation that lasts too long.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    Fail(NodeReason),
-    Next(NodeStep),
+    /// The time that counts.
+    pub observed: &'a Observed,
+    /// Whether the node could start now.
+    pub position: Position,
 }
 
 impl Timeouts<'_> {
-    /// Returns how many seconds a node may be in this step for this reason, and what follows then.
-    /// None means that there is no limit, because a person, another operation or the Job decides.
-    fn of(&self, step: Option<NodeStep>, reason: Option<NodeReason>) -> Option<(i64, End)> {
+    /// Returns what bounds a node in this step that waits for this reason. The matches have no
+    /// wildcard, so a new step or reason does not compile until it has a timeout.
+    pub fn of(&self, step: NodeStep, reason: Option<NodeReason>) -> Timeout {
+        use NodeReason as Reason;
+        use NodeStep as Step;
+        let Some(reason) = reason else {
+            return self.of_step(step);
+        };
+        let node_ready = self.spec.node_ready_timeout_seconds.into();
+        let fail = Expiry::Fail(reason);
+        match reason {
+            Reason::Paused | Reason::Protected | Reason::Retrying => Timeout::Requested,
+            Reason::NodeClaimed | Reason::ControlPlaneBusy => Timeout::Queued,
+            Reason::NodeNotReady => match step {
+                Step::Preflight
+                | Step::Waiting
+                | Step::Draining
+                | Step::Starting
+                | Step::AwaitingReboot => unless_zero(Timer::NodeReady, node_ready, fail),
+                Step::Running => unless_zero(Timer::NodeReady, node_ready, Expiry::EndJob),
+                Step::Rebooting | Step::Verifying | Step::Soaking => self.of_step(step),
+            },
+            Reason::ImagePullFailed | Reason::PodNotStarting | Reason::PodRefused => {
+                let seconds = self.pod_start_seconds;
+                match (step, self.position) {
+                    (Step::Preflight | Step::Waiting, Position::Ahead) => Timeout::Queued,
+                    (Step::Preflight | Step::Waiting, Position::Due)
+                    | (Step::Draining | Step::AwaitingReboot, Position::Due | Position::Ahead) => {
+                        Timeout::Deadline(Timer::PodStart, seconds, fail)
+                    }
+                    (Step::Running, Position::Due | Position::Ahead) => {
+                        Timeout::Deadline(Timer::PodStart, seconds, Expiry::EndJob)
+                    }
+                    // An admission webhook that is still starting says nothing about the node.
+                    (Step::Verifying, Position::Due | Position::Ahead)
+                        if reason == Reason::PodRefused =>
+                    {
+                        Timeout::Deadline(Timer::PodStart, seconds, fail)
+                    }
+                    (
+                        Step::Starting | Step::Rebooting | Step::Verifying | Step::Soaking,
+                        Position::Due | Position::Ahead,
+                    ) => self.of_step(step),
+                }
+            }
+            Reason::RequestRejected => {
+                Timeout::Deadline(Timer::Request, self.pod_start_seconds, fail)
+            }
+            Reason::Checking => {
+                let check = self.spec.preflight.as_ref();
+                let seconds = check.map(|check| check.active_deadline_seconds.into());
+                let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
+                Timeout::Deadline(Timer::Check, seconds, Expiry::Fail(Reason::PreflightFailed))
+            }
+            Reason::ControlPlaneNotReady => unless_zero(Timer::ControlPlane, node_ready, fail),
+            Reason::ControlPlaneNodeLost => {
+                let seconds = self.spec.reboot_timeout_seconds.into();
+                Timeout::Deadline(Timer::Reboot, seconds, fail)
+            }
+            Reason::Draining | Reason::DrainBlocked => self.of_step(Step::Draining),
+            Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
+            Reason::SidecarRunning => {
+                Timeout::Deadline(Timer::Termination, SIDECAR_SECONDS, Expiry::EndJob)
+            }
+            Reason::PodNotTerminating => {
+                Timeout::Deadline(Timer::Termination, TERMINATION_SECONDS, Expiry::EndJob)
+            }
+            Reason::VolumesAttached => {
+                let reboot = Expiry::Next(Step::Rebooting);
+                Timeout::Deadline(Timer::Detach, DETACH_SECONDS, reboot)
+            }
+            // Results and warnings. They do not change the timeout of the step.
+            Reason::Skipped
+            | Reason::PreflightFailed
+            | Reason::WrongArchitecture
+            | Reason::DrainForbidden
+            | Reason::DrainTimedOut
+            | Reason::CommandFailed
+            | Reason::Rebooted
+            | Reason::JobDeleted
+            | Reason::RebootTimedOut
+            | Reason::VerifyFailed
+            | Reason::NodeReplaced
+            | Reason::Replaced
+            | Reason::PodsKept
+            | Reason::RebootRequestFailed
+            | Reason::RebootForced
+            | Reason::Unknown => self.of_step(step),
+        }
+    }
+
+    /// Returns what bounds a step that is proceeding normally.
+    fn of_step(&self, step: NodeStep) -> Timeout {
         let spec = self.spec;
-        let fail = |seconds: i64, reason| Some((seconds, End::Fail(reason)));
-        let while_not_ready = |reason| {
-            let seconds = i64::from(spec.node_ready_timeout_seconds);
-            fail(seconds, reason).filter(|_| seconds > 0)
-        };
-        match (step?, reason) {
-            (NodeStep::Preflight, None) => fail(MAX_PULL_SECONDS, NodeReason::ImagePullFailed),
-            (NodeStep::Preflight, Some(NodeReason::Checking)) => {
-                let check = spec.preflight.as_ref();
-                let seconds = check.map_or(MAX_VERIFY_SECONDS, |check| {
-                    check.active_deadline_seconds.into()
-                });
-                fail(seconds, NodeReason::PreflightFailed)
+        let deadline =
+            |timer, seconds, reason| Timeout::Deadline(timer, seconds, Expiry::Fail(reason));
+        match step {
+            NodeStep::Preflight => deadline(Timer::Pull, PULL_SECONDS, NodeReason::ImagePullFailed),
+            // A node is in AwaitingReboot without a reason only until its next reconcile.
+            NodeStep::Waiting | NodeStep::AwaitingReboot => Timeout::Queued,
+            NodeStep::Draining => {
+                let options = spec.drain_options.clone().unwrap_or_default();
+                let expiry = Expiry::Fail(NodeReason::DrainTimedOut);
+                unless_zero(Timer::Drain, options.timeout_seconds.into(), expiry)
             }
-            (
-                NodeStep::Preflight | NodeStep::AwaitingReboot | NodeStep::Soaking,
-                Some(NodeReason::NodeNotReady),
-            ) => while_not_ready(NodeReason::NodeNotReady),
-            (NodeStep::Preflight, Some(reason)) => fail(self.pod_start_seconds, reason),
-            (
-                NodeStep::Draining | NodeStep::AwaitingReboot,
-                Some(NodeReason::ControlPlaneNotReady),
-            ) => while_not_ready(NodeReason::ControlPlaneNotReady),
-            (NodeStep::Draining, Some(NodeReason::ControlPlaneBusy)) => None,
-            (NodeStep::Draining, _) => {
-                let seconds = spec.drain_options.as_ref()?.timeout_seconds;
-                fail(seconds.into(), NodeReason::DrainTimedOut).filter(|_| seconds > 0)
-            }
-            (NodeStep::Starting, _) => fail(MAX_STARTING_SECONDS, NodeReason::PodRefused),
-            (NodeStep::AwaitingReboot, Some(NodeReason::VolumesAttached)) => {
-                Some((MAX_DETACH_SECONDS, End::Next(NodeStep::Rebooting)))
-            }
-            (
-                NodeStep::Waiting
-                | NodeStep::Running
-                | NodeStep::AwaitingReboot
-                | NodeStep::Soaking,
-                _,
-            ) => None,
-            (NodeStep::Rebooting, _) => fail(
-                spec.reboot_timeout_seconds.into(),
-                NodeReason::RebootTimedOut,
+            NodeStep::Starting => deadline(
+                Timer::JobCreation,
+                JOB_CREATION_SECONDS,
+                NodeReason::PodRefused,
             ),
-            (NodeStep::Verifying, _) => {
+            // The Job controller enforces spec.activeDeadlineSeconds, if it is set.
+            NodeStep::Running => Timeout::Requested,
+            NodeStep::Rebooting => {
+                let seconds = spec.reboot_timeout_seconds.into();
+                deadline(Timer::Reboot, seconds, NodeReason::RebootTimedOut)
+            }
+            NodeStep::Verifying => {
                 let check = spec.verify.as_ref();
-                let seconds = check.map_or(MAX_VERIFY_SECONDS, |check| {
-                    check.active_deadline_seconds.into()
-                });
-                fail(seconds, NodeReason::VerifyFailed)
+                let seconds = check.map(|check| check.active_deadline_seconds.into());
+                let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
+                deadline(Timer::Check, seconds, NodeReason::VerifyFailed)
+            }
+            NodeStep::Soaking if spec.node_ready_timeout_seconds == 0 => Timeout::Requested,
+            NodeStep::Soaking => {
+                let soak = i64::from(spec.rollout.min_ready_seconds.unwrap_or_default());
+                let seconds = soak + i64::from(spec.node_ready_timeout_seconds);
+                deadline(Timer::Soak, seconds, NodeReason::NodeNotReady)
             }
         }
     }
 
-    /// Returns how long the present limit of the entry runs.
-    pub fn watched(&self, entry: &NodeStatus, now: Timestamp) -> SignedDuration {
-        let since = entry.since.as_ref().map_or(now, |since| since.0);
-        now.duration_since(since).min(self.leads_for)
+    /// Returns the seconds on a timer.
+    fn elapsed(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> i64 {
+        let Some(timers) = &entry.timers else {
+            return 0;
+        };
+        let saved = timers.elapsed_seconds.get(timer.as_ref());
+        let is_running = timers.running.as_deref() == Some(timer.as_ref());
+        let since_saved = is_running.then(|| self.observed.seconds(timers.updated.0, now));
+        let saved = saved.copied().unwrap_or_default();
+        saved.saturating_add(since_saved.unwrap_or_default())
     }
 
-    /// Ends what lasts too long.
-    pub fn apply(&self, entry: &NodeStatus, seen: StepOutcome, now: Timestamp) -> StepOutcome {
-        let (reason, message) = match &seen {
-            StepOutcome::InProgress => (None, ""),
-            StepOutcome::Wait(reason, message) => (Some(*reason), message.as_str()),
-            _ => return seen,
+    /// Returns the seconds until a wait for this reason times out, which are negative after its
+    /// deadline. `None` if the wait has no deadline.
+    pub fn remaining(
+        &self,
+        entry: &NodeStatus,
+        reason: Option<NodeReason>,
+        now: Timestamp,
+    ) -> Option<i64> {
+        let Timeout::Deadline(timer, seconds, _) = self.of(entry.step?, reason) else {
+            return None;
         };
-        let limit = self.of(entry.step, reason);
-        let Some((seconds, end)) = limit.filter(|_| limit == self.of(entry.step, entry.reason))
-        else {
-            return seen;
-        };
-        if self.watched(entry, now) < SignedDuration::from_secs(seconds) {
-            return seen;
-        }
-        match end {
-            End::Next(step) => StepOutcome::Next(step),
-            End::Fail(result) => {
-                let separator = if message.is_empty() { "" } else { ": " };
-                let what = too_long(entry.step, result);
-                StepOutcome::Failed(result, format!("{what} {seconds} s{separator}{message}"))
-            }
-        }
+        let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
+        // An edit may shorten the timeout, but not the time in which the reboot Pod may act.
+        let not_after = entry.reboot_not_after.as_ref();
+        let not_after = not_after.filter(|_| timer == Timer::Reboot);
+        let pod_limit = not_after.map(|time| time.0.as_second() - now.as_second());
+        Some(pod_limit.map_or(remaining, |limit| limit.max(remaining)))
     }
 
-    /// Writes into the entry what was seen. Its time begins again if another limit runs now.
-    pub fn record(&self, entry: &mut NodeStatus, seen: StepOutcome, now: Timestamp) {
-        let before = (entry.step, self.of(entry.step, entry.reason));
-        let (reason, message) = match seen {
+    /// Returns the time limit for a reboot Pod that is created now. It leaves a third of the remaining
+    /// reboot timeout for the boot.
+    pub fn reboot_not_after(&self, entry: &NodeStatus, now: Timestamp) -> Timestamp {
+        let timeout = i64::from(self.spec.reboot_timeout_seconds);
+        let remaining = timeout.saturating_sub(self.elapsed(entry, Timer::Reboot, now));
+        let seconds = (remaining.max(0) * 2 / 3).min(MAX_REBOOT_LIMIT_SECONDS);
+        after(now, seconds).unwrap_or(now)
+    }
+
+    /// Returns `outcome`, or what follows from its deadline if that has passed.
+    pub fn apply(&self, entry: &NodeStatus, outcome: StepOutcome, now: Timestamp) -> StepOutcome {
+        let (reason, cause) = match &outcome {
             StepOutcome::InProgress => (None, String::new()),
-            StepOutcome::Wait(reason, message) => (Some(reason), message),
-            StepOutcome::Next(step) => {
-                (entry.step, entry.phase) = (Some(step), phase(step));
-                (None, String::new())
-            }
-            StepOutcome::Completed(words) => {
-                (entry.step, entry.phase) = (None, NodePhase::Completed);
-                (None, words)
-            }
-            StepOutcome::Skipped(why) => {
-                (entry.step, entry.phase) = (None, NodePhase::Completed);
-                (Some(NodeReason::Skipped), format!("Skipped: {why}"))
-            }
-            StepOutcome::Failed(reason, message) => {
-                (entry.step, entry.phase) = (None, NodePhase::Failed);
-                (Some(reason), message)
-            }
+            StepOutcome::Wait(reason, message) => (Some(*reason), format!(": {message}")),
+            _ => return outcome,
         };
-        entry.reason = reason;
-        entry.message = Some(cut_text(&message, MAX_MESSAGE_BYTES)).filter(|text| !text.is_empty());
-        if is_finished(entry) {
-            entry.since = None;
-        } else if before != (entry.step, self.of(entry.step, entry.reason)) {
-            entry.since = Some(Time(now));
+        let timeout = entry.step.map(|step| self.of(step, reason));
+        let Some(Timeout::Deadline(timer, seconds, expiry)) = timeout else {
+            return outcome;
+        };
+        if self.remaining(entry, reason, now) > Some(0) {
+            return outcome;
+        }
+        match expiry {
+            Expiry::EndJob => outcome,
+            Expiry::Next(step) => StepOutcome::Next(step),
+            Expiry::Fail(result) => {
+                let what = timed_out(timer, result);
+                StepOutcome::Failed(result, format!("{what} {seconds} s{cause}"))
+            }
+        }
+    }
+
+    /// Writes an outcome into the entry, and updates its timers and its deadline.
+    pub fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
+        let step_before = entry.step;
+        entry::apply(entry, outcome, now);
+        let Some(step) = entry.step.filter(|_| !is_finished(entry)) else {
+            return;
+        };
+        if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
+            entry.timers = None;
+        }
+        let timer = match self.of(step, entry.reason) {
+            Timeout::Deadline(timer, ..) => Some(timer),
+            Timeout::Requested | Timeout::Queued => None,
+        };
+        entry.timers = self.switch_timer(entry.timers.take(), timer, now);
+        if step == NodeStep::Rebooting && step_before != entry.step {
+            entry.reboot_not_after = Some(Time(self.reboot_not_after(entry, now)));
+        }
+        let remaining = self.remaining(entry, entry.reason, now);
+        let deadline = match remaining {
+            // The Job is being ended, and the deadline stays in the past.
+            Some(..0) => entry.deadline.as_ref().map(|time| time.0),
+            Some(seconds) => after(now, seconds),
+            None => self.job_deadline(entry),
+        };
+        entry.deadline = deadline.map(Time);
+    }
+
+    /// Returns when the Job controller will end the command.
+    fn job_deadline(&self, entry: &NodeStatus) -> Option<Timestamp> {
+        let since = entry.since.as_ref()?.0;
+        let seconds = self.spec.active_deadline_seconds?;
+        after(since, seconds.into()).filter(|_| entry.step == Some(NodeStep::Running))
+    }
+
+    /// Returns the timers with `timer` running. They change only if another timer was running or a
+    /// checkpoint is due, because each change is a status write.
+    fn switch_timer(
+        &self,
+        timers: Option<Timers>,
+        timer: Option<Timer>,
+        now: Timestamp,
+    ) -> Option<Timers> {
+        let running = timer.map(|timer| timer.as_ref().to_owned());
+        let updated = Time(after(now, 0)?);
+        let Some(mut timers) = timers else {
+            return running.is_some().then(|| Timers {
+                running,
+                updated,
+                elapsed_seconds: [].into(),
+            });
+        };
+        // All nodes of an operation reach a checkpoint in the same write.
+        let period = |time: Timestamp| time.as_second() / CHECKPOINT_SECONDS;
+        let seconds = self.observed.seconds(timers.updated.0, now);
+        let is_checkpoint = period(timers.updated.0) != period(now)
+            || seconds != now.as_second() - timers.updated.0.as_second();
+        if timers.running == running && (running.is_none() || !is_checkpoint) {
+            return Some(timers);
+        }
+        if let Some(name) = timers.running.filter(|_| seconds > 0) {
+            let saved = timers.elapsed_seconds.entry(name).or_default();
+            *saved = saved.saturating_add(seconds);
+        }
+        let is_needed = running.is_some() || !timers.elapsed_seconds.is_empty();
+        is_needed.then_some(Timers {
+            running,
+            updated,
+            elapsed_seconds: timers.elapsed_seconds,
+        })
+    }
+}
+
+/// Resets the timers for a preflight that runs again. A node that keeps rebooting still times out.
+pub fn restart_preflight(entry: &mut NodeStatus) {
+    if let Some(timers) = &mut entry.timers {
+        for timer in [Timer::Pull, Timer::Check] {
+            timers.elapsed_seconds.remove(timer.as_ref());
         }
     }
 }
 
-/// Returns the beginning of the message about a situation that lasted too long. A number of seconds
-/// follows.
-fn too_long(step: Option<NodeStep>, result: NodeReason) -> &'static str {
-    match (step, result) {
-        (_, NodeReason::NodeNotReady) => "the node was not Ready for",
-        (_, NodeReason::ControlPlaneNotReady) => "another control-plane node was not Ready for",
-        (_, NodeReason::PreflightFailed) => "preflight has not ended within",
-        (_, NodeReason::DrainTimedOut) => "the drain took longer than drainOptions.timeoutSeconds,",
-        (_, NodeReason::RebootTimedOut) => "the node has not come back with a new boot ID within",
-        (Some(NodeStep::Verifying), _) => "no Pod has shown that the node works within",
-        (Some(NodeStep::Starting), _) => "the Job of the command was not created within",
-        (_, NodeReason::ImagePullFailed) => "an image cannot be pulled, after",
-        _ => "no Pod of the operation has started within",
+/// A node can move back and forth between some steps. Those share their timers, so that such a loop
+/// cannot reset a timeout.
+fn first_step_of_loop(step: NodeStep) -> NodeStep {
+    match step {
+        NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting => {
+            NodeStep::Preflight
+        }
+        NodeStep::AwaitingReboot | NodeStep::Rebooting => NodeStep::AwaitingReboot,
+        NodeStep::Running | NodeStep::Verifying | NodeStep::Soaking => step,
     }
 }
 
-/// Says whether a node that has failed stays cordoned. `step` is the step in which it failed, and
-/// `is_only_place` is true if no other node takes Pods.
-pub fn keeps_cordon(
-    spec: &NodeOpSpec,
-    step: Option<NodeStep>,
-    reason: NodeReason,
-    is_only_place: bool,
-) -> bool {
-    match reason {
-        _ if is_only_place || !has_run(step) => false,
-        // It was removed before.
-        _ if step == Some(NodeStep::Soaking) => false,
-        // The state of the node is unknown.
-        NodeReason::RebootTimedOut => true,
-        _ => !spec.uncordon_on_failure,
+/// In the spec, a timeout of 0 means none.
+fn unless_zero(timer: Timer, seconds: i64, expiry: Expiry) -> Timeout {
+    if seconds == 0 {
+        Timeout::Requested
+    } else {
+        Timeout::Deadline(timer, seconds, expiry)
     }
 }
 
-/// Returns the state of the reboot of a node that has failed.
-pub fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootStatus> {
-    let is_open = spec.reboot_on_success && entry.reboot_status != Some(RebootStatus::Completed);
-    if is_open && entry.step != Some(NodeStep::Rebooting) {
-        return Some(RebootStatus::Cancelled);
+/// Adds seconds to a time, in the whole seconds that a status can store.
+fn after(time: Timestamp, seconds: i64) -> Option<Timestamp> {
+    Timestamp::from_second(time.as_second().checked_add(seconds)?).ok()
+}
+
+/// Returns the start of the message about a timeout. A number of seconds follows it.
+fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
+    match (timer, result) {
+        (Timer::Pull, _) | (_, NodeReason::ImagePullFailed) => "an image was not pulled within",
+        (Timer::PodStart, _) => "no Pod of the operation started within",
+        (Timer::Request, _) => "the API server rejected a request for",
+        (Timer::Check, NodeReason::PreflightFailed) => "the preflight did not finish within",
+        (Timer::Check, _) => "no Pod succeeded on the node within",
+        (Timer::NodeReady, _) => "the node was not Ready for",
+        (Timer::ControlPlane, _) => "another control-plane node was down for",
+        (Timer::Drain, _) => "the drain exceeded drainOptions.timeoutSeconds,",
+        (Timer::JobCreation, _) => "the Job of the command was not created within",
+        (Timer::Termination, _) => "the Pod of the command did not end within",
+        (Timer::Detach, _) => "volumes were not detached within",
+        (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "no replacement joined within",
+        (Timer::Reboot, _) => "the node was not Ready with a new boot ID within",
+        (Timer::Soak, _) => "the node did not stay Ready for minReadySeconds within",
     }
-    entry.reboot_status
 }
 
 #[cfg(test)]
-mod tests {
-    use serde::de::DeserializeOwned;
-    use serde_json::json;
-
-    use super::*;
-    use crate::testing::{at, node_op, parse};
-
-    /// Returns what ends a node that is seen in the same way for ever, and after how many seconds. None if
-    /// nothing does.
-    fn end(spec: &NodeOpSpec, step: NodeStep, seen: &StepOutcome) -> Option<(i64, StepOutcome)> {
-        let limits = Timeouts {
-            spec,
-            pod_start_seconds: 600,
-            leads_for: SignedDuration::from_hours(1000),
-        };
-        let mut entry = begin(step, None, at(0));
-        limits.record(&mut entry, seen.clone(), at(0));
-        let mut seconds = (1..=10_000).chain([1_000_000]);
-        seconds.find_map(|second| {
-            let after = limits.apply(&entry, seen.clone(), at(second));
-            (after != *seen).then_some((second, after))
-        })
-    }
-
-    /// Reads a word of one of the tables below.
-    fn word<T: DeserializeOwned>(word: &str) -> Option<T> {
-        (word != "-").then(|| parse(&json!(word)))
-    }
-
-    #[test]
-    fn each_situation_that_can_last_has_one_limit() {
-        let options = json!({"enabled": true, "timeoutSeconds": 70});
-        let check = |seconds| json!({"command": ["true"], "activeDeadlineSeconds": seconds});
-        let spec = json!({"command": ["true"], "drainOptions": options, "preflight": check(20),
-            "verify": check(30), "rebootTimeoutSeconds": 40, "nodeReadyTimeoutSeconds": 50});
-        let spec = node_op(&spec).spec;
-        let limits = "
-            Preflight      -                    7200 ImagePullFailed
-            Preflight      Checking             20   PreflightFailed
-            Preflight      NodeNotReady         50   NodeNotReady
-            Preflight      ImagePullFailed      600  ImagePullFailed
-            Preflight      PodRefused           600  PodRefused
-            Draining       Draining             70   DrainTimedOut
-            Draining       DrainBlocked         70   DrainTimedOut
-            Draining       ControlPlaneNotReady 50   ControlPlaneNotReady
-            Starting       PodRefused           600  PodRefused
-            AwaitingReboot ControlPlaneNotReady 50   ControlPlaneNotReady
-            AwaitingReboot NodeNotReady         50   NodeNotReady
-            Rebooting      -                    40   RebootTimedOut
-            Verifying      -                    30   VerifyFailed
-            Verifying      NodeNotReady         30   VerifyFailed
-            Soaking        NodeNotReady         50   NodeNotReady";
-        for line in limits.lines().skip(1) {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let reason: Option<NodeReason> = word(words[1]);
-            let waits = |reason| StepOutcome::Wait(reason, "the cause".to_owned());
-            let seen = reason.map_or(StepOutcome::InProgress, waits);
-            let (seconds, end) = end(&spec, word(words[0]).unwrap(), &seen).unwrap();
-            let StepOutcome::Failed(result, message) = end else {
-                panic!("{line} ends with {end:?}");
-            };
-            assert_eq!(seconds.to_string(), words[2], "{line}");
-            assert_eq!(Some(result), word(words[3]), "{line}");
-            assert!(message.contains(&format!(" {seconds} s")), "{message}");
-            let has_cause = message.ends_with(": the cause");
-            assert_eq!(has_cause, reason.is_some(), "{message}");
-        }
-        let detach = StepOutcome::Wait(NodeReason::VolumesAttached, String::new());
-        let reboots = Some((120, StepOutcome::Next(NodeStep::Rebooting)));
-        assert_eq!(end(&spec, NodeStep::AwaitingReboot, &detach), reboots);
-    }
-
-    #[test]
-    fn what_a_person_or_another_operation_decides_has_no_limit() {
-        let spec = json!({"command": ["true"], "nodeReadyTimeoutSeconds": 0,
-            "drainOptions": {"enabled": true, "timeoutSeconds": 0}});
-        let spec = node_op(&spec).spec;
-        let unlimited = "
-            Waiting        -
-            Running        -
-            Running        Retrying
-            AwaitingReboot Paused
-            Soaking        -
-            Draining       DrainBlocked
-            Soaking        NodeNotReady";
-        for line in unlimited.lines().skip(1) {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let waits = |reason| StepOutcome::Wait(reason, String::new());
-            let seen = word(words[1]).map_or(StepOutcome::InProgress, waits);
-            assert_eq!(end(&spec, word(words[0]).unwrap(), &seen), None, "{line}");
-        }
-    }
-
-    #[test]
-    fn the_time_begins_again_only_when_another_limit_runs() {
-        let spec = node_op(&json!({"command": ["true"], "drainOptions": {"enabled": true}})).spec;
-        let limits = Timeouts {
-            spec: &spec,
-            pod_start_seconds: 600,
-            leads_for: SignedDuration::ZERO,
-        };
-        let waits = |reason| StepOutcome::Wait(reason, String::new());
-        let mut entry = begin(NodeStep::Preflight, None, at(0));
-        for (second, seen, since) in [
-            (1, StepOutcome::InProgress, 0),
-            (2, waits(NodeReason::ImagePullFailed), 2),
-            (3, waits(NodeReason::PodNotStarting), 3),
-            (4, waits(NodeReason::PodNotStarting), 3),
-            (5, StepOutcome::Next(NodeStep::Draining), 5),
-            (6, waits(NodeReason::Draining), 5),
-            (7, waits(NodeReason::DrainBlocked), 5),
-            (8, StepOutcome::Next(NodeStep::Starting), 8),
-        ] {
-            limits.record(&mut entry, seen.clone(), at(second));
-            let found = entry.since.as_ref().unwrap().0;
-            assert_eq!(found, at(since), "{second}: {seen:?}");
-        }
-    }
-
-    #[test]
-    fn time_that_nobody_watched_does_not_count() {
-        let spec = node_op(&json!({"command": ["true"], "rebootTimeoutSeconds": 60})).spec;
-        let entry = begin(NodeStep::Rebooting, None, at(0));
-        let ends = |leads_for| {
-            let limits = Timeouts {
-                spec: &spec,
-                pod_start_seconds: 600,
-                leads_for: SignedDuration::from_secs(leads_for),
-            };
-            limits
-                .apply(&entry, StepOutcome::InProgress, at(5000))
-                .is_end()
-        };
-        assert!(!ends(59));
-        assert!(ends(60));
-    }
-
-    #[test]
-    fn a_failed_node_keeps_its_cordon_if_its_state_may_be_broken() {
-        let mut spec = node_op(&json!({"command": ["true"], "cordon": true})).spec;
-        let keeps = |spec: &NodeOpSpec, step, reason| keeps_cordon(spec, Some(step), reason, false);
-        let failed = NodeReason::CommandFailed;
-        assert!(keeps(&spec, NodeStep::Running, failed));
-        assert!(!keeps_cordon(&spec, Some(NodeStep::Running), failed, true));
-        for step in [NodeStep::Draining, NodeStep::Starting, NodeStep::Soaking] {
-            assert!(!keeps(&spec, step, failed), "{step:?}");
-        }
-        spec.uncordon_on_failure = true;
-        assert!(!keeps(&spec, NodeStep::Running, failed));
-        assert!(keeps(
-            &spec,
-            NodeStep::Rebooting,
-            NodeReason::RebootTimedOut
-        ));
-    }
-
-    #[test]
-    fn a_reboot_is_cancelled_only_before_its_permission() {
-        let spec = node_op(&json!({"command": ["true"], "rebootOnSuccess": true})).spec;
-        let mut entry = begin(NodeStep::AwaitingReboot, None, at(0));
-        entry.reboot_status = Some(RebootStatus::Pending);
-        let cancelled = Some(RebootStatus::Cancelled);
-        assert_eq!(reboot_after_failure(&spec, &entry), cancelled);
-        entry.step = Some(NodeStep::Rebooting);
-        assert_eq!(reboot_after_failure(&spec, &entry), entry.reboot_status);
-    }
-}
+mod tests;

@@ -5,7 +5,9 @@ mod report;
 use std::collections::BTreeMap;
 
 use api_types::conditions::{add_kstatus, has_ended, reasons, types};
-use api_types::nodeop::{NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus};
+use api_types::nodeop::{
+    NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus,
+};
 use api_types::nodeopupgrade::{
     FormerImage, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult,
 };
@@ -56,6 +58,7 @@ pub fn mirror(
         observed_generation,
         message,
         summary,
+        scope: _,
         current,
         rollout,
         preview,
@@ -123,7 +126,9 @@ fn all_nodes(
     let waiting = waiting.filter(|_| !is_complete);
     let mut nodes: BTreeMap<String, NodeStatus> = done.chain(waiting).collect();
     for (name, mut entry) in reported {
-        if entry.phase == NodePhase::Failed && entry.reason == Some(NodeReason::RebootTimedOut) {
+        // A node that has never rebooted has not tried the new system, so it needs no fallback.
+        let has_rebooted = entry.state != Some(NodeState::NotRebooted);
+        if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted {
             let advice = match entry.report.as_deref() {
                 Some(GUARDED) => NEITHER_JOINED.to_owned(),
                 Some(obstacle) => format!("; it does not go back by itself ({obstacle}){WAY_BACK}"),

@@ -4,9 +4,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Options for evicting Pods from a node. PodDisruptionBudgets are always respected. If a Pod may
-/// not be evicted, the node fails before anything is changed. But if the node reboots
-/// (rebootOnSuccess), such Pods stay and restart with the node; an Event names them.
+/// Options for evicting Pods from a node. Evictions respect PodDisruptionBudgets. If these options
+/// forbid evicting a Pod, the node fails before anything is changed. But if the node reboots
+/// (rebootOnSuccess), such Pods, and Pods that fit no other node, restart in place regardless of any
+/// PodDisruptionBudget; the node's status names them.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DrainOptions {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::NodeReason;
+use crate::agent::NodeRole;
 use crate::rollout::{Preview, RolloutStatus};
 
 /// Maximum length of [`NodeStatus::report`], in bytes.
@@ -27,7 +28,7 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
-    /// Time at which the first node began. From then on, only some fields of the spec may be edited,
+    /// Time at which the first node started. From then on, only some fields of the spec may be edited,
     /// and nodes that are created later do not belong to the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
@@ -52,13 +53,18 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
+    /// Facts about the operation that later edits of the spec or of node labels cannot reduce. Set
+    /// when the first node starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<OperationScope>,
+
     /// The next maintenance window, and the state of the Job before the first node. Not set if there
     /// is nothing to say about them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
-    /// Preview of what the operation would do, and of what stands in the way. Only set while it is
-    /// paused and no node has begun.
+    /// Preview of what the operation would do, and of what would block it. Only set while it is
+    /// paused and no node has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
 
@@ -74,13 +80,25 @@ pub struct NodeOpStatus {
     pub node_statuses: BTreeMap<String, NodeStatus>,
 }
 
+/// Facts about an operation that has started.
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OperationScope {
+    /// True if the operation cordons nodes. It keeps doing so if its drain is switched off.
+    pub cordons: bool,
+    /// Number of nodes that a percentage in concurrency refers to.
+    pub nodes: i64,
+    /// Number of workers that a percentage in maxFailures refers to.
+    pub workers: i64,
+}
+
 /// The state of a whole operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
     /// No node has started.
     #[default]
     Pending,
-    /// Nodes are being worked on, or wait for their turn.
+    /// Nodes are being worked on, or wait for a slot.
     Running,
     /// Every selected node is done, except nodes with the annotation
     /// operator.kairos.io/do-not-disrupt.
@@ -102,7 +120,7 @@ impl Phase {
 pub struct NodeCounts {
     /// Nodes that are selected.
     pub total: i64,
-    /// Nodes that wait for their turn.
+    /// Nodes that have not started.
     pub pending: i64,
     /// Nodes that are being worked on.
     pub running: i64,
@@ -161,11 +179,60 @@ pub struct NodeStatus {
     #[schemars(with = "NodeStep")]
     pub step: Option<NodeStep>,
 
-    /// Time since which the node is in this step for this reason. Deadlines count from here.
+    /// Time at which the node entered this step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 
-    /// The uid of the Node when the node began. It shows if another machine has taken the name.
+    /// Time at which the current wait times out. It moves later by the time in which the controller
+    /// or the API server was unavailable. Not set if the wait was requested, or is queued behind
+    /// another node or operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Time>,
+
+    /// Things that an administrator should know although they did not fail the node, such as a forced
+    /// reboot, or Pods that restarted in place. At most one for each reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<NodeWarning>,
+
+    /// The state in which a failure has left the node. Set only if the node has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "NodeState")]
+    pub state: Option<NodeState>,
+
+    /// Whose cordon the node still had when it finished. Not set if it was schedulable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "CordonOwner")]
+    pub cordon: Option<CordonOwner>,
+
+    /// The role of the node. A node that was a control-plane node at any time during the operation
+    /// remains one, even if its labels change or its Node is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "NodeRole")]
+    pub role: Option<NodeRole>,
+
+    /// Time that has counted against each timeout so far.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timers: Option<Timers>,
+
+    /// What the result of the preflight is based on. If the node reboots before its command starts,
+    /// or another operation works on it, the preflight runs again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preflight: Option<PreflightBasis>,
+
+    /// Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon
+    /// are not evicted, because they would return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_time: Option<Time>,
+
+    /// Time after which the reboot Pod neither requests nor forces a reboot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reboot_not_after: Option<Time>,
+
+    /// The uninterrupted time in which the node has been Ready, for minReadySeconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub soak: Option<Soak>,
+
+    /// The UID of the Node when it started. It shows if another machine has taken the name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
 
@@ -175,7 +242,94 @@ pub struct NodeStatus {
     pub boot_id: Option<String>,
 }
 
+/// Something that happened on a node without failing it.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeWarning {
+    /// PodsKept, Rebooted, RebootRequestFailed or RebootForced.
+    // The schema need not list all reasons a second time.
+    #[schemars(with = "String")]
+    pub reason: NodeReason,
+    /// What happened.
+    pub message: String,
+}
+
+/// The state in which a failure has left a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum NodeState {
+    /// The node failed before it got a slot.
+    NotStarted,
+    /// The command has not run. Pods may have been evicted.
+    Unchanged,
+    /// The command has run, or may have, in whole or in part.
+    Changed,
+    /// The command succeeded, and the node is still in its old boot. Its next boot is unverified.
+    NotRebooted,
+    /// The node went down for its reboot and has not come back.
+    Down,
+    /// The command, and the reboot if there was one, succeeded. The verification did not.
+    Unverified,
+}
+
+impl NodeState {
+    /// Reports whether the command may have run.
+    pub fn is_changed(self) -> bool {
+        !matches!(self, Self::NotStarted | Self::Unchanged)
+    }
+}
+
+/// Who has cordoned a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum CordonOwner {
+    /// This operation, which has failed on the node.
+    Operation,
+    /// An earlier operation, which has failed on the node.
+    EarlierOperation,
+    /// An administrator or another controller. No operation removes this cordon.
+    Administrator,
+}
+
+/// The state of a node when its preflight started.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PreflightBasis {
+    /// The boot ID of the node.
+    #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
+    pub boot_id: Option<String>,
+    /// The creation time of the newest Job that another operation had on the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_job_time: Option<Time>,
+}
+
+/// The time that has counted against the timeouts of a node.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Timers {
+    /// The timer that is running, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<String>,
+    /// Time up to which elapsedSeconds is complete.
+    pub updated: Time,
+    /// Seconds on each timer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub elapsed_seconds: BTreeMap<String, i64>,
+}
+
+/// An uninterrupted time in which a node has been Ready.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Soak {
+    /// Its start, on the controller's clock.
+    pub since: Time,
+    /// The lastTransitionTime of the node's Ready condition. Another value reveals an interruption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_transition_time: Option<Time>,
+}
+
 impl NodeStatus {
+    /// The first word of a preflight's report if the node is already in the desired state. The cordon
+    /// of an earlier failure is then removed.
+    pub const UP_TO_DATE: &str = "UpToDate";
+
     /// Returns the value of the field `report` for this termination message.
     pub fn report_in(termination_message: &str) -> Option<String> {
         let report = termination_message.split(';').next()?.trim();
@@ -190,7 +344,7 @@ impl NodeStatus {
 /// The state of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum NodePhase {
-    /// The node waits for its turn.
+    /// The node has not started.
     #[default]
     Pending,
     /// The node pulls the images of the operation, and the preflight command checks whether there is
@@ -226,7 +380,7 @@ pub enum RebootStatus {
     Cancelled,
 }
 
-/// The current step on a node that has no result yet. ARCHITECTURE.md says what happens in each.
+/// The current step on an unfinished node, in order. ARCHITECTURE.md says what happens in each.
 // As a text, it is a label of metrics.
 #[derive(
     Clone,
@@ -236,6 +390,8 @@ pub enum RebootStatus {
     Eq,
     Serialize,
     Deserialize,
+    PartialOrd,
+    Ord,
     JsonSchema,
     IntoStaticStr,
     VariantNames,
@@ -244,15 +400,15 @@ pub enum RebootStatus {
 pub enum NodeStep {
     /// A Pod pulls the images of the operation, and then runs the preflight command.
     Preflight,
-    /// The preflight has succeeded, and the node waits for its turn. Nothing has changed there.
+    /// The preflight has succeeded, and the node waits for a slot. Nothing has changed there.
     Waiting,
-    /// The operation marks the node, cordons it if asked for, and evicts its Pods if asked for.
+    /// The operation claims the node, cordons it if asked for, and evicts its Pods if asked for.
     Draining,
     /// The Job is being created.
     Starting,
     /// The command runs.
     Running,
-    /// The command succeeded, and the reboot waits for its permission.
+    /// The command succeeded, and the reboot waits until its preconditions hold.
     AwaitingReboot,
     /// The node may reboot, or is rebooting.
     Rebooting,
@@ -264,6 +420,21 @@ pub enum NodeStep {
 }
 
 impl NodeStep {
+    /// Returns the name that the status has for this step.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Preflight => "Preflight",
+            Self::Waiting => "Waiting",
+            Self::Draining => "Draining",
+            Self::Starting => "Starting",
+            Self::Running => "Running",
+            Self::AwaitingReboot => "AwaitingReboot",
+            Self::Rebooting => "Rebooting",
+            Self::Verifying => "Verifying",
+            Self::Soaking => "Soaking",
+        }
+    }
+
     /// Reports whether a node in this step counts against `concurrency`.
     pub fn has_slot(self) -> bool {
         !matches!(self, Self::Preflight | Self::Waiting)

@@ -1,8 +1,6 @@
 //! Explains which PodDisruptionBudgets keep a Pod on its node, and whether that can change. Pure
 //! functions of the budgets as the API server has them.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -20,16 +18,17 @@ pub fn covering<'a>(budgets: &'a [PodDisruptionBudget], pod: &Pod) -> Vec<&'a Po
     if phase(pod) != Some("Running") {
         return Vec::new();
     }
-    let no_labels = BTreeMap::new();
-    let labels = pod.metadata.labels.as_ref().unwrap_or(&no_labels);
-    let covers = |budget: &&PodDisruptionBudget| {
-        let spec = budget.spec.as_ref();
-        let selector = spec.and_then(|spec| spec.selector.clone());
-        let selector = selector.and_then(|selector| Selector::try_from(selector).ok());
-        budget.namespace() == pod.namespace()
-            && selector.is_some_and(|selector| selector.matches(labels))
-    };
-    budgets.iter().filter(covers).collect()
+    budgets
+        .iter()
+        .filter(|budget| selects(budget, pod))
+        .collect()
+}
+
+/// Reports whether the Pod matches the budget's namespace and selector.
+pub fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let selector = || Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok();
+    budget.metadata.namespace == pod.metadata.namespace
+        && selector().is_some_and(|selector| selector.matches(pod.labels()))
 }
 
 /// Returns why these budgets of a Pod keep it on its node now.
@@ -56,10 +55,10 @@ pub fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     Some(format!("{} {why}", display(budget)))
 }
 
-/// Returns why these budgets will keep the Pod on its node for ever, unless a person helps. An
+/// Returns why these budgets will keep the Pod on its node permanently, unless an administrator acts. An
 /// operator for storage or databases may lift its budget after the cordon, so its budgets do not
 /// count.
-pub fn hopeless(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
+pub fn permanent_blocker(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     match of_pod {
         [budget] if !is_for_ever(budget) || custom_resource(budget, pod).is_some() => None,
         [budget] if !is_ready(pod) && spares_unhealthy(budget) => None,
@@ -165,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_budget_that_can_never_allow_an_eviction_is_hopeless() {
+    fn only_a_budget_that_can_never_allow_an_eviction_blocks_permanently() {
         let custom = json!([{"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster", "name": "main", "uid": "c"}]);
         let always = json!({"spec": {"unhealthyPodEvictionPolicy": "AlwaysAllow"}});
         for (changes, is_ready, expected) in [
@@ -183,7 +182,7 @@ mod tests {
             (always.clone(), true, true),
             (always, false, false),
         ] {
-            let found = hopeless(&[&budget(&changes)], &pod(is_ready));
+            let found = permanent_blocker(&[&budget(&changes)], &pod(is_ready));
             assert_eq!(found.is_some(), expected, "{changes} {is_ready}");
         }
         let (one, two) = (
@@ -193,10 +192,10 @@ mod tests {
         let message = "PodDisruptionBudget shop/web and PodDisruptionBudget shop/all select it, and Kubernetes then \
                        refuses every eviction; delete all but one";
         assert_eq!(
-            hopeless(&[&one, &two], &pod(true)).as_deref(),
+            permanent_blocker(&[&one, &two], &pod(true)).as_deref(),
             Some(message)
         );
-        assert_eq!(hopeless(&[], &pod(true)), None);
+        assert_eq!(permanent_blocker(&[], &pod(true)), None);
     }
 
     #[test]

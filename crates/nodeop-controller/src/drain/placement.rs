@@ -10,8 +10,17 @@ use k8s_openapi::api::core::v1::{
 
 use crate::cluster::name;
 
-/// Beginning of the taints that Kubernetes sets for the state of a node.
-const OF_STATE: &str = "node.kubernetes.io/";
+/// Prefixes of taints for the state of a node, and of taints that last only while it starts.
+const TEMPORARY_PREFIXES: [&str; 5] = [
+    "node.kubernetes.io/",
+    "node.cloudprovider.kubernetes.io/",
+    "readiness.k8s.io/",
+    "startup-taint.cluster-autoscaler.kubernetes.io/",
+    "karpenter.sh/unregistered",
+];
+/// Suffix of the startup taints of Cilium, Istio and several CSI drivers, such as
+/// `node.cilium.io/agent-not-ready`.
+const STARTUP_SUFFIX: &str = "not-ready";
 /// Taint of cordoned nodes.
 const CORDON: &str = "node.kubernetes.io/unschedulable";
 
@@ -34,19 +43,36 @@ pub fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
         });
     let no_tolerations = Vec::new();
     let tolerations = spec.tolerations.as_ref().unwrap_or(&no_tolerations);
-    let taints = node
-        .spec
-        .iter()
-        .flat_map(|spec| spec.taints.iter().flatten());
-    // Kubernetes sets taints for the state of a node, such as its cordon, which the caller judges.
-    let mut hard = taints
-        .filter(|taint| taint.effect != "PreferNoSchedule" && !taint.key.starts_with(OF_STATE));
     selector.all(|(key, value)| labels.get(key) == Some(value))
         && affinity
             .into_iter()
             .chain(volumes)
             .all(|wanted| selects(wanted, node))
-        && hard.all(|taint| tolerations.iter().any(|known| tolerates(known, taint)))
+        && lasting_taints(node).all(|taint| tolerations.iter().any(|known| tolerates(known, taint)))
+}
+
+/// Reports whether every Pod that tolerates the lasting taints of `origin` tolerates those of `node`.
+pub fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
+    lasting_taints(node).all(|taint| {
+        let mut tolerated = lasting_taints(origin);
+        tolerated.any(|other| (&other.key, &other.value) == (&taint.key, &taint.value))
+    })
+}
+
+/// Returns the taints that keep Pods off the node, without those that go away by themselves. The caller
+/// judges the node's state, such as its cordon.
+fn lasting_taints(node: &Node) -> impl Iterator<Item = &Taint> {
+    let taints = node
+        .spec
+        .iter()
+        .flat_map(|spec| spec.taints.iter().flatten());
+    taints.filter(|taint| {
+        taint.effect != "PreferNoSchedule"
+            && !TEMPORARY_PREFIXES
+                .iter()
+                .any(|prefix| taint.key.starts_with(prefix))
+            && !taint.key.ends_with(STARTUP_SUFFIX)
+    })
 }
 
 /// Reports whether the Pod tolerates a cordon, so that its controller may put a new one on the node.

@@ -152,7 +152,7 @@ fn a_pod_that_comes_back_despite_the_cordon_is_not_evicted_again() {
 #[test]
 fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
     let options = options();
-    let stays = "stays: no other node is open to it";
+    let stays = "stays: it fits no other node";
     let bound = json!({"spec": {"nodeSelector": {"disk": "fast"}}});
     let (alone, two) = (nodes(&["a"]), nodes(&["a", "b"]));
     let with_b = |changes: &Value| {
@@ -168,7 +168,13 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
         &json!({"spec": {"unschedulable": true}, "metadata": {"annotations":
         {"operator.kairos.io/claimed-by": ours, "operator.kairos.io/cordoned-by": ours}}}),
     );
+    let down_since = |second| {
+        let ready = json!({"type": "Ready", "status": "Unknown", "lastTransitionTime": at(second)});
+        with_b(&json!({"status": {"conditions": [ready]}}))
+    };
     for (nodes, changes, expected) in [
+        (&down_since(-1739), &json!({}), "is evicted"),
+        (&down_since(-1740), &json!({}), stays),
         (&two, &json!({}), "is evicted"),
         (&two, &bound, stays),
         (&alone, &json!({}), stays),
@@ -195,10 +201,7 @@ fn a_pod_with_a_local_volume_stays_until_the_reboot() {
     let claim = ("shop".to_owned(), "data".to_owned());
     rules.volumes.insert(claim, parse(&affinity));
     let volume = json!({"spec": {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
-    assert_eq!(
-        fate(&pod(&volume), &rules),
-        "stays: no other node is open to it"
-    );
+    assert_eq!(fate(&pod(&volume), &rules), "stays: it fits no other node");
 }
 
 #[test]
@@ -245,7 +248,7 @@ fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
     let rules = rules(&options, &nodes, false);
     let bare = |name: &str| pod(&json!({"metadata": {"name": name, "ownerReferences": null}}));
     let choice = choose(vec![bare("4"), bare("3"), bare("2"), bare("1")], &rules);
-    let (reason, message) = hopeless(&choice, &rules).unwrap();
+    let (reason, message) = permanent_blocker(&choice, &[]).unwrap();
     let why = "(without a controller, spec.drainOptions.force is false)";
     assert_eq!(reason, NodeReason::DrainForbidden);
     assert_eq!(
@@ -256,7 +259,7 @@ fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
         )
     );
     assert_eq!(
-        hopeless(&choose(vec![pod(&json!({}))], &rules), &rules),
+        permanent_blocker(&choose(vec![pod(&json!({}))], &rules), &[]),
         None
     );
 }
@@ -270,10 +273,9 @@ fn a_drain_names_the_pods_that_block_it_first() {
     };
     let mut drain = Drain {
         left: vec![left(false, "a"), left(true, "b")],
-        kept: None,
     };
     let message = "the drain waits for 2 Pods: b (why), a (why)".to_owned();
-    assert_eq!(drain.waits(), (NodeReason::DrainBlocked, message));
+    assert_eq!(drain.wait_reason(), (NodeReason::DrainBlocked, message));
     drain.left.pop();
-    assert_eq!(drain.waits().0, NodeReason::Draining);
+    assert_eq!(drain.wait_reason().0, NodeReason::Draining);
 }

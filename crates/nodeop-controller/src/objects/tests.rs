@@ -18,6 +18,13 @@ fn large() -> NodeOp {
     )
 }
 
+fn limit() -> RebootLimit {
+    RebootLimit {
+        not_after: crate::testing::at(600),
+        seconds: 600,
+    }
+}
+
 fn flags() -> BuildSettings {
     BuildSettings {
         image_pull_secrets: vec!["operator".to_owned(), "user".to_owned()],
@@ -131,7 +138,7 @@ fn without_a_verify_command_a_pod_without_rights_has_to_start() {
 
 #[test]
 fn a_reboot_pod_may_end_one_boot_and_mounts_nothing() {
-    insta::assert_yaml_snapshot!(reboot_pod(&large(), "a", &flags(), "boot-1"));
+    insta::assert_yaml_snapshot!(reboot_pod(&large(), "a", &flags(), "boot-1", limit()));
 }
 
 #[test]
@@ -179,7 +186,7 @@ fn a_text_in_a_spec_reaches_only_the_fields_that_it_is_meant_for() {
         json!(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
         json!(preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None)),
         json!(verify_pod(&node_op, "a", &flags)),
-        json!(reboot_pod(&node_op, "a", &flags, "boot-1")),
+        json!(reboot_pod(&node_op, "a", &flags, "boot-1", limit())),
     ];
     insta::assert_snapshot!(all.map(|object| places(&object, &fields)).join("\n\n"));
 }

@@ -1,5 +1,7 @@
 //! Sequences of looks at a simulated cluster. What a single look decides is tested beside its code.
 
+mod safety;
+
 use api_types::conditions::types;
 use api_types::names::{
     ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, FINALIZER_NODEOP,
@@ -7,6 +9,8 @@ use api_types::names::{
 };
 use operator_runtime::conditions;
 use serde_json::{Value, json};
+
+use api_types::nodeop::{NodeReason, Phase};
 
 use super::*;
 use crate::testing::{NODE_OP, World, cordon, node_path, plain};
@@ -131,7 +135,7 @@ async fn a_command_that_pod_security_refuses_is_reported_before_anything_is_done
     let mut world = World::new(&drain(), &["a"]);
     world.reject("POST /api/v1/namespaces/shop/pods", 403);
     world.reconcile().await.unwrap();
-    assert_progressing(&world, reasons::POD_REFUSED, "refuses the Pod");
+    assert_progressing(&world, reasons::POD_REFUSED, "rejects the Pod");
     assert!(world.status().node_statuses.is_empty());
     assert_eq!(world.claim_and_cordon("a"), (false, false));
 }
@@ -253,6 +257,7 @@ async fn a_dead_node_with_a_running_command_fails_after_the_limit_and_its_job_is
     let mut world = World::new(&plain(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.set_ready("a", false);
+    world.reconcile().await.unwrap();
     world.reconcile_after(3500).await;
     assert_eq!(world.entry("a").step, Some(NodeStep::Running));
     world.reconcile_after(100).await;
@@ -390,7 +395,7 @@ async fn a_preflight_that_fails_runs_once() {
         &world,
         "a",
         NodeReason::PreflightFailed,
-        "preflight exited with 3: no space",
+        "no space (preflight exited with 3)",
     );
     assert_eq!(world.paths("-preflight").len(), 1);
 }

@@ -1,11 +1,12 @@
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
+use api_types::nodeop::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::entry::begin;
 use crate::testing::{at, cordon, node, node_op, plain};
-use crate::timeouts::begin;
 use crate::validate;
 
 /// What a choice depends on.
@@ -14,7 +15,7 @@ struct Case {
     nodes: BTreeMap<String, Arc<Node>>,
     entries: BTreeMap<String, NodeStatus>,
     closed: Option<Blocker>,
-    work_of_others: BTreeMap<String, String>,
+    busy_nodes: BTreeMap<String, String>,
 }
 
 impl Case {
@@ -34,7 +35,7 @@ impl Case {
             nodes: nodes.collect(),
             entries: BTreeMap::new(),
             closed: None,
-            work_of_others: BTreeMap::new(),
+            busy_nodes: BTreeMap::new(),
         };
         for name in names {
             case.step(name, NodeStep::Waiting);
@@ -56,7 +57,10 @@ impl Case {
         let entry = NodeStatus {
             phase,
             reason,
-            job_name: Some("job".to_owned()).filter(|_| reason != Some(NodeReason::NodeNotReady)),
+            state: reason.map(|reason| match reason {
+                NodeReason::NodeNotReady => NodeState::NotStarted,
+                _ => NodeState::Changed,
+            }),
             ..NodeStatus::default()
         };
         self.entries.insert(name.to_owned(), entry);
@@ -77,13 +81,14 @@ impl Case {
     }
 
     fn choose_beside(&self, own_node: Option<&str>) -> Selection {
-        choose(&View {
+        select(&View {
             node_op: &self.node_op,
             selector: &validate::selector(&self.node_op.spec).unwrap(),
             nodes: &self.nodes,
             entries: &self.entries,
-            work_of_others: &self.work_of_others,
-            closed: self.closed.as_ref(),
+            busy_nodes: &self.busy_nodes,
+            closed_gate: self.closed.as_ref(),
+            now: at(0),
             own_node,
         })
     }

@@ -1,10 +1,12 @@
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
 use api_types::nodeop::NodeStep;
+use operator_runtime::report::Report;
 use serde_json::json;
 
 use super::*;
+use crate::audit;
+use crate::entry::begin;
 use crate::testing::{at, node_op};
-use crate::timeouts::begin;
 
 fn at_work(step: NodeStep, reason: Option<NodeReason>, message: &str) -> NodeStatus {
     NodeStatus {
@@ -159,7 +161,8 @@ fn an_operation_completes_when_all_nodes_are_done() {
 fn a_failed_operation_says_what_failed_what_did_not_begin_and_how_to_go_on() {
     let server = Some(Stop::ControlPlane("s".to_owned()));
     let old = ", because control-plane node s was not changed, and no kubelet may be newer than its API server";
-    let again = "to try again, create a new NodeOp whose nodeSelector selects the nodes that did not succeed";
+    let again = "to try again on the nodes that did not succeed, run kubectl kairos retry rollout \
+                 --namespace shop, or create a new NodeOp that selects them";
     for (stop, reason, why) in [
         (Some(Stop::Failure), "Stopped", " (stopOnFailure)"),
         (
@@ -283,7 +286,9 @@ fn events(before: &NodeOpStatus, after: &NodeOpStatus) -> Vec<String> {
         let mark = if report.warning { "!" } else { "" };
         format!("{mark}{}: {}", report.reason, report.note)
     };
-    reports(before, after).into_iter().map(text).collect()
+    let spec = node_op(&json!({"command": ["true"], "cordon": true})).spec;
+    let events = audit::events(&spec, before, after);
+    events.into_iter().map(text).collect()
 }
 
 #[test]
@@ -300,6 +305,7 @@ fn each_result_and_each_new_cause_is_one_event() {
     assert_eq!(
         events(&NodeOpStatus::default(), &first),
         [
+            "NodeDraining: a entered the step Draining",
             "!DrainBlocked: a: web",
             "Running: 0 of 1 node completed; a: web"
         ]
@@ -316,4 +322,55 @@ fn each_result_and_each_new_cause_is_one_event() {
         ["NodeCompleted: a completed", "Completed: 1 node completed"]
     );
     assert_eq!(events(&done, &done), [""; 0]);
+}
+
+#[test]
+fn a_plain_command_has_events_only_for_failures_and_its_own_phases() {
+    let spec = node_op(&json!({"command": ["true"]})).spec;
+    let entries = [("a", done()), ("b", running()), ("c", failed("broken"))];
+    let after = status(&entries, &Selection::default());
+    let events = audit::events(&spec, &NodeOpStatus::default(), &after);
+    let reasons: Vec<&str> = events.iter().map(|event| &*event.reason).collect();
+    assert_eq!(reasons, ["NodeFailed", "Running"]);
+}
+
+#[test]
+fn a_compacted_status_does_not_change_by_itself() {
+    let mut node_op = node_op(&json!({"command": ["true"]}));
+    let running = at_work(NodeStep::Running, None, &"x".repeat(1000));
+    let names = (0..600).map(|number| format!("node-{number}"));
+    let entries: BTreeMap<_, _> = names.map(|name| (name, running.clone())).collect();
+    let selection = Selection::default();
+    let first = next(
+        &node_op,
+        entries.clone(),
+        &selection,
+        RolloutStatus::default(),
+        at(0),
+    );
+    node_op.status = Some(first.clone());
+    let second = next(
+        &node_op,
+        entries,
+        &selection,
+        RolloutStatus::default(),
+        at(9),
+    );
+    assert!(is_same(&first, &second));
+}
+
+#[test]
+fn only_one_condition_has_a_long_message() {
+    let cause = "x".repeat(300);
+    let status = status(&[("a", failed(&cause))], &Selection::default());
+    let long = status
+        .conditions
+        .iter()
+        .filter(|known| known.message.len() > 120);
+    assert_eq!(
+        long.map(|known| &*known.type_).collect::<Vec<_>>(),
+        ["Progressing"]
+    );
+    let stalled = conditions::find(&status.conditions, types::STALLED).unwrap();
+    assert!(stalled.message.starts_with("1 of 1 node failed: a: xxx"));
 }

@@ -66,6 +66,7 @@ fn a_node_that_does_not_come_back_gets_the_way_to_its_former_system() {
     let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, message: x}, \
                    guarded: {phase: Failed, reason: RebootTimedOut, report: Guarded, message: x}, \
                    alpine: {phase: Failed, reason: RebootTimedOut, report: NoSystemd, message: x}, \
+                   up: {phase: Failed, reason: RebootTimedOut, state: NotRebooted, report: Guarded, message: x}, \
                    b: {phase: Failed, reason: NodeNotReady, message: x}}";
     let reported = serde_saphyr::from_str(entries).unwrap();
     let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
@@ -74,6 +75,7 @@ fn a_node_that_does_not_come_back_gets_the_way_to_its_former_system() {
     let command = "grub2-editenv /oem/grubenv set next_entry=fallback && reboot";
     assert!(message("a").starts_with("x; ") && message("a").ends_with(command));
     assert_eq!(message("b"), "x");
+    assert_eq!(message("up"), "x");
     assert!(message("guarded").contains("the image is probably not the cause"));
     let alpine = message("alpine");
     assert!(

@@ -1,0 +1,211 @@
+//! The gates that must be open before a node starts: pause, maintenance windows, admission, health
+//! checks, the pre-rollout Job, and the lock of the control plane.
+
+use std::collections::BTreeMap;
+
+use api_types::conditions::reasons;
+use api_types::nodeop::{NodeOp, NodeStatus};
+use api_types::rollout::{FirstJobState, RolloutStatus};
+use k8s_openapi::api::batch::v1::{CronJob, Job};
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use operator_runtime::api::Result;
+use operator_runtime::untrusted;
+
+use crate::admission::{self, explain_rejection};
+use crate::blocker::Blocker;
+use crate::cluster::{JobResult, job_result};
+use crate::context::Context;
+use crate::entry::{has_preflight, has_started};
+use crate::objects::{first_job, first_job_name, role_of};
+use crate::reconcile_context::ReconcileContext;
+use crate::selection::{Selection, Stop};
+use crate::{control_plane, status, validate, windows};
+
+/// Returns the closed gates that follow from the spec and the time, the most important one first.
+/// Records when the next window opens.
+pub async fn closed_gates(
+    context: &Context,
+    node_op: &NodeOp,
+    rollout: &mut RolloutStatus,
+    now: Timestamp,
+) -> Result<Vec<Blocker>> {
+    let spec = &node_op.spec;
+    rollout.next_opening = None;
+    let windows = match validate::windows(spec) {
+        Ok(windows) => windows,
+        Err(error) => return Ok(vec![Blocker::new(reasons::INVALID_SPEC, error)]),
+    };
+    let mut closed = Vec::new();
+    if has_preflight(spec) && context.settings.agent_image.is_empty() {
+        let message = "the nodeop-controller cannot check or reboot nodes, because it does not know \
+                       the image of its node agent; set --agent-image in its Deployment";
+        closed.push(Blocker::new(reasons::UNSUPPORTED, message));
+    }
+    if spec.paused {
+        let message = "spec.paused is true, so no further node starts; set it to false to resume";
+        closed.push(Blocker::new(reasons::PAUSED, message));
+    }
+    let cluster = if windows.iter().any(windows::Window::is_spread) {
+        context.cluster_uid().await?
+    } else {
+        ""
+    };
+    let Some(next) = windows::next_opening(&windows, cluster, now) else {
+        return Ok(closed);
+    };
+    let message = if next.timestamp() == Timestamp::MAX {
+        "no maintenance window opens within four years; correct spec.maintenanceWindows".to_owned()
+    } else {
+        rollout.next_opening = Some(next.to_string());
+        let start = next.strftime("%A, %Y-%m-%d at %H:%M %Q");
+        format!("no maintenance window is open; the next one opens on {start}")
+    };
+    closed.push(Blocker::new(reasons::WINDOW_CLOSED, message));
+    Ok(closed)
+}
+
+/// Runs the checks that need API calls, and defers the nodes that fail them. Sends no request if no
+/// node would start anyway.
+pub async fn check_gates(
+    ctx: &ReconcileContext<'_>,
+    entries: &BTreeMap<String, NodeStatus>,
+    selection: &mut Selection,
+    rollout: &mut RolloutStatus,
+) -> Result<()> {
+    let context = ctx.context;
+    let spec = &ctx.node_op.spec;
+    let Some(first) = selection.start.first().or(selection.preflight.first()) else {
+        return Ok(());
+    };
+    if status::size(entries) > status::FULL_BYTES {
+        let message =
+            "the status of one NodeOp cannot hold more nodes; split the operation by nodeSelector";
+        selection.defer_all(Blocker::new(reasons::TOO_MANY_NODES, message));
+        return Ok(());
+    }
+    let status = ctx.node_op.status.as_ref();
+    if status.is_none_or(|status| status.start_time.is_none())
+        && let Some(why) = admission::dry_run(ctx, first).await?
+    {
+        selection.defer_all(Blocker::new(reasons::POD_REFUSED, why));
+        return Ok(());
+    }
+    // The preflight waits for them too: another upgrade may have to complete first.
+    let checks = &spec.rollout.health_checks;
+    if let Err(problem) = context.health.result(&context.requests, checks).await {
+        // Outside a window, a failing check holds up nothing and must not raise an alert.
+        let gate = ctx.closed_gates.first().cloned();
+        selection.defer_all(gate.unwrap_or_else(|| Blocker::new(reasons::HEALTH_CHECK, problem)));
+    }
+    if selection.start.is_empty() {
+        return Ok(());
+    }
+    if let Some(before) = &spec.rollout.before_first_node
+        && rollout.before_first_node != Some(FirstJobState::Succeeded)
+        && !entries.values().any(has_started)
+        && let Some(blocker) = follow_pre_rollout_job(ctx, &before.cron_job, rollout).await?
+    {
+        if rollout.before_first_node == Some(FirstJobState::Failed) {
+            selection.preflight.clear();
+            selection.stop = Some(Stop::BeforeFirstNode(blocker.message.clone()));
+        }
+        selection.defer(|_| true, blocker);
+    }
+    let is_serialized = |name: &String| {
+        let node = ctx.nodes.get(name);
+        node.is_some_and(|node| control_plane::is_serialized(spec, role_of(node)))
+    };
+    if selection.start.iter().any(is_serialized)
+        && let Some(other) = control_plane::other_lock_holder(context, ctx.node_op).await?
+    {
+        let message = format!("waiting for NodeOp {other}, which works on a control-plane node");
+        let blocker = Blocker::new(reasons::CONTROL_PLANE_BUSY, message);
+        selection.defer(is_serialized, blocker);
+    }
+    Ok(())
+}
+
+/// Creates the Job of `spec.beforeFirstNode` and records its state. Returns why nodes have to wait.
+/// Its name follows from the operation, so there is never a second one.
+async fn follow_pre_rollout_job(
+    ctx: &ReconcileContext<'_>,
+    cron_job: &str,
+    rollout: &mut RolloutStatus,
+) -> Result<Option<Blocker>> {
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let name = first_job_name(ctx.node_op);
+    let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get job {namespace}/{name}");
+    let found = match ctx.context.job(ctx.node_op, &name) {
+        Some(cached) => Some((*cached).clone()),
+        // A cache proves no absence.
+        None => requests.read(&action, untrusted::get(&api, &name)).await?,
+    };
+    let failure = match found.as_ref().map(job_result) {
+        Some(Some(JobResult::Succeeded)) => {
+            rollout.before_first_node = Some(FirstJobState::Succeeded);
+            return Ok(None);
+        }
+        Some(None) => None,
+        Some(Some(JobResult::Failed { reason, .. })) => {
+            let logs = format!("kubectl logs --namespace {namespace} job/{name}");
+            Some(format!(
+                "failed with {reason}; to see its output, run {logs}"
+            ))
+        }
+        None if rollout.before_first_node.is_some() => {
+            Some("was deleted before its result was seen".to_owned())
+        }
+        None => match create_pre_rollout_job(ctx, cron_job).await? {
+            Some(why) => return Ok(Some(Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, why))),
+            None => None,
+        },
+    };
+    let job = format!("Job {name} of CronJob {cron_job}");
+    Ok(Some(if let Some(failure) = failure {
+        rollout.before_first_node = Some(FirstJobState::Failed);
+        let message = format!("{job}, which comes before the first node, {failure}");
+        Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, message)
+    } else {
+        rollout.before_first_node = Some(FirstJobState::Running);
+        let message = format!("the first node starts when {job} has succeeded");
+        Blocker::new(reasons::BEFORE_FIRST_NODE, message)
+    }))
+}
+
+/// Returns why the Job cannot be created, if it cannot.
+async fn create_pre_rollout_job(
+    ctx: &ReconcileContext<'_>,
+    cron_job: &str,
+) -> Result<Option<String>> {
+    let Some(template) = read_cron_job(ctx, cron_job).await? else {
+        return Ok(Some(missing_cron_job(ctx, cron_job)));
+    };
+    let job = first_job(ctx.node_op, template);
+    let Err(error) = ctx.context.requests.create::<Job>(&job).await? else {
+        return Ok(None);
+    };
+    let why = explain_rejection(ctx, "Job", error)?;
+    Ok(Some(format!(
+        "CronJob {cron_job} comes before the first node, but {why}"
+    )))
+}
+
+/// Reads a `CronJob` in the operation's namespace.
+pub async fn read_cron_job(ctx: &ReconcileContext<'_>, name: &str) -> Result<Option<CronJob>> {
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get cronjob {namespace}/{name}");
+    requests.read(&action, untrusted::get(&api, name)).await
+}
+
+/// Returns the message about a `CronJob` that does not exist.
+pub fn missing_cron_job(ctx: &ReconcileContext<'_>, name: &str) -> String {
+    format!(
+        "there is no CronJob {name} in namespace {}; create it, or correct spec.beforeFirstNode",
+        ctx.owner.namespace
+    )
+}

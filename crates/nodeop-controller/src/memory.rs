@@ -1,0 +1,135 @@
+//! What a process remembers between reconciles. Losing it costs time, never safety.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Pause after a reconcile, during which watch events only queue the next one. It grows with the
+/// size of the status, because each reconcile reads and writes all of it.
+const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_PER_ENTRY: Duration = Duration::from_millis(12);
+const MAX_PAUSE: Duration = Duration::from_millis(1500);
+/// Number of API server outages that are remembered. Timers are saved every minute, so older ones
+/// no longer matter.
+const MAX_OUTAGES: usize = 16;
+
+/// When each operation needs its next reconcile, by UID.
+#[derive(Debug, Default)]
+pub struct Pacing(Mutex<HashMap<String, Pace>>);
+
+#[derive(Clone, Copy, Debug)]
+enum Pace {
+    /// It is not reconciled before this time.
+    PausedUntil(Instant),
+    /// It has finished and was cleaned up at this generation.
+    Finished(Option<i64>),
+}
+
+impl Pacing {
+    /// Starts the pause after a reconcile that left this many entries in the status.
+    pub fn pause(&self, uid: &str, entries: usize) {
+        let entries = u32::try_from(entries).unwrap_or(u32::MAX);
+        let pause = MAX_PAUSE.min(PAUSE + PAUSE_PER_ENTRY.saturating_mul(entries));
+        let pace = Pace::PausedUntil(Instant::now() + pause);
+        self.0.lock().insert(uid.to_owned(), pace);
+    }
+
+    /// Returns the rest of the operation's pause.
+    pub fn remaining_pause(&self, uid: &str) -> Option<Duration> {
+        match self.0.lock().get(uid)? {
+            Pace::PausedUntil(end) => Some(end.saturating_duration_since(Instant::now())),
+            Pace::Finished(_) => None,
+        }
+        .filter(|remaining| !remaining.is_zero())
+    }
+
+    /// Records that the operation needs no reconcile until its generation changes.
+    pub fn finish(&self, uid: &str, generation: Option<i64>) {
+        let pace = Pace::Finished(generation);
+        self.0.lock().insert(uid.to_owned(), pace);
+    }
+
+    /// Reports whether the operation has finished, and has not been edited since.
+    pub fn is_finished(&self, uid: &str, generation: Option<i64>) -> bool {
+        matches!(self.0.lock().get(uid), Some(Pace::Finished(known)) if *known == generation)
+    }
+
+    /// Forgets all operations but these.
+    pub fn retain(&self, existing: &HashSet<String>) {
+        self.0.lock().retain(|uid, _| existing.contains(uid));
+    }
+}
+
+/// The times in which the API server did not answer.
+#[derive(Debug, Default)]
+pub struct Outages(Mutex<OutageLog>);
+
+#[derive(Debug, Default)]
+struct OutageLog {
+    /// The first failure since the last answer.
+    failing_since: Option<Timestamp>,
+    past: VecDeque<Range<Timestamp>>,
+}
+
+impl Outages {
+    /// Records that a request got no usable answer.
+    pub fn failed(&self, now: Timestamp) {
+        self.0.lock().failing_since.get_or_insert(now);
+    }
+
+    /// Records that the API server answered.
+    pub fn answered(&self, now: Timestamp) {
+        let mut log = self.0.lock();
+        if let Some(start) = log.failing_since.take() {
+            if log.past.len() == MAX_OUTAGES {
+                log.past.pop_front();
+            }
+            log.past.push_back(start..now);
+        }
+    }
+
+    /// Returns the recent outages that are over.
+    pub fn past(&self) -> Vec<Range<Timestamp>> {
+        self.0.lock().past.iter().cloned().collect()
+    }
+}
+
+/// The heartbeats of control-plane nodes as they were last read, by node name.
+#[derive(Debug, Default)]
+pub struct Heartbeats(Mutex<HashMap<String, Heartbeat>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Heartbeat {
+    /// The `renewTime` of the Lease, on the node's clock.
+    renew_time: Timestamp,
+    read: Instant,
+    /// The last read that showed an earlier value. The node was alive after it.
+    renewed_after: Option<Instant>,
+}
+
+impl Heartbeats {
+    /// Records the `renewTime` of a node's Lease, and reports whether it was seen to change within
+    /// `max_age`. That holds whatever the node's clock says.
+    pub fn has_changed(&self, node: &str, renew_time: Timestamp, max_age: Duration) -> bool {
+        let mut known = self.0.lock();
+        known.retain(|_, heartbeat| heartbeat.read.elapsed() < Duration::from_hours(1));
+        let renewed_after = known.get(node).and_then(|last| {
+            if last.renew_time == renew_time {
+                last.renewed_after
+            } else {
+                Some(last.read)
+            }
+        });
+        let heartbeat = Heartbeat {
+            renew_time,
+            read: Instant::now(),
+            renewed_after,
+        };
+        known.insert(node.to_owned(), heartbeat);
+        renewed_after.is_some_and(|time| time.elapsed() <= max_age)
+    }
+}
