@@ -56,6 +56,11 @@ rules:
   # A reboot waits until the volumes of evicted Pods are detached.
   resources: [volumeattachments]
   verbs: [list]
+- apiGroups: [""]
+  # Health checks read as this user, so that they cannot use the controller's own permissions.
+  resources: [users]
+  resourceNames: ["kairos-operator:health-checks"]
+  verbs: [impersonate]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
@@ -107,6 +112,6 @@ roleRef:
   kind: ClusterRole
   name: nodeop-controller-health-checks
 subjects:
-- kind: ServiceAccount
-  name: nodeop-controller
-  namespace: kairos-operator
+- apiGroup: rbac.authorization.k8s.io
+  kind: User
+  name: "kairos-operator:health-checks"

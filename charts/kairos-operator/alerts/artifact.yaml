@@ -39,6 +39,21 @@ groups:
         The artifact-controller runs, but none of its replicas has held the Lease for five minutes. Meanwhile no build
         starts, and no status changes. Builder Pods that already run continue.
       runbook_url: docs/runbooks/controllers.md#no-leader
+  - alert: KairosArtifactControllerStalled
+    expr: >-
+      max without (pod, instance) (
+        leader_election_leading{controller="artifact-controller"} == 1
+        and (watches_out_of_sync > 0 or reconcile_loop_running == 0 or reconcile_longest_running_seconds > 300)
+      )
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: The artifact-controller runs but does not work
+      description: >-
+        The artifact-controller holds its Lease, but its caches have been out of sync or its reconciles have been
+        stuck for ten minutes. Meanwhile builds may not start or report their progress.
+      runbook_url: docs/runbooks/controllers.md#stalled
   - alert: KairosArtifactReconcileErrors
     expr: sum without (pod, instance) (increase(artifact_reconcile_errors_total{category!="not_leader"}[20m])) > 2
     for: 15m

@@ -39,6 +39,20 @@ groups:
         The node-labeller runs, but none of its replicas has held the Lease for five minutes. Meanwhile new nodes get no
         kairos.io labels, and upgraded nodes keep their old labels.
       runbook_url: docs/runbooks/controllers.md#no-leader
+  - alert: KairosLabellerControllerStalled
+    expr: >-
+      max without (pod, instance) (
+        leader_election_leading{controller="node-labeller"} == 1 and watches_out_of_sync > 0
+      )
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: The node-labeller runs but does not work
+      description: >-
+        The node-labeller holds its Lease, but its caches have been out of sync for ten minutes. Meanwhile nodes may
+        get no kairos.io labels or keep old ones.
+      runbook_url: docs/runbooks/controllers.md#stalled
   - alert: KairosLabellerReconcileErrors
     expr: sum without (pod, instance) (increase(labeller_errors_total{category!="not_leader"}[20m])) > 2
     for: 15m

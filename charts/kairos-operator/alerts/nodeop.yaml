@@ -80,6 +80,21 @@ groups:
         The nodeop-controller runs, but none of its replicas has held the Lease for five minutes. Meanwhile no NodeOp
         continues, and drained nodes stay cordoned.
       runbook_url: docs/runbooks/controllers.md#no-leader
+  - alert: KairosNodeOpControllerStalled
+    expr: >-
+      max without (pod, instance) (
+        leader_election_leading{controller="nodeop-controller"} == 1
+        and (watches_out_of_sync > 0 or reconcile_loop_running == 0 or reconcile_longest_running_seconds > 300)
+      )
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: The nodeop-controller runs but does not work
+      description: >-
+        The nodeop-controller holds its Lease, but its caches have been out of sync or its reconciles have been stuck
+        for ten minutes. Meanwhile NodeOps may not continue, and drained nodes may stay cordoned.
+      runbook_url: docs/runbooks/controllers.md#stalled
   - alert: KairosNodeOpReconcileErrors
     expr: >-
       sum without (pod, instance) (

@@ -87,6 +87,21 @@ groups:
         The upgrade-controller runs, but none of its replicas has held the Lease for five minutes. Meanwhile no new
         NodeOpUpgrade starts, and the status of running ones does not change. Their NodeOps continue.
       runbook_url: docs/runbooks/controllers.md#no-leader
+  - alert: KairosUpgradeControllerStalled
+    expr: >-
+      max without (pod, instance) (
+        leader_election_leading{controller="upgrade-controller"} == 1
+        and (watches_out_of_sync > 0 or reconcile_loop_running == 0 or reconcile_longest_running_seconds > 300)
+      )
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: The upgrade-controller runs but does not work
+      description: >-
+        The upgrade-controller holds its Lease, but its caches have been out of sync or its reconciles have been stuck
+        for ten minutes. Meanwhile upgrades may not start or report their progress.
+      runbook_url: docs/runbooks/controllers.md#stalled
   - alert: KairosUpgradeReconcileErrors
     expr: sum without (pod, instance) (increase(upgrade_reconcile_errors_total{category!="not_leader"}[20m])) > 2
     for: 15m

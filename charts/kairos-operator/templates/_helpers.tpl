@@ -103,18 +103,18 @@ subjects:
   namespace: {{ .namespace }}
 {{- end }}
 
-{{/* The binding of the ClusterRole .role, by default .name, to the controller .name. */}}
+{{/* The binding of the ClusterRole .name to the controller .name. */}}
 {{- define "kairos-operator.cluster-role-binding" -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ .role | default .name }}
+  name: {{ .name }}
   labels:
     {{- include "kairos-operator.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ .role | default .name }}
+  name: {{ .name }}
 {{ include "kairos-operator.subjects" . }}
 {{- end }}
 

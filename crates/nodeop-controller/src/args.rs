@@ -4,6 +4,7 @@ use clap::Parser;
 use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
 
+use crate::health::evaluator::Evaluator;
 use crate::objects::BuildSettings;
 
 /// Runs the command of each NodeOp on the selected nodes, one Job per node, and reports the results
@@ -32,6 +33,10 @@ pub struct Args {
     /// to spec.nodeName of the downward API.
     #[arg(long, env = "NODE_NAME")]
     pub node_name: Option<String>,
+
+    /// Where health checks are evaluated. Not a flag: `main` sets it.
+    #[arg(skip)]
+    pub evaluator: Evaluator,
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use futures::{Stream, StreamExt as _, future, stream};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::runtime::reflector::store::Writer;
-use kube::runtime::reflector::{self, ObjectRef};
+use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{Controller, Predicate as _, PredicateConfig, WatchStreamExt as _, predicates};
 use kube::{Api, Resource, ResourceExt as _};
@@ -38,7 +38,7 @@ use crate::sweep::sweep_forever;
 /// Maximum delay between two tries to find the image of the node agent.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
-/// Runs the controller until shutdown. A replica that does not lead only keeps its caches filled.
+/// Runs the controller until shutdown. A replica that does not lead only keeps its Node cache filled.
 pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let client = runtime.requests.clients.without_retry.clone();
     let metrics = runtime.metrics.register("nodeop", Metrics::register);
@@ -49,19 +49,12 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let (node_ops, node_op_writer) = reflector::store::<WatchedNodeOp>();
 
     let all = watcher::Config::default();
-    let of_node_ops = watcher::Config::default().labels(LABEL_NODEOP);
     let node_watch = lasting_watch(Api::<Node>::all(client.clone()), all.clone());
-    let job_watch = args.namespaces.watch::<Job>(&client, &of_node_ops);
-    let pod_watch = args.namespaces.watch::<Pod>(&client, &of_node_ops);
     let mut node_changes = changes(node_watch.modify(trim_node), node_writer, facts_of_node);
-    let mut job_changes = changes(job_watch.modify(trim_job), job_writer, facts_of_job);
-    let mut pod_changes = changes(pod_watch.modify(trim_pod), pod_writer, facts_of_pod);
-
     let requests = runtime.requests.clone();
-    let begins = async {
-        let (nodes, jobs) = (nodes.wait_until_ready(), jobs.wait_until_ready());
-        // An error only says that a watch has ended.
-        drop(future::join3(nodes, jobs, pods.wait_until_ready()).await);
+    let lead = async {
+        // An error only says that the watch has ended.
+        drop(nodes.wait_until_ready().await);
         runtime.readiness.reached("caches");
         requests.leadership.acquired().await;
         if args.settings.agent_image.is_empty() {
@@ -69,11 +62,28 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
             args.settings.agent_image = image.unwrap_or_default();
         }
     };
-    // A waiting replica may drop these changes, because the controller starts with a look at every
-    // NodeOp.
+    // Changes may be dropped until the controller starts, because it reconciles every NodeOp then.
     tokio::select! {
-        () = begins => {}
+        () = lead => {}
         () = drain(&mut node_changes) => anyhow::bail!("the watch of nodes ended"),
+    }
+
+    // The order matters: only the leader creates Jobs and Pods, and only for a NodeOp in its cache,
+    // so `in_namespaces_of` never drops one of them.
+    let node_op_watch = args.namespaces.watch::<WatchedNodeOp>(&client, &all);
+    let mut node_op_events = node_op_watch.reflect(node_op_writer).boxed();
+    let of_node_ops = watcher::Config::default().labels(LABEL_NODEOP);
+    let job_watch = args.namespaces.watch::<Job>(&client, &of_node_ops);
+    let job_watch = in_namespaces_of(node_ops.clone(), job_watch).modify(trim_job);
+    let mut job_changes = changes(job_watch, job_writer, facts_of_job);
+    let pod_watch = args.namespaces.watch::<Pod>(&client, &of_node_ops);
+    let pod_watch = in_namespaces_of(node_ops.clone(), pod_watch).modify(trim_pod);
+    let mut pod_changes = changes(pod_watch, pod_writer, facts_of_pod);
+    tokio::select! {
+        _ = future::join(jobs.wait_until_ready(), pods.wait_until_ready()) => {}
+        () = runtime.shutdown.cancelled() => return Ok(()),
+        () = drain(&mut node_changes) => anyhow::bail!("the watch of nodes ended"),
+        () = drain(&mut node_op_events) => anyhow::bail!("the watch of nodeops ended"),
         () = drain(&mut job_changes) => anyhow::bail!("the watch of jobs ended"),
         () = drain(&mut pod_changes) => anyhow::bail!("the watch of pods ended"),
     }
@@ -90,7 +100,7 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
         settings: args.settings,
         pod_start_seconds: args.pod_start_seconds.into(),
         own_node: args.node_name,
-        health: HealthChecks::default(),
+        health: HealthChecks::new(args.evaluator),
         metrics,
         pacing: Pacing::default(),
         outages: Outages::default(),
@@ -98,11 +108,9 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
         cluster: OnceCell::new(),
     });
     tokio::spawn(sweep_forever(Arc::downgrade(&context)));
-    let node_op_changes = args
-        .namespaces
-        .watch::<WatchedNodeOp>(&client, &all)
-        .reflect(node_op_writer)
-        .applied_objects()
+    let listed = node_ops.state().into_iter().map(Arc::unwrap_or_clone);
+    let node_op_changes = stream::iter(listed.map(Ok))
+        .chain(node_op_events.applied_objects())
         // Our own writes of the status concern nobody.
         .predicate_filter(
             predicates::generation
@@ -122,6 +130,32 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     };
     run_controller(controller, &runtime, "a nodeop", &metrics, look).await;
     Ok(())
+}
+
+/// Leaves out the objects in namespaces without a NodeOp. Anyone can put our label on any number of
+/// Jobs and Pods, and they must not fill the cache. Starts the watch once `node_ops` is filled.
+fn in_namespaces_of<K: Resource + Send + 'static>(
+    node_ops: Store<WatchedNodeOp>,
+    watch: BoxStream<'static, watcher::Result<Event<K>>>,
+) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
+    let filtered = async move {
+        // An error only says that the NodeOp watch has ended, and the controller with it.
+        drop(node_ops.wait_until_ready().await);
+        watch.filter_map(move |event| {
+            let is_foreign = |object: &K| {
+                let namespace = &object.meta().namespace;
+                let neighbor = node_ops.find(|node_op| node_op.metadata.namespace == *namespace);
+                neighbor.is_none()
+            };
+            future::ready(match event {
+                Ok(Event::InitApply(object)) if is_foreign(&object) => None,
+                // It may be in the cache from a time when its namespace had a NodeOp.
+                Ok(Event::Apply(object)) if is_foreign(&object) => Some(Ok(Event::Delete(object))),
+                event => Some(event),
+            })
+        })
+    };
+    stream::once(filtered).flatten()
 }
 
 /// Keeps a cache up to date, and returns the objects that were deleted or whose `facts` have changed:

@@ -115,6 +115,11 @@ async fn each_controller_may_do_what_is_listed_here_and_nothing_else() {
                 for resource in rule.resources.iter().flatten() {
                     assert!(!NEVER.contains(&&**resource), "{controller}: {rule:?}");
                 }
+                // The one exception: a user without permissions of its own, for health checks.
+                let health_checks = "users named kairos-operator:health-checks: impersonate";
+                if lines(std::slice::from_ref(rule)) == [health_checks.to_owned()].into() {
+                    continue;
+                }
                 for verb in &rule.verbs {
                     assert!(!NEVER_VERBS.contains(&&**verb), "{controller}: {rule:?}");
                 }

@@ -36,10 +36,6 @@ const ACCOUNTS: &str = "system:serviceaccount:kairos-operator:";
 /// Resources with rights for single names. Their requests end in the name.
 const NAMED: [&str; 2] = ["leases", "namespaces"];
 
-/// API group of the objects that tests read by health checks. Admins grant these rights, and the
-/// chart does not.
-const HEALTH_CHECKS: &str = ".ceph.rook.io";
-
 /// A Role or ClusterRole.
 #[derive(Deserialize)]
 struct Role {
@@ -181,6 +177,10 @@ fn requests(folder: &Path) -> anyhow::Result<BTreeSet<String>> {
 fn request(event: &Value) -> Option<String> {
     let user = event["user"]["username"].as_str()?;
     let controller = user.strip_prefix(ACCOUNTS)?;
+    // The request itself is authorized for the other user.
+    if let Some(other) = event["impersonatedUser"]["username"].as_str() {
+        return Some(format!("{controller} impersonate users {other}"));
+    }
     let object = &event["objectRef"];
     let (verb, resource) = (event["verb"].as_str()?, object["resource"].as_str()?);
     let mut line = format!("{controller} {verb} {resource}");
@@ -260,9 +260,7 @@ fn compare<'a>(
         ASKED_BY_THE_API_SERVER.contains(&&*right.request)
             || requests.iter().any(|request| right.allows(request))
     };
-    let allowed = |request: &str| {
-        request.ends_with(HEALTH_CHECKS) || rights.iter().any(|right| right.allows(request))
-    };
+    let allowed = |request: &str| rights.iter().any(|right| right.allows(request));
     (
         rights.iter().filter(|right| !used(right)).collect(),
         requests
@@ -299,7 +297,6 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
             "labeller get nodes/proxy",
             "labeller get leases.coordination.k8s.io other",
             "stranger get pods",
-            "labeller get cephclusters.ceph.rook.io",
         ]
         .map(str::to_owned)
         .into();
@@ -345,6 +342,15 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
             let expected = expected.map(|rest| format!("nodeop-controller {rest}"));
             assert_eq!(of(verb, object), expected);
         }
+    }
+
+    #[test]
+    fn a_request_as_another_user_needs_only_the_permission_to_impersonate() {
+        let event = serde_json::json!({
+            "verb": "get", "objectRef": {"resource": "pods"},
+            "user": {"username": format!("{ACCOUNTS}c")}, "impersonatedUser": {"username": "u"},
+        });
+        assert_eq!(request(&event).unwrap(), "c impersonate users u");
     }
 
     #[test]

@@ -18,6 +18,7 @@
 {{- end }}
 {{- if .Values.nodeop.enabled }}
 {{- $name := "nodeop-controller" }}
+{{- $checker := "kairos-operator:health-checks" }}
 # Grants only permissions that the controller uses. With permission to create Jobs, anyone who has
 # its token can run privileged Pods on every node.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -71,6 +72,11 @@ rules:
   # A reboot waits until the volumes of evicted Pods are detached.
   resources: [volumeattachments]
   verbs: [list]
+- apiGroups: [""]
+  # Health checks read as this user, so that they cannot use the controller's own permissions.
+  resources: [users]
+  resourceNames: [{{ $checker | quote }}]
+  verbs: [impersonate]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
@@ -96,6 +102,19 @@ aggregationRule:
   - matchLabels:
       operator.kairos.io/health-checks: "true"
 ---
-{{ include "kairos-operator.cluster-role-binding" (dict "root" $ "name" $name "role" $checks "namespace" .Release.Namespace) }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $checks }}
+  labels:
+    {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $checks }}
+subjects:
+- apiGroup: rbac.authorization.k8s.io
+  kind: User
+  name: {{ $checker | quote }}
 {{- include "kairos-operator.watched-roles" (dict "root" . "name" $name "rules" (include "kairos-operator.rules.nodeop" .)) }}
 {{- end }}

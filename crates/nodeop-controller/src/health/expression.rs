@@ -1,7 +1,6 @@
-//! Evaluates the CEL expression of a health check on an object. Pure.
+//! Parses and evaluates the CEL expression of a health check. Pure.
 //!
-//! Nothing limits the loops of an expression: who may write one may also run commands as root on the
-//! nodes.
+//! Parsing is cheap, but nothing here limits the time or memory of an evaluation; `evaluator` does.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -19,8 +18,14 @@ const MAX_PARTS: usize = 200;
 /// The functions of every expression.
 static FUNCTIONS: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// Returns the expression, or a message that names the mistake.
-pub(super) fn parse(text: &str) -> Result<IdedExpr, String> {
+/// A parsed expression.
+pub(super) struct Expression {
+    text: String,
+    tree: IdedExpr,
+}
+
+/// Returns the expression, or a message that names the syntax error.
+pub(super) fn parse(text: &str) -> Result<Expression, String> {
     // Each part takes space on the stack, and an overflow would end the process.
     let parts = text.chars().filter(char::is_ascii_punctuation).count();
     if parts > MAX_PARTS {
@@ -29,37 +34,60 @@ pub(super) fn parse(text: &str) -> Result<IdedExpr, String> {
         ));
     }
     let parser = PrattParser::new().enable_optional_syntax(true);
-    parser.parse(text).map_err(|errors| {
+    let tree = parser.parse(text).map_err(|errors| {
         let first = errors.errors.first().map(|error| {
             let (line, column) = error.pos;
             format!(" in line {line}, column {column}: {}", error.msg)
         });
         let first = first.unwrap_or_default();
         format!("the expression is invalid{first}; an example is {EXAMPLE}")
-    })
+    })?;
+    let text = text.to_owned();
+    Ok(Expression { text, tree })
 }
 
-/// Returns the result for this object, or a message that says why there is none. The message quotes
-/// no value of the object, because it may be secret.
-pub(super) fn evaluate(expression: &IdedExpr, object: &Json) -> Result<bool, String> {
-    let mut context = Context::with_env(Arc::clone(&FUNCTIONS));
-    context.add_variable_from_value("object", value(object));
-    Err(match Value::resolve(expression, &context) {
-        Ok(Value::Bool(passes)) => return Ok(passes),
-        Ok(_) => {
-            format!("the expression must be true or false; compare the value, as in {EXAMPLE}")
+impl Expression {
+    /// Returns the result for this object, or a message that says why there is none. The message
+    /// quotes no value of the object, because it may be secret.
+    pub(super) fn evaluate(&self, object: &Json) -> Result<bool, String> {
+        let mut context = Context::with_env(Arc::clone(&FUNCTIONS));
+        context.add_variable_from_value("object", value(object));
+        match Value::resolve(&self.tree, &context) {
+            Ok(Value::Bool(passes)) => Ok(passes),
+            Ok(_) => Err(format!(
+                "the expression must be true or false; compare the value, as in {EXAMPLE}"
+            )),
+            Err(error) => Err(self.explain(error)),
         }
-        Err(ExecutionError::UndeclaredReference(name)) => format!(
-            "the expression uses {name}, which is unknown here; fields begin with object, as in {EXAMPLE}"
-        ),
-        Err(ExecutionError::NoSuchKey(field)) => format!(
-            "the object has no field {field}; correct the expression, or wait until the field is set"
-        ),
-        Err(ExecutionError::NoSuchOverload(call)) => {
-            format!("{call}; convert values with int(), double() or string()")
+    }
+
+    fn explain(&self, error: ExecutionError) -> String {
+        let remedy = "correct the expression, or wait until the field is set";
+        match error {
+            ExecutionError::UndeclaredReference(name) => format!(
+                "the expression uses {name}, which is unknown here; fields begin with object, as \
+                 in {EXAMPLE}"
+            ),
+            ExecutionError::NoSuchKey(key) if self.names_key(&key) => {
+                format!("the object has no field {key}; {remedy}")
+            }
+            // The key was computed, so it may be a value of the object.
+            ExecutionError::NoSuchKey(_) => format!("a computed key does not exist; {remedy}"),
+            // This names a function and the types of its arguments.
+            ExecutionError::NoSuchOverload(call) => {
+                format!("{call}; convert values with int(), double() or string()")
+            }
+            _ => format!("the expression has no result for this object; an example is {EXAMPLE}"),
         }
-        Err(_) => format!("the expression has no result for this object; an example is {EXAMPLE}"),
-    })
+    }
+
+    /// Reports whether the expression has this key as an identifier or a string literal.
+    fn names_key(&self, key: &str) -> bool {
+        let is_separator = |symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_';
+        let identifiers = self.text.split(is_separator);
+        let literals = self.text.split(['\'', '"']);
+        identifiers.chain(literals).any(|word| word == key)
+    }
 }
 
 fn value(json: &Json) -> Value {
@@ -104,7 +132,7 @@ mod tests {
     }
 
     fn result(text: &str, object: &Json) -> Result<bool, String> {
-        evaluate(&parse(text)?, object)
+        parse(text)?.evaluate(object)
     }
 
     #[test]
@@ -139,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_what_to_write() {
+    fn an_error_is_named_with_its_remedy() {
         for (text, words) in [
             (
                 "object.status.ready = 2",
@@ -149,6 +177,10 @@ mod tests {
             ("", ["invalid", "an example"]),
             ("status.ready == 2", ["status", "object.status"]),
             ("object.status.reday == 2", ["no field reday", "correct"]),
+            (
+                "object.metadata.labels['a.io/b'] == ''",
+                ["no field a.io/b", "correct"],
+            ),
             ("object.status.ready", ["true or false", "=="]),
             ("object.status.ready > 'many'", ["(int, string)", "int()"]),
             (
@@ -161,6 +193,33 @@ mod tests {
                 assert!(message.contains(word), "{text}: {message}");
             }
             assert!(!message.contains("HEALTH_OK"), "{text}: {message}");
+        }
+    }
+
+    #[test]
+    fn no_error_quotes_a_value_of_the_object() {
+        let object = json!({"password": "hunter2", "pin": 864_213});
+        for template in [
+            "{1:1}[V] == 1",
+            "{'a':1}[V] == 1",
+            "object[string(V)] == 1",
+            "[1][V] == 1",
+            "{V:1, V:2}.x == 1",
+            "int(V) / 0 == 1",
+            "timestamp(V) == 1",
+            "duration(string(V)) == 1",
+            "V.size(V) == 1",
+            "V.a == 1",
+            "V + [V] == 1",
+            "V.all(x, x)",
+            "V",
+        ] {
+            for field in ["object.password", "object.pin"] {
+                let text = template.replace('V', field);
+                let message = result(&text, &object).err().unwrap_or_default();
+                let is_leaked = message.contains("hunter2") || message.contains("864213");
+                assert!(!is_leaked, "{text}: {message}");
+            }
         }
     }
 

@@ -1,125 +1,168 @@
-//! Reads the objects of a health check through the API, and says what to do if that fails.
+//! Reads the objects of a health check as a user of its own, and explains each failure.
 
+use std::io;
 use std::time::Duration;
 
 use api_types::names::{LABEL_HEALTH_CHECKS, VALUE_TRUE};
 use api_types::rollout::HealthCheck;
-use cel::common::ast::IdedExpr;
-use kube::api::{ApiResource, DynamicObject, GetParams, GroupVersionKind, ListParams, ObjectList};
+use http::{HeaderName, HeaderValue};
+use kube::api::{ApiResource, DynamicObject, GetParams, GroupVersionKind, ListParams};
 use kube::core::Request;
 use kube::discovery::pinned_kind;
-use kube::{Client, Resource as _};
+use kube::{Api, Client};
+use operator_runtime::api::{ApiError, Requests};
 use operator_runtime::client::deadline;
-use serde_json::Value;
+use operator_runtime::untrusted::RawList;
 
-use super::CheckResult;
-use super::expression::{self, evaluate};
-use operator_runtime::api::Requests;
+use super::evaluator::{Evaluation, Evaluator, Verdict};
+use super::expression;
 
-/// Timeout for the requests of one check. The reconcile waits for them.
-const MAX_READ_TIME: Duration = Duration::from_secs(5);
-/// Maximum number of objects in the answer to one request.
-const PAGE_OBJECTS: u32 = 500;
+/// The user that the controller impersonates to read the objects of health checks. The chart binds
+/// the aggregated ClusterRole for health checks to it, and nothing else.
+pub const USER: &str = "kairos-operator:health-checks";
+const IMPERSONATE_USER: HeaderName = HeaderName::from_static("impersonate-user");
+/// Deadline of each read. The reconcile waits for it.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the expression of a check, or a message about the mistake in it.
-pub(super) fn parse(check: &HealthCheck) -> Result<IdedExpr, String> {
-    expression::parse(&check.expression)
-        .map_err(|problem| format!("health check of {}: {problem}", objects(check)))
+/// Why a check does not pass.
+pub(super) enum Failure {
+    /// Contains the message for the status.
+    NotPassing(String),
+    /// Contains the limit, such as `3 s of CPU time`.
+    LimitExceeded(String),
 }
 
-/// Looks the kind up, reads its objects and returns the result.
-pub(super) async fn read(requests: &Requests, check: &HealthCheck) -> CheckResult {
-    let expression = parse(check)?;
-    let objects = objects(check);
-    let action = format!("read {objects}");
-    let limit = requests.timeout.min(MAX_READ_TIME);
-    // Without retries, which would hide the error until the timeout.
-    let client = &requests.clients.without_retry;
-    let later = |error| format!("{error}; retrying every 10 s");
-    let found = deadline(limit, action.clone(), discover(client, check)).await;
-    let Some(resource) = found.map_err(later)? else {
-        return Err(format!(
-            "the cluster has no kind {} in {}; correct it in spec.healthChecks, `kubectl api-resources` lists all",
-            check.kind, check.api_version
+/// Returns the validation error of a check, if it has one.
+pub(super) fn validate(check: &HealthCheck) -> Result<(), String> {
+    let invalid = |error: &str| format!("health check of {}: {error}", describe_target(check));
+    // These become parts of a URL, where they could select another resource.
+    let is_path_segment = |text: &str| {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#%".contains(&byte);
+        !matches!(text, "" | "." | "..") && text.bytes().all(is_plain)
+    };
+    let names = [&check.namespace, &check.name].into_iter().flatten();
+    let mut segments = check
+        .api_version
+        .splitn(2, '/')
+        .chain(names.map(String::as_str));
+    if !segments.all(is_path_segment) {
+        return Err(invalid(
+            "its apiVersion, namespace or name is invalid; correct it in spec.healthChecks",
         ));
-    };
-    let reads = Box::pin(read_all(client, check, &expression, &resource));
-    let error = match deadline(limit, action, reads).await {
-        Ok(result) => return result,
-        Err(error) => error,
-    };
-    Err(match error.status().map(|status| status.code) {
-        Some(403) => missing_right(&objects, &resource),
-        Some(404) => format!(
-            "{objects} does not exist; create it, or correct name and namespace in spec.healthChecks"
-        ),
-        _ => later(error),
-    })
-}
-
-/// Returns the resource of the kind. `None` if the cluster does not have it.
-async fn discover(client: &Client, check: &HealthCheck) -> kube::Result<Option<ApiResource>> {
-    let api_version = check.api_version.as_str();
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let kind = GroupVersionKind::gvk(group, version, &check.kind);
-    match pinned_kind(client, &kind).await {
-        Ok((resource, _)) => Ok(Some(resource)),
-        Err(kube::Error::Discovery(_)) => Ok(None),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        Err(error) => Err(error),
     }
+    let parsed = expression::parse(&check.expression);
+    parsed.map(drop).map_err(|error| invalid(&error))
 }
 
-async fn read_all(
-    client: &Client,
+/// Reads the objects of a check and evaluates its expression on them.
+pub(super) async fn run_check(
+    requests: &Requests,
+    evaluator: &Evaluator,
     check: &HealthCheck,
-    expression: &IdedExpr,
-    resource: &ApiResource,
-) -> kube::Result<CheckResult> {
-    let request = Request::new(DynamicObject::url_path(
-        resource,
-        check.namespace.as_deref(),
-    ));
-    if let Some(name) = &check.name {
-        let get = request.get(name, &GetParams::default());
-        let object = client.request(get.map_err(kube::Error::BuildRequest)?);
-        return Ok(judge(check, expression, &object.await?));
+) -> Result<(), Failure> {
+    validate(check).map_err(Failure::NotPassing)?;
+    let HealthCheck { kind, .. } = check;
+    let target = describe_target(check);
+    let reader = Reader {
+        // Retries would hide the error until the deadline.
+        client: &requests.clients.without_retry,
+        timeout: requests.timeout.min(READ_TIMEOUT),
+        action: format!("read {target}"),
+        check,
+    };
+    let resource = reader.discover().await.map_err(Failure::NotPassing)?;
+
+    let evaluator_failed = |error: io::Error| {
+        Failure::NotPassing(format!(
+            "health check of {target}: failed to evaluate the expression: {error}; retrying"
+        ))
+    };
+    let evaluation = evaluator.start(&check.expression).await;
+    let mut evaluation = evaluation.map_err(evaluator_failed)?;
+    if let Err(error) = reader.send_objects(&resource, &mut evaluation).await {
+        return Err(Failure::NotPassing(explain(&error, &target, &resource)));
     }
-    let mut params = ListParams::default().limit(PAGE_OBJECTS);
-    loop {
-        let list = request.list(&params).map_err(kube::Error::BuildRequest)?;
-        let page: ObjectList<Value> = client.request(list).await?;
-        let mut results = page
-            .items
-            .iter()
-            .map(|object| judge(check, expression, object));
-        if let Some(problem) = results.find(CheckResult::is_err) {
-            return Ok(problem);
-        }
-        params.continue_token = page.metadata.continue_.filter(|next| !next.is_empty());
-        if params.continue_token.is_none() {
-            return Ok(Ok(()));
-        }
+    match evaluation.finish().await.map_err(evaluator_failed)? {
+        Verdict::Passed => Ok(()),
+        Verdict::False { object } => Err(Failure::NotPassing(format!(
+            "waiting for {kind} {object}: {} is false",
+            check.expression
+        ))),
+        Verdict::Error { object, message } => Err(Failure::NotPassing(format!(
+            "health check of {kind} {object}: {message}"
+        ))),
+        Verdict::LimitExceeded(limit) => Err(Failure::LimitExceeded(limit)),
     }
 }
 
-fn judge(check: &HealthCheck, expression: &IdedExpr, object: &Value) -> CheckResult {
-    let field = |name: &str| object["metadata"][name].as_str();
-    let parts = [field("namespace"), field("name")].into_iter().flatten();
-    let name = parts.collect::<Vec<_>>().join("/");
-    let kind = &check.kind;
-    match evaluate(expression, object) {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(format!(
-            "waiting for {kind} {name}: {} is false",
-            check.expression
-        )),
-        Err(problem) => Err(format!("health check of {kind} {name}: {problem}")),
+/// Makes the requests of one check.
+struct Reader<'a> {
+    client: &'a Client,
+    timeout: Duration,
+    /// Completes "failed to …" in an error.
+    action: String,
+    check: &'a HealthCheck,
+}
+
+impl Reader<'_> {
+    /// Looks up the resource of the check's kind.
+    async fn discover(&self) -> Result<ApiResource, String> {
+        let HealthCheck {
+            api_version, kind, ..
+        } = self.check;
+        let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+        let request = async {
+            match pinned_kind(self.client, &GroupVersionKind::gvk(group, version, kind)).await {
+                Ok((resource, _)) => Ok(Some(resource)),
+                Err(kube::Error::Discovery(_)) => Ok(None),
+                Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+                Err(error) => Err(error),
+            }
+        };
+        let found = deadline(self.timeout, &self.action, request).await;
+        found.map_err(|error| retrying(&error))?.ok_or_else(|| {
+            format!(
+                "the cluster has no kind {kind} in {api_version}; correct it in \
+                 spec.healthChecks, `kubectl api-resources` lists all"
+            )
+        })
+    }
+
+    /// Passes the objects to the evaluation one at a time, without parsing them.
+    async fn send_objects(
+        &self,
+        resource: &ApiResource,
+        evaluation: &mut Evaluation,
+    ) -> Result<(), ApiError> {
+        let client = self.client.clone();
+        let api: Api<DynamicObject> = match &self.check.namespace {
+            Some(namespace) => Api::namespaced_with(client, namespace, resource),
+            None => Api::all_with(client, resource),
+        };
+        let user = HeaderValue::from_static(USER);
+        if let Some(name) = &self.check.name {
+            let request = async {
+                let get = Request::new(api.resource_url()).get(name, &GetParams::default());
+                let mut get = get.map_err(kube::Error::BuildRequest)?;
+                get.headers_mut().insert(IMPERSONATE_USER, user);
+                self.client.request_text(get).await
+            };
+            let object = deadline(self.timeout, &self.action, request).await?;
+            evaluation.send(object.as_bytes()).await;
+            return Ok(());
+        }
+        let mut list = RawList::new(&api, &ListParams::default()).header(IMPERSONATE_USER, user);
+        while evaluation.needs_objects()
+            && let Some(object) = deadline(self.timeout, &self.action, list.next()).await?
+        {
+            evaluation.send(&object).await;
+        }
+        Ok(())
     }
 }
 
 /// Names the objects of a check.
-fn objects(check: &HealthCheck) -> String {
+pub(super) fn describe_target(check: &HealthCheck) -> String {
     let kind = &check.kind;
     match (&check.namespace, &check.name) {
         (Some(namespace), Some(name)) => format!("{kind} {namespace}/{name}"),
@@ -129,14 +172,36 @@ fn objects(check: &HealthCheck) -> String {
     }
 }
 
-/// Returns a message with the ClusterRole to add. The chart has a ClusterRole that collects the
-/// rules of each ClusterRole with this label.
-fn missing_right(objects: &str, resource: &ApiResource) -> String {
+/// Returns the cause of a failed read, with the remedy.
+fn explain(error: &ApiError, target: &str, resource: &ApiResource) -> String {
+    let Some(status) = error.status() else {
+        return retrying(error);
+    };
+    let is_about_user = status.details.iter().any(|details| details.name == USER);
+    match status.code {
+        403 if is_about_user => format!(
+            "the nodeop-controller may not impersonate the user {USER} to read {target}; apply \
+             the ClusterRole of this version of the controller"
+        ),
+        403 => missing_permission(target, resource),
+        404 => format!(
+            "{target} does not exist; create it, or correct name and namespace in spec.healthChecks"
+        ),
+        _ => retrying(error),
+    }
+}
+
+fn retrying(error: &ApiError) -> String {
+    format!("{error}; retrying every 10 s")
+}
+
+/// Returns a message with the ClusterRole to add. The chart aggregates every role with this label.
+fn missing_permission(target: &str, resource: &ApiResource) -> String {
     let ApiResource { group, plural, .. } = resource;
     let name = format!("health-checks-{plural}.{group}");
     let name = name.trim_end_matches('.');
     format!(
-        "the nodeop-controller has no right to read {objects}; add this ClusterRole:\n\
+        "health checks are not permitted to read {target}; add this ClusterRole:\n\
          apiVersion: rbac.authorization.k8s.io/v1\n\
          kind: ClusterRole\n\
          metadata:\n  \

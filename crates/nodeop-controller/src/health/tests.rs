@@ -101,7 +101,7 @@ async fn without_a_name_every_object_must_pass() {
 }
 
 #[tokio::test]
-async fn a_missing_right_is_reported_with_the_cluster_role_to_add() {
+async fn a_missing_permission_is_reported_with_the_cluster_role_to_add() {
     let (requests, _) = server(|_| refusal(403));
     let checks = HealthChecks::default();
     let message = problem(&checks, &requests, &[main_cluster()]).await;
@@ -122,10 +122,11 @@ async fn a_missing_right_is_reported_with_the_cluster_role_to_add() {
     let chart =
         include_str!("../../../../charts/kairos-operator/templates/nodeop/cluster-role.yaml");
     assert!(chart.contains(&format!("{LABEL_HEALTH_CHECKS}: \"true\"")));
+    assert!(chart.contains(USER));
 }
 
 #[tokio::test]
-async fn each_mistake_is_reported_with_what_to_write() {
+async fn each_error_is_reported_with_its_remedy() {
     let (requests, _) = server(|_| refusal(404));
     let unknown = HealthCheck {
         api_version: "rook.io/v1".to_owned(),
@@ -142,6 +143,14 @@ async fn each_mistake_is_reported_with_what_to_write() {
         (
             check("CephClustr", namespace, None),
             "no kind CephClustr in ceph.rook.io/v1",
+        ),
+        (
+            check("CephCluster", namespace, Some("main/../../secrets/x")),
+            "name is invalid",
+        ),
+        (
+            check("CephCluster", Some("a?watch=true"), None),
+            "name is invalid",
         ),
         (invalid, "invalid in line 1, column 21"),
     ] {

@@ -95,3 +95,34 @@ tests:
           Prometheus has not seen the artifact-controller for a quarter of an hour. Meanwhile no build starts, and no status
           changes. Builder Pods that already run continue.
         runbook_url: docs/runbooks/controllers.md#down
+- name: the leader does not start, then loses a watch, then is stuck in a reconcile, beside an idle standby
+  interval: 1m
+  input_series:
+  - {series: 'leader_election_leading{controller="artifact-controller",instance="a"}', values: '1x100'}
+  - {series: 'reconcile_loop_running{controller="artifact-controller",instance="a"}', values: '0x14 1x85'}
+  - {series: 'watches_out_of_sync{controller="artifact-controller",instance="a"}', values: '0x29 1x14 0x55'}
+  - {series: 'reconcile_longest_running_seconds{controller="artifact-controller",instance="a"}', values: '0x59 60+60x20 0x19'}
+  - {series: 'leader_election_leading{controller="artifact-controller",instance="b"}', values: '0x100'}
+  - {series: 'reconcile_loop_running{controller="artifact-controller",instance="b"}', values: '0x100'}
+  alert_rule_test:
+  - {eval_time: 8m, alertname: KairosArtifactControllerStalled}
+  - eval_time: 12m
+    alertname: KairosArtifactControllerStalled
+    exp_alerts: &stalled
+    - exp_labels: {severity: warning, controller: artifact-controller}
+      exp_annotations:
+        summary: 'The artifact-controller runs but does not work'
+        description: >-
+          The artifact-controller holds its Lease, but its caches have been out of sync or its reconciles have been
+          stuck for ten minutes. Meanwhile builds may not start or report their progress.
+        runbook_url: docs/runbooks/controllers.md#stalled
+  - {eval_time: 25m, alertname: KairosArtifactControllerStalled}
+  - eval_time: 42m
+    alertname: KairosArtifactControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 55m, alertname: KairosArtifactControllerStalled}
+  - {eval_time: 72m, alertname: KairosArtifactControllerStalled}
+  - eval_time: 78m
+    alertname: KairosArtifactControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 95m, alertname: KairosArtifactControllerStalled}

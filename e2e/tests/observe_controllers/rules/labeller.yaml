@@ -99,3 +99,22 @@ tests:
           Prometheus has not seen the node-labeller for a quarter of an hour. Meanwhile new nodes get no kairos.io labels, and
           upgraded nodes keep their old labels.
         runbook_url: docs/runbooks/controllers.md#down
+- name: the leader loses a watch for a while
+  interval: 1m
+  input_series:
+  - {series: 'leader_election_leading{controller="node-labeller",instance="a"}', values: '1x100'}
+  - {series: 'watches_out_of_sync{controller="node-labeller",instance="a"}', values: '1x14 0x85'}
+  - {series: 'leader_election_leading{controller="node-labeller",instance="b"}', values: '0x100'}
+  alert_rule_test:
+  - {eval_time: 8m, alertname: KairosLabellerControllerStalled}
+  - eval_time: 12m
+    alertname: KairosLabellerControllerStalled
+    exp_alerts:
+    - exp_labels: {severity: warning, controller: node-labeller}
+      exp_annotations:
+        summary: 'The node-labeller runs but does not work'
+        description: >-
+          The node-labeller holds its Lease, but its caches have been out of sync for ten minutes. Meanwhile nodes may
+          get no kairos.io labels or keep old ones.
+        runbook_url: docs/runbooks/controllers.md#stalled
+  - {eval_time: 25m, alertname: KairosLabellerControllerStalled}

@@ -227,3 +227,34 @@ tests:
           each node.
         runbook_url: docs/runbooks/nodeop.md#kairosoperationfailed
   - {eval_time: 275m, alertname: KairosOperationFailed}
+- name: the leader does not start, then loses a watch, then is stuck in a reconcile, beside an idle standby
+  interval: 1m
+  input_series:
+  - {series: 'leader_election_leading{controller="nodeop-controller",instance="a"}', values: '1x100'}
+  - {series: 'reconcile_loop_running{controller="nodeop-controller",instance="a"}', values: '0x14 1x85'}
+  - {series: 'watches_out_of_sync{controller="nodeop-controller",instance="a"}', values: '0x29 1x14 0x55'}
+  - {series: 'reconcile_longest_running_seconds{controller="nodeop-controller",instance="a"}', values: '0x59 60+60x20 0x19'}
+  - {series: 'leader_election_leading{controller="nodeop-controller",instance="b"}', values: '0x100'}
+  - {series: 'reconcile_loop_running{controller="nodeop-controller",instance="b"}', values: '0x100'}
+  alert_rule_test:
+  - {eval_time: 8m, alertname: KairosNodeOpControllerStalled}
+  - eval_time: 12m
+    alertname: KairosNodeOpControllerStalled
+    exp_alerts: &stalled
+    - exp_labels: {severity: critical, controller: nodeop-controller}
+      exp_annotations:
+        summary: 'The nodeop-controller runs but does not work'
+        description: >-
+          The nodeop-controller holds its Lease, but its caches have been out of sync or its reconciles have been
+          stuck for ten minutes. Meanwhile NodeOps may not continue, and drained nodes may stay cordoned.
+        runbook_url: docs/runbooks/controllers.md#stalled
+  - {eval_time: 25m, alertname: KairosNodeOpControllerStalled}
+  - eval_time: 42m
+    alertname: KairosNodeOpControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 55m, alertname: KairosNodeOpControllerStalled}
+  - {eval_time: 72m, alertname: KairosNodeOpControllerStalled}
+  - eval_time: 78m
+    alertname: KairosNodeOpControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 95m, alertname: KairosNodeOpControllerStalled}

@@ -194,3 +194,34 @@ tests:
           For half an hour, Prometheus has received no metrics of an upgrade-controller that was upgrading nodes.
           Perhaps the upgrade has cut off the site.
         runbook_url: docs/runbooks/upgrade.md#kairosclustersilent
+- name: the leader does not start, then loses a watch, then is stuck in a reconcile, beside an idle standby
+  interval: 1m
+  input_series:
+  - {series: 'leader_election_leading{controller="upgrade-controller",instance="a"}', values: '1x100'}
+  - {series: 'reconcile_loop_running{controller="upgrade-controller",instance="a"}', values: '0x14 1x85'}
+  - {series: 'watches_out_of_sync{controller="upgrade-controller",instance="a"}', values: '0x29 1x14 0x55'}
+  - {series: 'reconcile_longest_running_seconds{controller="upgrade-controller",instance="a"}', values: '0x59 60+60x20 0x19'}
+  - {series: 'leader_election_leading{controller="upgrade-controller",instance="b"}', values: '0x100'}
+  - {series: 'reconcile_loop_running{controller="upgrade-controller",instance="b"}', values: '0x100'}
+  alert_rule_test:
+  - {eval_time: 8m, alertname: KairosUpgradeControllerStalled}
+  - eval_time: 12m
+    alertname: KairosUpgradeControllerStalled
+    exp_alerts: &stalled
+    - exp_labels: {severity: warning, controller: upgrade-controller}
+      exp_annotations:
+        summary: 'The upgrade-controller runs but does not work'
+        description: >-
+          The upgrade-controller holds its Lease, but its caches have been out of sync or its reconciles have been
+          stuck for ten minutes. Meanwhile upgrades may not start or report their progress.
+        runbook_url: docs/runbooks/controllers.md#stalled
+  - {eval_time: 25m, alertname: KairosUpgradeControllerStalled}
+  - eval_time: 42m
+    alertname: KairosUpgradeControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 55m, alertname: KairosUpgradeControllerStalled}
+  - {eval_time: 72m, alertname: KairosUpgradeControllerStalled}
+  - eval_time: 78m
+    alertname: KairosUpgradeControllerStalled
+    exp_alerts: *stalled
+  - {eval_time: 95m, alertname: KairosUpgradeControllerStalled}

@@ -1,0 +1,87 @@
+//! A health check reads only what is allowed for health checks, and cannot freeze the controller.
+
+use std::fs;
+
+use e2e::guard::ProcessHandle;
+use k8s_openapi::api::core::v1::Event;
+use kube::Api;
+use kube::api::ListParams;
+use serde_json::{Value, json};
+
+use crate::site::{NODEOP_CONTROLLER, Site, TENANT, log, peak_memory};
+
+const PASSWORD: &str = "hunter2";
+const ALLOW_PODS: &str = "
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: health-checks-pods
+  labels: {operator.kairos.io/health-checks: 'true'}
+rules:
+- {apiGroups: [''], resources: [pods], verbs: [get, list]}
+";
+
+/// Returns the fields of a spec that checks the tenant's Pods, or the one with this name.
+fn check(name: Option<&str>, expression: &str) -> Value {
+    json!({"healthChecks": [{
+        "apiVersion": "v1", "kind": "Pod", "namespace": TENANT, "name": name,
+        "expression": expression,
+    }]})
+}
+
+/// Returns the IDs of the controller's child processes.
+fn children(controller: &ProcessHandle) -> Vec<String> {
+    let parent = format!("\nPPid:\t{}\n", controller.pid());
+    let processes = fs::read_dir("/proc").unwrap().map(Result::unwrap);
+    let children = processes.filter(|process| {
+        let status = fs::read_to_string(process.path().join("status"));
+        status.is_ok_and(|status| status.contains(&parent))
+    });
+    let ids = children.map(|child| child.file_name().into_string().unwrap());
+    ids.collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_health_check_reveals_no_value_and_is_stopped_at_its_limits() {
+    let site = Site::start().await;
+    let controller = site.start_controller(NODEOP_CONTROLLER).await;
+    let container = json!({"name": "a", "image": "a", "env": [{"name": "P", "value": PASSWORD}]});
+    let pod = json!({"metadata": {"name": "db"}, "spec": {"containers": [container]}});
+    let path = format!("/api/v1/namespaces/{TENANT}/pods");
+    site.post(&path, &pod).await;
+
+    // The controller itself may read Pods, but a health check may not until that is allowed.
+    let leak = "{1:1}[object.spec.containers[0].env[0].value] == 1";
+    for (name, pod) in [("get", Some("db")), ("list", None)] {
+        site.create_node_op(name, check(pod, leak)).await;
+        let node_op = site.status_has(name, "message", "health check").await;
+        let message = node_op["status"]["message"].as_str().unwrap();
+        assert!(message.contains("not permitted to read"), "{message}");
+    }
+    site.cluster.apply_yaml(ALLOW_PODS).await.unwrap();
+    for name in ["get", "list"] {
+        let node_op = site.status_has(name, "message", "a computed key").await;
+        assert!(!node_op["status"].to_string().contains(PASSWORD));
+    }
+    let events = Api::<Event>::namespaced(site.client.clone(), site.namespace.name());
+    let events = events.list(&ListParams::default()).await.unwrap();
+    assert!(!json!(events.items).to_string().contains(PASSWORD));
+    assert!(!log(&controller).contains(PASSWORD));
+
+    let nested_all = "[0,1,2,3,4,5,6,7,8,9].all(a,".repeat(12) + "true" + &")".repeat(12);
+    let doubling = "['x']".to_owned() + &".map(a,a+a)".repeat(38) + "==[]";
+    site.create_node_op("loops", check(None, &nested_all)).await;
+    site.create_node_op("doubles", check(None, &doubling)).await;
+    let passes = check(None, "object.metadata.name == 'db'");
+    site.create_node_op("ordinary", passes).await;
+    site.status_has("ordinary", "phase", "Completed").await;
+    // The load decides whether the limit of CPU time or the deadline comes first.
+    site.status_has("loops", "message", "the expression needs more than")
+        .await;
+    site.status_has("doubles", "message", "more than 48 MiB of memory")
+        .await;
+    // The failing checks of "get" and "list" start a short process every ten seconds.
+    let is_idle = e2e::wait::until(async || children(&controller).is_empty()).await;
+    assert!(is_idle, "{:?}", children(&controller));
+    assert!(peak_memory(&controller) < 100);
+}

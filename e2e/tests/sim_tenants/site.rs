@@ -1,0 +1,92 @@
+//! A cluster with one simulated node, a namespace for operations and a namespace for a tenant.
+
+use e2e::cluster::{Cluster, ControlPlane, TempNamespace};
+use e2e::guard::ProcessHandle;
+use e2e::operator::{self, Controller};
+use e2e::tasks::{self, CHOSEN, CONTROLLERS, STAGES, chosen_node};
+use e2e::wait::eventually;
+use kube::Client;
+use serde_json::{Value, json};
+
+pub(crate) const TENANT: &str = "tenant";
+pub(crate) const NODEOP_CONTROLLER: &str = "nodeop-controller";
+
+pub(crate) struct Site {
+    /// The namespace for operations.
+    pub(crate) namespace: TempNamespace,
+    pub(crate) client: Client,
+    pub(crate) cluster: Cluster,
+}
+
+impl Site {
+    /// Starts the cluster, without a controller.
+    pub(crate) async fn start() -> Self {
+        let cluster = Cluster::builder()
+            .control_plane(ControlPlane::Full)
+            .simulated_nodes_with(1, |_| chosen_node())
+            .stages(STAGES);
+        let cluster = cluster.start().await.unwrap();
+        let installed = operator::install_controllers(&cluster, &operator::CONTROLLERS);
+        installed.await.unwrap();
+        let tenant = format!(
+            "{{apiVersion: v1, kind: Namespace, metadata: {{name: {TENANT}}}}}\n---\n\
+             {{apiVersion: v1, kind: ServiceAccount, metadata: {{name: default, namespace: {TENANT}}}}}"
+        );
+        cluster.apply_yaml(&tenant).await.unwrap();
+        Self {
+            namespace: cluster.temp_namespace("operations").await.unwrap(),
+            client: cluster.client().unwrap(),
+            cluster,
+        }
+    }
+
+    pub(crate) async fn start_controller(&self, name: &str) -> ProcessHandle {
+        let mut controllers = CONTROLLERS.into_iter();
+        let (name, argument) = controllers.find(|(known, _)| *known == name).unwrap();
+        let controller = Controller::new(&self.cluster, name, None).await.unwrap();
+        controller.argument(argument).start(&self.cluster).unwrap()
+    }
+
+    /// Creates an object in the collection with this path. Does not parse the response, because our
+    /// types may be unable to.
+    pub(crate) async fn post(&self, path: &str, object: &Value) {
+        let request = http::Request::post(path).header("content-type", "application/json");
+        let request = request.body(object.to_string().into_bytes()).unwrap();
+        if let Err(error) = self.client.request_text(request).await {
+            panic!("failed to post to {path}: {error:.500}");
+        }
+    }
+
+    /// Creates a `NodeOp` for the simulated node, with further fields in `spec`.
+    pub(crate) async fn create_node_op(&self, name: &str, mut spec: Value) {
+        let (label, value) = CHOSEN;
+        spec["command"] = json!(["true"]);
+        spec["nodeSelector"] = json!({"matchLabels": {label: value}});
+        let object = json!({"metadata": {"name": name}, "spec": spec});
+        let created = tasks::create(&self.client, self.namespace.name(), "NodeOp", object);
+        created.await.unwrap();
+    }
+
+    /// Waits until a field of the `NodeOp`'s status contains the text, and returns the `NodeOp`.
+    pub(crate) async fn status_has(&self, name: &str, field: &str, text: &str) -> Value {
+        let api = tasks::objects(&self.client, self.namespace.name(), "NodeOp");
+        eventually(&format!("{field} of {name} has {text:?}"), async || {
+            let node_op = json!(api.get(name).await.unwrap());
+            let has_text = node_op["status"][field].as_str()?.contains(text);
+            has_text.then_some(node_op)
+        })
+        .await
+    }
+}
+
+pub(crate) fn log(process: &ProcessHandle) -> String {
+    std::fs::read_to_string(process.log()).unwrap()
+}
+
+/// Returns the peak resident memory of a process, in MiB.
+pub(crate) fn peak_memory(process: &ProcessHandle) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.pid())).unwrap();
+    let (_, rest) = status.split_once("VmHWM:").unwrap();
+    let kibibytes: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+    kibibytes / 1024
+}
