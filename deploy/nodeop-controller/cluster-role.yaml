@@ -65,9 +65,9 @@ rules:
   resources: [events]
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
-  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
+  # The heartbeats of control-plane nodes in kube-node-lease, and the Lease of the Go operator, which
+  # may be in any namespace: while that operator runs, this controller stays on standby.
   resources: [leases]
-  resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
 # Grants permission to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes

@@ -111,7 +111,7 @@ spec:
          description: Make the node unschedulable before the command runs, and schedulable again when it has succeeded. Defaults to false.
          type: boolean
         drainOptions:
-         description: Options for evicting Pods from the node before the command runs. A node that reboots is not drained if no other node is open to its Pods.
+         description: Options for evicting Pods from the node before the command runs. A node that reboots is not drained of Pods that fit no other node.
          properties:
           deleteEmptyDirData:
            default: false
@@ -265,7 +265,7 @@ spec:
          type: integer
         nodeReadyTimeoutSeconds:
          default: 3600
-         description: Seconds that a selected node may be not Ready before it counts as failed. A control-plane node that waits for another control-plane node that is not Ready fails after the same time. Time before the turn of the node does not count. 0 means no limit. Defaults to 3600.
+         description: Seconds that a selected node may be not Ready before it counts as failed. A control-plane node that waits for another control-plane node that is not Ready fails after the same time. Repeated outages within a step add up. Time in which the operation is paused or outside its windows does not count for a node that has not started. 0 means no timeout. Defaults to 3600.
          format: int32
          minimum: 0.0
          type: integer
@@ -412,7 +412,7 @@ spec:
          type: object
         rebootTimeoutSeconds:
          default: 1800
-         description: Seconds that a node may take from the permission to reboot until it is Ready again. Defaults to 1800.
+         description: Seconds that a node may take from the reboot request until it is Ready again. No reboot is requested or forced after two thirds of this time, or after ten minutes. Defaults to 1800.
          format: int32
          minimum: 1.0
          type: integer
@@ -549,7 +549,7 @@ spec:
          description: The current state in a sentence, or what went wrong and where.
          type: string
         nodeStatuses:
-         description: "The state of each node, by the name of the node. Each entry has:\n\nbootID: The boot in which the command runs. A reboot is proven when the node is Ready with another boot ID.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: The current state in a sentence, or what went wrong and what to do.\n\nnodeUID: The uid of the Node when the node began. It shows if another machine has taken the name.\n\nphase: The state of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\nreason: Reason why the node waits, or how it ended, as one word that does not change between versions, such as Skipped, DrainBlocked or CommandFailed. Not set if there is nothing to explain.\n\nrebootStatus: The state of the reboot. Not set if no reboot was asked for.\n\nreport: Report of preflight, verify, a failed command or a command before its reboot about the node, such as Upgraded v3.4.2: the text before the first semicolon of its termination message. Not set if this text is longer than 128 bytes, or is not one word that begins with a capital letter, optionally followed by a second word.\n\nsince: Time since which the node is in this step for this reason. Deadlines count from here.\n\nstep: The current step on the node. Not set before the node starts and after it ends."
+         description: "The state of each node, by the name of the node. Each entry has:\n\nbootID: The boot in which the command runs. A reboot is proven when the node is Ready with another boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: Whose cordon the node still had when it finished. Not set if it was schedulable.\n\ndeadline: Time at which the current wait times out. It moves later by the time in which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: The current state in a sentence, or what went wrong and what to do.\n\nnodeUID: The UID of the Node when it started. It shows if another machine has taken the name.\n\nphase: The state of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: What the result of the preflight is based on. If the node reboots before its command starts, or another operation works on it, the preflight runs again.\n\nreason: Reason why the node waits, or how it ended, as one word that does not change between versions, such as Skipped, DrainBlocked or CommandFailed. Not set if there is nothing to explain.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was asked for.\n\nreport: Report of preflight, verify, a failed command or a command before its reboot about the node, such as Upgraded v3.4.2: the text before the first semicolon of its termination message. Not set if this text is longer than 128 bytes, or is not one word that begins with a capital letter, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The uninterrupted time in which the node has been Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The current step on the node. Not set before the node starts and after it ends.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Things that an administrator should know although they did not fail the node, such as a forced reboot, or Pods that restarted in place. At most one for each reason."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -566,7 +566,7 @@ spec:
           - Failed
          type: string
         preview:
-         description: Preview of what the operation would do, and of what stands in the way. Only set while it is paused and no node has begun.
+         description: Preview of what the operation would do, and of what would block it. Only set while it is paused and no node has started.
          properties:
           groups:
            description: "The nodes that could start now, in starting order: control plane, then workers."
@@ -630,8 +630,23 @@ spec:
            description: The next opening of a maintenance window in the time zone of the window, such as 2026-12-26T22:00:00+01:00[Europe/Berlin]. Not set while a window is open.
            type: string
          type: object
+        scope:
+         description: Facts about the operation that later edits of the spec or of node labels cannot reduce. Set when the first node starts.
+         properties:
+          cordons:
+           description: True if the operation cordons nodes. It keeps doing so if its drain is switched off.
+           type: boolean
+          nodes:
+           description: Number of nodes that a percentage in concurrency refers to.
+           format: int64
+           type: integer
+          workers:
+           description: Number of workers that a percentage in maxFailures refers to.
+           format: int64
+           type: integer
+         type: object
         startTime:
-         description: Time at which the first node began. From then on, only some fields of the spec may be edited, and nodes that are created later do not belong to the operation.
+         description: Time at which the first node started. From then on, only some fields of the spec may be edited, and nodes that are created later do not belong to the operation.
          format: date-time
          type: string
         summary:
@@ -649,7 +664,7 @@ spec:
            format: int64
            type: integer
           pending:
-           description: Nodes that wait for their turn.
+           description: Nodes that have not started.
            format: int64
            type: integer
           running:
