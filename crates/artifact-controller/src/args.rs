@@ -1,4 +1,4 @@
-//! The command line. Without a subcommand it runs the controller; `render` tries a template.
+//! The command line. Without a subcommand it runs the controller; `render` renders a template.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
 use serde::de::DeserializeOwned;
 
-use crate::plan::is_version;
+use crate::syntax::is_version;
 
 /// Builds OSArtifacts: bootable images from container images.
 #[derive(Clone, Debug, Parser)]
@@ -52,20 +52,20 @@ pub struct ControllerArgs {
     #[command(flatten)]
     pub namespaces: Namespaces,
 
-    /// Flags for the objects of a build.
+    /// Flags that configure the Pods and Jobs of a build.
     #[command(flatten)]
     pub settings: Settings,
 
     /// Seconds that a build or an exporter may wait for an image, a volume or a node before it
-    /// fails. The time of a running download does not count.
+    /// fails. It does not fail while an image is being pulled.
     #[arg(long, env = "PROGRESS_DEADLINE_SECONDS", default_value_t = 1800, value_parser = clap::value_parser!(i64).range(1..=604_800))]
     pub progress_deadline_seconds: i64,
 }
 
-/// The taints that Pods tolerate. An alias, because clap reads a `Vec` as several values.
+/// A type alias, because clap reads a `Vec` as several values.
 type Tolerations = Vec<Toleration>;
 
-/// The flags that say how the objects of a build look.
+/// The flags that configure the Pods and Jobs of a build.
 #[derive(Clone, Debug, PartialEq, clap::Args)]
 pub struct Settings {
     /// Image that contains artifact-worker: this controller's own image.
@@ -133,7 +133,7 @@ pub struct Settings {
     )]
     pub node_selector: Vec<(String, String)>,
 
-    /// Taints that builder Pods and exporters tolerate: a JSON list as in spec.tolerations of a
+    /// Tolerations of builder Pods and exporters: a JSON list as in spec.tolerations of a
     /// Pod.
     #[arg(long = "builder-tolerations", env = "BUILDER_TOLERATIONS", value_parser = json::<Tolerations>)]
     pub tolerations: Option<Tolerations>,

@@ -20,8 +20,8 @@ use crate::args::ControllerArgs;
 use crate::metrics::{Metrics, PhaseCollector, WatchedArtifact};
 use crate::reconcile::{Context, reconcile};
 
-/// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this replica
-/// leads.
+/// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
+/// replica leads.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     let client = runtime.requests.clients.without_retry.clone();
     let metrics = runtime.metrics.register("artifact", Metrics::register);

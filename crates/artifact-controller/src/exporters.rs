@@ -18,7 +18,7 @@ use crate::reconcile::{Look, Result, WHILE_RUNNING, WHILE_WAITING};
 use crate::status::{self, pod};
 
 /// Follows all exporters until they have ended.
-pub async fn follow(look: &mut Look<'_>, pods: &[Pod]) -> Result<Next> {
+pub(crate) async fn follow(look: &mut Look<'_>, pods: &[Pod]) -> Result<Next> {
     let (context, artifact) = (look.context, look.artifact);
     let mut jobs = objects::list::<Job>(context, artifact).await?;
     jobs.retain(|job| is_owned(job, &artifact.metadata));
@@ -43,8 +43,8 @@ pub async fn follow(look: &mut Look<'_>, pods: &[Pod]) -> Result<Next> {
     Ok(conclude(look, &waits))
 }
 
-/// Returns the entry of an exporter: the known one, or that of another run if the exporter, the build
-/// or, after a failure, the annotation for a retry has changed.
+/// Returns the entry of an exporter: the known one, or that of another run if the exporter, the
+/// build or, after a failure, the annotation for a retry has changed.
 fn current_run(
     look: &Look<'_>,
     index: usize,

@@ -8,20 +8,19 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumIter, IntoEnumIterator as _};
 
 use crate::paths;
-use crate::plan::Plan;
-use crate::steps::StepName;
+use crate::step_name::StepName;
 
 /// An output format, in the order in which the status lists the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, EnumIter, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Format {
+pub(crate) enum Format {
     /// The container image itself.
     Image,
     /// An ISO.
     Iso,
     /// Kernel, initrd and root file system for network boot.
     Netboot,
-    /// The iPXE script for the network boot.
+    /// The iPXE script for network boot.
     NetbootScript,
     /// A raw disk image.
     CloudImage,
@@ -35,37 +34,36 @@ pub enum Format {
     UkiIso,
     /// The container image that upgrades systems with Trusted Boot.
     UkiContainer,
-    /// A folder with the signed EFI files and the configuration of their boot loader.
+    /// A directory with the signed EFI files and the configuration of their boot loader.
     UkiEfi,
 }
 
 /// A row of the table.
 #[derive(Debug, Clone, Copy)]
-pub struct Row {
+pub(crate) struct Row {
     /// `kind` of the files in the status, and the field of `nameOverride` and `resources` that
     /// applies to the format. Formats can share it.
-    pub kind: &'static str,
+    pub(crate) kind: &'static str,
     /// The steps that create the format from a root file system.
-    pub steps: &'static [StepName],
+    pub(crate) steps: &'static [StepName],
     /// The files of the format.
-    pub files: &'static [OutputFile],
+    pub(crate) files: &'static [OutputFile],
 }
 
 /// A file that a build produces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OutputFile {
-    /// The end of the file name.
-    pub suffix: &'static str,
-    /// Paths where the steps may leave the file; the first that exists counts. `*` stands for any
-    /// text.
-    pub from: &'static [&'static str],
+pub(crate) struct OutputFile {
+    /// The suffix of the file name.
+    pub(crate) suffix: &'static str,
+    /// Paths where the steps may leave the file; the first that exists is used. `*` is a wildcard.
+    pub(crate) from: &'static [&'static str],
     /// The conversion on the way to the volume.
-    pub encoding: Encoding,
+    pub(crate) encoding: Encoding,
 }
 
 /// The conversion of a file on its way to the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     /// No conversion.
     Plain,
     /// From a raw disk to a qcow2 image.
@@ -74,8 +72,8 @@ pub enum Encoding {
     Vhd,
     /// From a raw disk to an archive with `disk.raw`.
     GoogleCloud,
-    /// No conversion of the files in a folder.
-    Folder,
+    /// No conversion of the files in a directory.
+    Directory,
 }
 
 const fn row(kind: &'static str, steps: &'static [StepName], files: &'static [OutputFile]) -> Row {
@@ -121,11 +119,11 @@ const AZURE_IMAGE: &[OutputFile] = &[disk(".vhd", Encoding::Vhd)];
 const GCE_IMAGE: &[OutputFile] = &[disk(".gce.tar.gz", Encoding::GoogleCloud)];
 const UKI_ISO: &[OutputFile] = &[file("-uki.iso", &["/build/uki/signed.iso"])];
 const UKI_CONTAINER: &[OutputFile] = &[file("-uki.tar", &["/build/uki/kairos-*.tar"])];
-const UKI_EFI: &[OutputFile] = &[output("-uki", &[paths::UKI_EFI], Encoding::Folder)];
+const UKI_EFI: &[OutputFile] = &[output("-uki", &[paths::UKI_EFI], Encoding::Directory)];
 
 impl Format {
     /// Returns the format's row of the table.
-    pub const fn row(self) -> Row {
+    pub(crate) const fn row(self) -> Row {
         const DISK: &[StepName] = &[StepName::BuildCloudImage];
         const SIGNED: &[StepName] = &[StepName::BuildUki];
         match self {
@@ -147,8 +145,8 @@ impl Format {
         }
     }
 
-    /// Returns the formats that a spec requests. The plan decides about the image, by its source.
-    pub fn wanted(files: &ArtifactsSpec) -> Vec<Self> {
+    /// Returns the formats that a spec requests. The plan adds the image, depending on its source.
+    pub(crate) fn wanted(files: &ArtifactsSpec) -> Vec<Self> {
         let uki = files.uki.clone().unwrap_or_default();
         let is_wanted = |format: &Self| match format {
             Self::Image => false,
@@ -168,45 +166,26 @@ impl Format {
 }
 
 /// Returns the steps that make the files of these formats from the root file system.
-pub fn output_steps(formats: &[Format]) -> BTreeSet<StepName> {
+pub(crate) fn output_steps(formats: &[Format]) -> BTreeSet<StepName> {
     let steps = formats.iter().flat_map(|format| format.row().steps);
     steps.copied().collect()
 }
 
 /// A file that a plan produces.
 #[derive(Debug, Clone)]
-pub struct PlannedFile {
+pub(crate) struct PlannedFile {
     /// Its name in the volume.
-    pub name: String,
+    pub(crate) name: String,
     /// Its kind, as in [`Row`].
-    pub kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Its entry in the table.
-    pub output: &'static OutputFile,
+    pub(crate) output: &'static OutputFile,
 }
 
 impl PlannedFile {
-    /// Returns the name in the status. A folder has a slash at the end.
-    pub fn listed_name(&self) -> String {
-        let is_folder = self.output.encoding == Encoding::Folder;
-        format!("{}{}", self.name, if is_folder { "/" } else { "" })
+    /// Returns the name in the status. A directory has a slash at the end.
+    pub(crate) fn listed_name(&self) -> String {
+        let is_directory = self.output.encoding == Encoding::Directory;
+        format!("{}{}", self.name, if is_directory { "/" } else { "" })
     }
-}
-
-/// Returns the files of a plan, in the order of the status.
-pub fn files(plan: &Plan) -> Vec<PlannedFile> {
-    let mut files = Vec::new();
-    for Row {
-        kind,
-        files: outputs,
-        ..
-    } in plan.formats.iter().map(|format| format.row())
-    {
-        let name = plan.names.get(kind).unwrap_or(&plan.artifact);
-        files.extend(outputs.iter().map(|output| PlannedFile {
-            name: format!("{name}{}", output.suffix),
-            kind,
-            output,
-        }));
-    }
-    files
 }

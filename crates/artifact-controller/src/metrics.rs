@@ -41,15 +41,15 @@ const PHASES: [(ArtifactPhase, &str); 5] = [
 
 /// The metrics of this controller.
 #[derive(Clone, Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     /// Duration and errors of reconciles, and status writes.
-    pub reconciles: ReconcileMetrics,
+    pub(crate) reconciles: ReconcileMetrics,
     failures: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
 impl Metrics {
     /// Registers all metrics of this controller.
-    pub fn register(registry: &mut Registry) -> Self {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             reconciles: ReconcileMetrics::register(registry, RECONCILE_BUCKETS),
             failures: Family::default(),
@@ -64,7 +64,7 @@ impl Metrics {
 
     /// Counts the failure of a build or of its exporters, if `after` is the first status that
     /// reports it.
-    pub fn count_failure(&self, before: &OSArtifactStatus, after: &OSArtifactStatus) {
+    pub(crate) fn count_failure(&self, before: &OSArtifactStatus, after: &OSArtifactStatus) {
         let failed = |status: &OSArtifactStatus| status.phase == Some(ArtifactPhase::Error);
         if !failed(before) && failed(after) {
             let mut known = FAILURE_REASONS.into_iter();
@@ -80,12 +80,12 @@ impl Metrics {
 #[derive(Resource, Clone, Debug, Default, Deserialize)]
 #[resource(inherit = OSArtifact)]
 #[serde(default)]
-pub struct WatchedArtifact {
+pub(crate) struct WatchedArtifact {
     /// The metadata.
-    pub metadata: ObjectMeta,
+    pub(crate) metadata: ObjectMeta,
     /// The phase. `Pending` if the status has none, or an unknown one.
     #[serde(rename = "status", deserialize_with = "phase")]
-    pub phase: ArtifactPhase,
+    pub(crate) phase: ArtifactPhase,
 }
 
 impl Untrusted for WatchedArtifact {
@@ -104,7 +104,7 @@ fn phase<'de, D: Deserializer<'de>>(status: D) -> Result<ArtifactPhase, D::Error
 /// Counts the OSArtifacts in this cache by phase when the metrics are read, because a deletion
 /// triggers no reconcile.
 #[derive(Debug)]
-pub struct PhaseCollector(pub Store<WatchedArtifact>);
+pub(crate) struct PhaseCollector(pub Store<WatchedArtifact>);
 
 impl Collector for PhaseCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {

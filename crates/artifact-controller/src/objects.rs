@@ -18,7 +18,7 @@ use operator_runtime::webhook;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::build::label_value;
+use crate::build::metadata::label_value;
 use crate::reconcile::{Context, Result};
 use crate::status::pod::{self, Explanation};
 
@@ -28,7 +28,7 @@ const MAX_EVENTS: u32 = 100;
 const MIN_WAIT: SignedDuration = SignedDuration::from_secs(5);
 
 /// A kind of objects that belong to an artifact.
-pub trait Kind:
+pub(crate) trait Kind:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + untrusted::Untrusted + Serialize
 {
 }
@@ -38,33 +38,33 @@ impl Kind for PersistentVolumeClaim {}
 
 /// A problem that prevents the creation of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub(crate) struct Problem {
     /// Reason of the condition.
-    pub reason: &'static str,
+    pub(crate) reason: &'static str,
     /// A sentence for the user.
-    pub message: String,
+    pub(crate) message: String,
     /// True if another try cannot succeed before the spec changes.
-    pub is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 /// What a Pod or a Job waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wait {
+pub(crate) struct Wait {
     /// A sentence for the user.
-    pub message: String,
+    pub(crate) message: String,
     /// True if the wait has reached its limit.
-    pub is_too_long: bool,
+    pub(crate) is_too_long: bool,
 }
 
 /// Reports whether the object with this metadata owns `object`. The Go operator does not mark
 /// itself as the controller.
-pub fn is_owned(object: &impl Resource, owner: &ObjectMeta) -> bool {
+pub(crate) fn is_owned(object: &impl Resource, owner: &ObjectMeta) -> bool {
     let mut owners = object.owner_references().iter();
     owners.any(|known| Some(&known.uid) == owner.uid.as_ref())
 }
 
 /// Returns the objects with the label of the artifact, sorted by name.
-pub async fn list<K: Kind>(context: &Context, artifact: &OSArtifact) -> Result<Vec<K>> {
+pub(crate) async fn list<K: Kind>(context: &Context, artifact: &OSArtifact) -> Result<Vec<K>> {
     let (namespace, name) = (
         artifact.namespace().unwrap_or_default(),
         artifact.name_any(),
@@ -80,7 +80,11 @@ pub async fn list<K: Kind>(context: &Context, artifact: &OSArtifact) -> Result<V
 }
 
 /// Deletes the object, unless somebody has done it already.
-pub async fn delete<K: Kind>(context: &Context, object: &K, params: DeleteParams) -> Result<()> {
+pub(crate) async fn delete<K: Kind>(
+    context: &Context,
+    object: &K,
+    params: DeleteParams,
+) -> Result<()> {
     if object.meta().deletion_timestamp.is_some() {
         return Ok(());
     }
@@ -91,7 +95,7 @@ pub async fn delete<K: Kind>(context: &Context, object: &K, params: DeleteParams
 }
 
 /// Creates an object of the artifact, unless it exists. Returns the problem that prevents it.
-pub async fn create<K: Kind>(
+pub(crate) async fn create<K: Kind>(
     context: &Context,
     artifact: &OSArtifact,
     wanted: &K,
@@ -142,9 +146,9 @@ pub async fn create<K: Kind>(
     }))
 }
 
-/// Returns what a Pod waits for, in the words of Kubernetes. `None` while it works, has ended, or is
-/// about to start.
-pub async fn wait(
+/// Returns what a Pod waits for, in the words of Kubernetes. `None` while it works, has ended, or
+/// is about to start.
+pub(crate) async fn wait(
     context: &Context,
     artifact: &OSArtifact,
     pod: &Pod,
@@ -175,7 +179,7 @@ pub async fn wait(
 }
 
 /// Returns the wait of the object with this name, which nothing but its limit may explain.
-pub fn limited(
+pub(crate) fn limited(
     context: &Context,
     name: &str,
     causes: &[String],
@@ -225,7 +229,7 @@ async fn get_claim(
 }
 
 /// Returns the Events about the object with this metadata.
-pub async fn events(context: &Context, about: &ObjectMeta) -> Result<Vec<Event>> {
+pub(crate) async fn events(context: &Context, about: &ObjectMeta) -> Result<Vec<Event>> {
     let namespace = about.namespace.as_deref().unwrap_or_default();
     let uid = about.uid.as_deref().unwrap_or_default();
     let api: Api<Event> = Api::namespaced(context.requests.clients.api.clone(), namespace);
@@ -238,7 +242,7 @@ pub async fn events(context: &Context, about: &ObjectMeta) -> Result<Vec<Event>>
 }
 
 /// Removes the artifact from the owners of its claim, so that the claim outlives it.
-pub async fn retain_claim(context: &Context, artifact: &OSArtifact) -> Result<()> {
+pub(crate) async fn retain_claim(context: &Context, artifact: &OSArtifact) -> Result<()> {
     let claim = get_claim(context, artifact).await?;
     let Some(claim) = claim.filter(|claim| is_owned(claim, &artifact.metadata)) else {
         return Ok(());

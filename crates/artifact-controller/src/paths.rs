@@ -1,93 +1,93 @@
 //! Paths inside the containers of a builder Pod. The controller and the worker both use them.
 
-/// The folder that all containers of the build share: an emptyDir.
-pub const BUILD: &str = "/build";
-/// The folder with our programs, which tools find before others.
-pub const PROGRAMS: &str = "/build/bin";
-/// The worker program, copied here so that containers with images of tools can run it.
-pub const WORKER: &str = "/build/bin/artifact-worker";
+/// The directory that all containers of the build share: an emptyDir.
+pub(crate) const BUILD: &str = "/build";
+/// The directory with our executables. It comes first in the tools' `PATH`.
+pub(crate) const BIN: &str = "/build/bin";
+/// The worker binary, copied here so that containers with the tools' images can run it.
+pub(crate) const WORKER: &str = "/build/bin/artifact-worker";
 /// The plan of the build.
-pub const PLAN: &str = "/build/plan.json";
+pub(crate) const PLAN: &str = "/build/plan.json";
 /// The root file system of the image to build.
-pub const ROOT: &str = "/build/rootfs";
+pub(crate) const ROOT: &str = "/build/rootfs";
 /// An empty build context, for Dockerfiles without a context volume.
-pub const EMPTY_CONTEXT: &str = "/build/context";
+pub(crate) const EMPTY_CONTEXT: &str = "/build/context";
 /// The rendered Dockerfile.
-pub const DOCKERFILE: &str = "/build/dockerfiles/Dockerfile";
+pub(crate) const DOCKERFILE: &str = "/build/dockerfiles/Dockerfile";
 /// The Dockerfile that converts an image to Kairos.
-pub const CONVERT_DOCKERFILE: &str = "/build/dockerfiles/Dockerfile.convert";
+pub(crate) const CONVERT_DOCKERFILE: &str = "/build/dockerfiles/Dockerfile.convert";
 /// Image archives between the steps: as built, as converted, as packed.
-pub const IMAGES: &str = "/build/images";
+pub(crate) const IMAGES: &str = "/build/images";
 /// The image that the Dockerfile built.
-pub const BUILT_ARCHIVE: &str = "/build/images/built.tar";
+pub(crate) const BUILT_ARCHIVE: &str = "/build/images/built.tar";
 /// The image after its conversion.
-pub const CONVERTED_ARCHIVE: &str = "/build/images/converted.tar";
+pub(crate) const CONVERTED_ARCHIVE: &str = "/build/images/converted.tar";
 /// The image that consists of the root file system.
-pub const PACKED_ARCHIVE: &str = "/build/images/packed.tar";
+pub(crate) const PACKED_ARCHIVE: &str = "/build/images/packed.tar";
 /// A hash of what the image is built from.
-pub const IMAGE_SOURCES: &str = "/build/images/sources";
+pub(crate) const IMAGE_SOURCES: &str = "/build/images/sources";
 /// The images and layers of buildah.
-pub const STORAGE: &str = "/build/storage";
+pub(crate) const STORAGE: &str = "/build/storage";
 /// State of buildah while it runs.
-pub const RUN_STORAGE: &str = "/build/storage-run";
+pub(crate) const RUN_STORAGE: &str = "/build/storage-run";
 /// Files to add to the ISO.
-pub const ISO_OVERLAY: &str = "/build/iso-overlay";
-/// The folder in which the ISO is built.
-pub const ISO: &str = "/build/iso";
+pub(crate) const ISO_OVERLAY: &str = "/build/iso-overlay";
+/// The directory in which the ISO is built.
+pub(crate) const ISO: &str = "/build/iso";
 /// Name of the ISO in [`ISO`], without its extension.
-pub const ISO_NAME: &str = "installer";
+pub(crate) const ISO_NAME: &str = "installer";
 /// The ISO as AuroraBoot builds it.
-pub const ISO_FILE: &str = "/build/iso/installer.iso";
+pub(crate) const ISO_FILE: &str = "/build/iso/installer.iso";
 /// Files for network boot, as AuroraBoot writes them.
-pub const NETBOOT: &str = "/build/netboot";
+pub(crate) const NETBOOT: &str = "/build/netboot";
 /// Prefix of the names of these files.
-pub const NETBOOT_NAME: &str = "net";
+pub(crate) const NETBOOT_NAME: &str = "net";
 /// The iPXE script that boots these files.
-pub const NETBOOT_SCRIPT: &str = "/build/netboot/net.ipxe";
-/// The folder in which AuroraBoot builds the raw disk, with a file name that it chooses.
-pub const DISK: &str = "/build/disk";
-/// The folder in which signed images are built.
-pub const UKI: &str = "/build/uki";
+pub(crate) const NETBOOT_SCRIPT: &str = "/build/netboot/net.ipxe";
+/// The directory in which AuroraBoot builds the raw disk, with a file name that it chooses.
+pub(crate) const DISK: &str = "/build/disk";
+/// The directory in which signed images are built.
+pub(crate) const UKI: &str = "/build/uki";
 /// Name of the signed ISO in [`UKI`], without its extension.
-pub const UKI_NAME: &str = "signed";
-/// The folder with the signed EFI files.
-pub const UKI_EFI: &str = "/build/uki/efi";
+pub(crate) const UKI_NAME: &str = "signed";
+/// The directory with the signed EFI files.
+pub(crate) const UKI_EFI: &str = "/build/uki/efi";
 /// Files to add to the signed ISO, with the cloud config.
-pub const UKI_OVERLAY: &str = "/build/uki-overlay";
+pub(crate) const UKI_OVERLAY: &str = "/build/uki-overlay";
 /// The digest of the image that was pushed.
-pub const PUSHED_DIGEST: &str = "/build/images/pushed";
-/// Temporary files of tools.
-pub const TEMPORARY: &str = "/build/tmp";
-/// The cloud config as a plain file. A mounted Secret contains links, which tools would copy as
-/// links.
-pub const CLOUD_CONFIG: &str = "/build/cloud-config.yaml";
+pub(crate) const PUSHED_DIGEST: &str = "/build/images/pushed";
+/// Temporary files of the tools: their `TMPDIR`.
+pub(crate) const TMP: &str = "/build/tmp";
+/// The cloud config as a plain file. A mounted Secret contains symlinks, which tools would copy as
+/// such.
+pub(crate) const CLOUD_CONFIG: &str = "/build/cloud-config.yaml";
 
-/// Folder with the merged registry credentials, in memory.
-pub const REGISTRY_AUTH: &str = "/registry-auth";
-/// The file with the credentials. Some tools get its folder instead.
-pub const REGISTRY_AUTH_FILE: &str = "/registry-auth/config.json";
+/// Directory with the merged registry credentials, in memory.
+pub(crate) const REGISTRY_AUTH: &str = "/registry-auth";
+/// The file with the credentials. Some tools get its directory instead.
+pub(crate) const REGISTRY_AUTH_FILE: &str = "/registry-auth/config.json";
 
 /// The volume with the finished files.
-pub const ARTIFACTS: &str = "/artifacts";
+pub(crate) const ARTIFACTS: &str = "/artifacts";
 
 /// The Secret with the Dockerfile, mounted as the file `Dockerfile`.
-pub const DOCKERFILE_SECRET: &str = "/kairos/dockerfile";
+pub(crate) const DOCKERFILE_SECRET: &str = "/kairos/dockerfile";
 /// The Secret with template values, one file per value.
-pub const VALUES_SECRET: &str = "/kairos/values";
+pub(crate) const VALUES_SECRET: &str = "/kairos/values";
 /// The Secret with the cloud config, mounted as the file `cloud-config.yaml`.
-pub const CLOUD_CONFIG_SECRET: &str = "/kairos/cloud-config";
-/// Secrets with registry credentials, one folder each.
-pub const PULL_SECRETS: &str = "/kairos/pull-secrets";
+pub(crate) const CLOUD_CONFIG_SECRET: &str = "/kairos/cloud-config";
+/// Secrets with registry credentials, one directory each.
+pub(crate) const PULL_SECRETS: &str = "/kairos/pull-secrets";
 /// The user's volume with files for the ISO.
-pub const ISO_OVERLAY_VOLUME: &str = "/kairos/overlay-iso";
+pub(crate) const ISO_OVERLAY_VOLUME: &str = "/kairos/overlay-iso";
 /// The user's volume with files for the root file system.
-pub const ROOT_OVERLAY_VOLUME: &str = "/kairos/overlay-rootfs";
+pub(crate) const ROOT_OVERLAY_VOLUME: &str = "/kairos/overlay-rootfs";
 /// The user's volume with the keys that sign images.
-pub const KEYS: &str = "/kairos/keys";
-/// The user's volume with certificates of authorities.
-pub const CERTIFICATES: &str = "/kairos/certificates";
+pub(crate) const KEYS: &str = "/kairos/keys";
+/// The user's volume with CA certificates.
+pub(crate) const CERTIFICATES: &str = "/kairos/certificates";
 /// The user's volume with the build context.
-pub const CONTEXT_VOLUME: &str = "/kairos/context";
+pub(crate) const CONTEXT_VOLUME: &str = "/kairos/context";
 
 /// The file with the termination message of a container.
-pub const TERMINATION_LOG: &str = "/dev/termination-log";
+pub(crate) const TERMINATION_LOG: &str = "/dev/termination-log";

@@ -1,7 +1,5 @@
-//! The plan of a build: the spec of an `OSArtifact` in either form, checked, and completed with the
-//! settings of the controller. The builder Pod carries it for the worker. Pure.
-
-mod text;
+//! The plan of a build: the spec of an `OSArtifact` in either form, validated, and completed with
+//! the settings of the controller. The worker gets it in an environment variable. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,80 +13,81 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::args::Settings;
-use crate::formats::{Format, output_steps};
-use crate::steps::StepName;
-
-pub use text::{in_release_text, is_reference, is_version, is_word, mebibytes, with_registry};
+use crate::formats::{Format, PlannedFile, output_steps};
+use crate::step_name::StepName;
+use crate::syntax::{in_release_text, is_reference, is_version, is_word, mebibytes};
 
 /// The volume with the keys that the controller is configured with.
-pub const KEYS_VOLUME: &str = "kairos-build-keys";
-/// The key of the login in a pull Secret.
-const LOGIN_KEY: &str = ".dockerconfigjson";
+pub(crate) const KEYS_VOLUME: &str = "kairos-build-keys";
+/// The key of the credentials in a pull Secret.
+const DOCKER_CONFIG_KEY: &str = ".dockerconfigjson";
 /// The version that stands for the controller's default.
 const LATEST: &str = "latest";
-/// The model of ordinary machines.
+/// The model of machines that are not a specific board.
 const GENERIC: &str = "generic";
 
 /// The reason why a spec cannot be built. It says what to write instead.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidSpec(pub String);
+pub(crate) struct InvalidSpec(pub String);
 
 /// Where the image comes from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Source {
+pub(crate) enum Source {
     /// An image. It is converted if it turns out not to be a Kairos image.
     Image(String),
-    /// An image that is always converted, after the instructions in the Dockerfile, if there is one.
+    /// An image that is always converted, after the instructions in the Dockerfile, if there is
+    /// one.
     Base(String),
     /// The Dockerfile. Its image is converted if it is not a Kairos image.
     Dockerfile,
 }
 
-/// A checked spec.
+/// A validated spec.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The name of the `OSArtifact`.
-    pub artifact: String,
+    pub(crate) artifact: String,
     /// Names that replace it in the names of files, by kind.
-    pub names: BTreeMap<String, String>,
+    pub(crate) names: BTreeMap<String, String>,
     /// The output formats.
-    pub formats: Vec<Format>,
+    pub(crate) formats: Vec<Format>,
     /// Where the image comes from.
-    pub source: Source,
+    pub(crate) source: Source,
     /// The user's Dockerfile, if there is one.
-    pub dockerfile: Option<OciSpec>,
+    pub(crate) dockerfile: Option<OciSpec>,
     /// Options for a conversion to a Kairos image, with version and kairos-init image.
-    pub conversion: BuildOptions,
+    pub(crate) conversion: BuildOptions,
     /// Name of the image in its archive, if the image itself is an output.
-    pub archive: Option<String>,
-    /// True if bundles, overlays and release texts are part of the archived image (older form).
-    pub archive_has_changes: bool,
-    /// Logins for registries. The first Secret that knows a registry wins. If the spec names a
-    /// login, it is the first one, and the build waits for it.
-    pub logins: Vec<SecretKeySelector>,
+    pub(crate) archive: Option<String>,
+    /// True if bundles, overlays and release file changes are part of the archived image, as in the
+    /// legacy form.
+    pub(crate) archive_has_changes: bool,
+    /// Registry credentials. The first Secret with an entry for a registry wins.
+    /// `image.imageCredentialsSecretRef` comes first, and the build waits for it to exist.
+    pub(crate) pull_secrets: Vec<SecretKeySelector>,
     /// Everything else about the image.
-    pub image: ImageSpec,
+    pub(crate) image: ImageSpec,
     /// Everything else about the files.
-    pub files: ArtifactsSpec,
+    pub(crate) files: ArtifactsSpec,
     /// Settings of AuroraBoot for raw disks, such as `size=16384`.
-    pub disk_settings: Vec<String>,
-    /// The value of the annotation that asks to build the image again.
-    pub rebuild: Option<String>,
-    /// Files of an earlier build, which are removed unless this build has them too.
-    pub former_files: Vec<String>,
+    pub(crate) disk_settings: Vec<String>,
+    /// The value of the rebuild annotation.
+    pub(crate) rebuild: Option<String>,
+    /// Files of the previous build, which are removed unless this build has them too.
+    pub(crate) previous_files: Vec<String>,
 }
 
 impl Plan {
     /// Reports whether an image is built, and not only used.
-    pub fn builds_image(&self) -> bool {
+    pub(crate) fn builds_image(&self) -> bool {
         !matches!(self.source, Source::Image(_))
     }
 
-    /// Reports whether bundles, overlays or release texts are part of the archived image.
-    pub fn archive_is_changed(&self) -> bool {
+    /// Reports whether bundles, overlays or release file changes are part of the archived image.
+    pub(crate) fn archive_is_changed(&self) -> bool {
         let files = &self.files;
         let is_changed = files.bundles.iter().flatten().next().is_some()
             || files.overlay_rootfs_volume.is_some()
@@ -98,61 +97,76 @@ impl Plan {
     }
 
     /// Reports whether the archived image is made from the root file system.
-    pub fn packs(&self) -> bool {
+    pub(crate) fn packs(&self) -> bool {
         self.archive.is_some() && (!self.builds_image() || self.archive_is_changed())
     }
 
     /// Reports whether any output is made from the root file system.
-    pub fn needs_root(&self) -> bool {
+    pub(crate) fn needs_root(&self) -> bool {
         self.packs() || !output_steps(&self.formats).is_empty()
     }
 
     /// Reports whether images are signed.
-    pub fn is_signed(&self) -> bool {
+    pub(crate) fn is_signed(&self) -> bool {
         output_steps(&self.formats).contains(&StepName::BuildUki)
     }
 
-    /// Reports whether the build needs a node of the image's architecture: it runs programs of the
+    /// Reports whether the build needs a node of the image's architecture: it runs binaries of the
     /// image, or signs images, which AuroraBoot does only for the architecture of its node.
-    pub fn needs_architecture(&self) -> bool {
+    pub(crate) fn needs_architecture(&self) -> bool {
         self.builds_image() || self.is_signed()
     }
 
+    /// Returns the files that the build produces, in the order of the status.
+    pub(crate) fn output_files(&self) -> Vec<PlannedFile> {
+        let mut files = Vec::new();
+        for row in self.formats.iter().map(|format| format.row()) {
+            let name = self.names.get(row.kind).unwrap_or(&self.artifact);
+            files.extend(row.files.iter().map(|output| PlannedFile {
+                name: format!("{name}{}", output.suffix),
+                kind: row.kind,
+                output,
+            }));
+        }
+        files
+    }
+
     /// Returns the name of the archive with the image.
-    pub fn image_file(&self) -> String {
+    pub(crate) fn image_file(&self) -> String {
         format!("{}.tar", self.artifact)
     }
 
     /// Returns the volume with the keys that sign images.
-    pub fn keys_volume(&self) -> Option<&str> {
+    pub(crate) fn keys_volume(&self) -> Option<&str> {
         let uki = self.files.uki.as_ref().filter(|_| self.is_signed());
         uki?.keys_volume.as_deref()
     }
 
     /// Returns the name of the architecture, if the spec names one.
-    pub fn arch(&self) -> Option<&'static str> {
+    pub(crate) fn arch(&self) -> Option<&'static str> {
         self.files.arch.map(Architecture::name)
     }
 }
 
-fn invalid<T>(sentence: impl Into<String>) -> Result<T, InvalidSpec> {
-    Err(InvalidSpec(sentence.into()))
+fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidSpec> {
+    Err(InvalidSpec(message.into()))
 }
 
 /// Returns the plan for `artifact`.
-pub fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidSpec> {
-    let spec = &without_blanks(&artifact.spec);
+pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidSpec> {
+    let spec = &without_empty_strings(&artifact.spec);
     let is_nested = spec.is_nested_form();
-    let (mut image, mut files, own_name) = if is_nested {
+    let (mut image, mut files, legacy_name) = if is_nested {
         let files = spec.artifacts.clone().unwrap_or_default();
         (spec.image.clone().unwrap_or_default(), files, None)
     } else {
         nested_form(spec)
     };
-    let own = spec.own_volume();
-    if own.is_some_and(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some()) {
+    let output_volume = spec.own_volume();
+    if output_volume.is_some_and(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
+    {
         return invalid(
-            "the volume in artifacts.volume is lost with its Pod; use another one, such as a persistentVolumeClaim",
+            "the volume in artifacts.volume is deleted with the builder Pod; use another one, such as a persistentVolumeClaim",
         );
     }
 
@@ -165,13 +179,12 @@ pub fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidS
     let steps = output_steps(&formats);
     let mut archive = None;
     if is_nested || builds_image || formats.is_empty() {
-        let name = own_name.or(built_name(&image)?);
+        let name = legacy_name.or(built_name(&image)?);
         archive = Some(archive_name(name.unwrap_or_else(|| artifact.name_any()))?);
         formats.insert(0, Format::Image);
     }
-    let only_signed = steps.iter().eq([&StepName::BuildUki]);
     let options = image.build_options.take().filter(|_| builds_image);
-    let conversion = conversion(options, &mut files, settings, only_signed, steps.is_empty())?;
+    let conversion = conversion(options, &mut files, settings, &steps)?;
 
     let has_disk = steps.contains(&StepName::BuildCloudImage);
     let is_signed = steps.contains(&StepName::BuildUki);
@@ -190,22 +203,22 @@ pub fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidS
         uki.keys_volume
             .get_or_insert_with(|| KEYS_VOLUME.to_owned());
     }
-    check_texts(&mut files)?;
+    validate_strings(&mut files)?;
 
-    let login = image.image_credentials_secret_ref.take();
-    let pull_secrets = spec.image_pull_secrets.iter().flatten();
-    let names = pull_secrets.map(|secret| &secret.name);
-    let mut logins: Vec<SecretKeySelector> = login.iter().cloned().collect();
+    let credentials = image.image_credentials_secret_ref.take();
+    let references = spec.image_pull_secrets.iter().flatten();
+    let names = references.map(|secret| &secret.name);
+    let mut pull_secrets: Vec<SecretKeySelector> = credentials.iter().cloned().collect();
     for name in names.chain(&settings.image_pull_secrets) {
-        if !name.is_empty() && logins.iter().all(|known| known.name != *name) {
-            logins.push(SecretKeySelector {
+        if !name.is_empty() && pull_secrets.iter().all(|known| known.name != *name) {
+            pull_secrets.push(SecretKeySelector {
                 name: name.clone(),
                 key: None,
             });
         }
     }
-    for login in &mut logins {
-        set_key(login, LOGIN_KEY);
+    for secret in &mut pull_secrets {
+        set_key(secret, DOCKER_CONFIG_KEY);
     }
     // The Go operator ignores `push` for an existing image.
     image.push &= builds_image;
@@ -217,27 +230,25 @@ pub fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidS
     let status = artifact.status.iter();
     let plan = Plan {
         artifact: artifact.name_any(),
-        names: names_of_files(spec),
+        names: name_overrides(spec),
         formats,
         source,
         dockerfile,
         conversion,
         archive,
         archive_has_changes: !is_nested,
-        logins,
+        pull_secrets,
         disk_settings: disk_settings(artifact, files.disk_size.as_deref())?,
         image,
         files,
         rebuild: artifact.annotations().get(ANNOTATION_REBUILD).cloned(),
-        former_files: status
+        previous_files: status
             .flat_map(|status| &status.artifacts)
             .map(|file| file.file.trim_end_matches('/').to_owned())
             .collect(),
     };
     let mut known = BTreeSet::new();
-    let mut names = crate::formats::files(&plan)
-        .into_iter()
-        .map(|file| file.name);
+    let mut names = plan.output_files().into_iter().map(|file| file.name);
     match names.find(|name| !known.insert(name.clone())) {
         Some(name) => invalid(format!(
             "two files have the name {name}; set different names in nameOverride"
@@ -246,8 +257,7 @@ pub fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidS
     }
 }
 
-/// Returns the fields of the older form as the nested form has them, and the name that it gives to a
-/// built image.
+/// Returns the legacy fields converted to the nested form, and the name of the image to build.
 fn nested_form(spec: &OSArtifactSpec) -> (ImageSpec, ArtifactsSpec, Option<String>) {
     let bindings = spec.volume_bindings.clone().unwrap_or_default();
     let mut name = spec.image_name.clone();
@@ -290,8 +300,9 @@ fn nested_form(spec: &OSArtifactSpec) -> (ImageSpec, ArtifactsSpec, Option<Strin
     (image, files, name)
 }
 
-/// Returns the spec without empty texts, which the official web UI sends for fields that are not set.
-fn without_blanks(spec: &OSArtifactSpec) -> OSArtifactSpec {
+/// Returns the spec without empty strings, which the official web UI sends for fields that are not
+/// set.
+fn without_empty_strings(spec: &OSArtifactSpec) -> OSArtifactSpec {
     fn remove(value: &mut Value) {
         if let Value::Object(fields) = value {
             fields.retain(|_, value| value.as_str().is_none_or(|text| !text.trim().is_empty()));
@@ -300,12 +311,12 @@ fn without_blanks(spec: &OSArtifactSpec) -> OSArtifactSpec {
     }
     let mut value = serde_json::to_value(spec).unwrap_or_default();
     remove(&mut value);
-    // It fails if a field is empty that must not be missing, which is refused later.
+    // This fails if a required field was empty, which is rejected later.
     serde_json::from_value(value).unwrap_or_else(|_| spec.clone())
 }
 
-/// Takes the source and the Dockerfile out of the image. Like the Go operator, it ignores what
-/// stands beside an existing image.
+/// Takes the source and the Dockerfile out of the image. Like the Go operator, it ignores the other
+/// sources if `image.ref` is set.
 fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpec> {
     if let Some(existing) = image.reference.take() {
         if image.build_image.is_some() {
@@ -318,7 +329,10 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
     }
     let mut dockerfile = image.oci_spec.take();
     dockerfile.take_if(|dockerfile| dockerfile.reference.is_none());
-    if let Some(file) = dockerfile.as_mut().and_then(|own| own.reference.as_mut()) {
+    if let Some(file) = dockerfile
+        .as_mut()
+        .and_then(|dockerfile| dockerfile.reference.as_mut())
+    {
         set_key(file, "ociSpec");
     }
     let Some(options) = &image.build_options else {
@@ -362,9 +376,9 @@ fn built_name(image: &ImageSpec) -> Result<Option<String>, InvalidSpec> {
 fn archive_name(name: String) -> Result<String, InvalidSpec> {
     let path = name.split_once('/').map_or(&*name, |(_, path)| path);
     let mut before_tag = path.chars().take_while(|character| *character != ':');
-    // buildah would refuse such a name only when the image is complete.
-    let is_possible = !name.contains('@') && !before_tag.any(|letter| letter.is_ascii_uppercase());
-    if !is_reference(&name) || !is_possible {
+    // buildah would reject such a name only when the image is complete.
+    let is_valid = !name.contains('@') && !before_tag.any(|letter| letter.is_ascii_uppercase());
+    if !is_reference(&name) || !is_valid {
         return invalid(format!(
             "{name:?} cannot be the name of a built image; write, for example, registry.example.com/team/image:v1, with \
              lower-case letters before the tag"
@@ -383,14 +397,13 @@ fn set_key(secret: &mut SecretKeySelector, default: &str) {
     secret.key.get_or_insert_with(|| default.to_owned());
 }
 
-/// Completes the options for a conversion. kairos-init itself refuses models and distributions that
+/// Completes the options for a conversion. kairos-init itself rejects models and distributions that
 /// it does not know.
 fn conversion(
     options: Option<BuildOptions>,
     files: &mut ArtifactsSpec,
     settings: &Settings,
-    only_signed: bool,
-    only_image: bool,
+    steps: &BTreeSet<StepName>,
 ) -> Result<BuildOptions, InvalidSpec> {
     let is_given = options.is_some();
     let mut options = options.unwrap_or_default();
@@ -400,11 +413,11 @@ fn conversion(
         );
     }
     if !is_given || options.version == LATEST {
-        let of_release = files.kairos_release.as_ref().and_then(|text| {
+        let from_release = files.kairos_release.as_ref().and_then(|text| {
             let word = || Some(text.trim().to_owned()).filter(|text| !text.contains('='));
             in_release_text(text, "KAIROS_VERSION").or_else(word)
         });
-        options.version = of_release.unwrap_or_else(|| settings.default_version.clone());
+        options.version = from_release.unwrap_or_else(|| settings.default_version.clone());
     }
     if !is_version(&options.version) {
         return invalid(format!(
@@ -429,7 +442,7 @@ fn conversion(
         );
     }
     if options.model.as_ref().is_some_and(|model| model != GENERIC) {
-        // All models that Kairos has images for are such boards.
+        // All boards that Kairos has images for are arm64.
         files.arch.get_or_insert(Architecture::Arm64);
     }
     let image = options.kairos_init_image.as_ref();
@@ -438,14 +451,15 @@ fn conversion(
     options.kairos_init_image = Some(image);
 
     // For Trusted Boot, kairos-init leaves out GRUB and the initrd, which all other formats need.
-    let is_mixed = !only_signed && !only_image;
+    let only_signed = steps.iter().eq([&StepName::BuildUki]);
+    let is_mixed = !only_signed && !steps.is_empty();
     let has_signed = files
         .uki
         .as_ref()
         .is_some_and(|uki| uki.iso || uki.container || uki.efi);
     if is_mixed && (options.trusted_boot || is_given && has_signed) {
         return invalid(
-            "a system for Trusted Boot starts only from signed images, and no other system does; keep either artifacts.uki \
+            "a system for Trusted Boot boots only from signed images, and no other system does; keep either artifacts.uki \
              or the other formats, and build those in an OSArtifact of their own",
         );
     }
@@ -453,8 +467,8 @@ fn conversion(
     Ok(options)
 }
 
-/// Checks the texts that later become arguments or lines of files.
-fn check_texts(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
+/// Validates the strings that later become arguments or lines of files.
+fn validate_strings(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
     for (field, text) in [
         ("osRelease", &files.os_release),
         ("kairosRelease", &files.kairos_release),
@@ -486,7 +500,7 @@ fn check_texts(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
     Ok(())
 }
 
-/// Returns the size of raw disks, and the experimental settings that annotations have. AuroraBoot
+/// Returns the size of raw disks, and the experimental settings from annotations. AuroraBoot
 /// checks how they fit together.
 fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String>, InvalidSpec> {
     let mut settings = Vec::new();
@@ -520,7 +534,7 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
 }
 
 /// Returns the names in `nameOverride`, by the kind of files. Its fields have the same names.
-fn names_of_files(spec: &OSArtifactSpec) -> BTreeMap<String, String> {
+fn name_overrides(spec: &OSArtifactSpec) -> BTreeMap<String, String> {
     let fields = serde_json::to_value(&spec.name_override).unwrap_or_default();
     let fields = fields.as_object().into_iter().flatten();
     fields

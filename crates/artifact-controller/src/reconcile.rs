@@ -1,6 +1,6 @@
 //! One look at an `OSArtifact`: it does what the status says, sees what came of it, and writes the
-//! next step into the status. So every object is announced before it is created, and a crash repeats
-//! at most one look. All objects are read live, because a cache proves no absence.
+//! next step into the status. So every object is announced before it is created, and a crash
+//! repeats at most one look. All objects are read live, because a cache proves no absence.
 
 use std::time::Duration;
 
@@ -24,40 +24,40 @@ use crate::args::Settings;
 use crate::build::exporter::run_hash;
 use crate::build::{builder_name, builder_pod, claim, is_retained};
 use crate::exporters;
-use crate::formats::files;
 use crate::metrics::{Metrics, WatchedArtifact};
 use crate::objects::{self, is_owned};
-use crate::plan::{InvalidSpec, Plan, mebibytes, plan};
+use crate::plan::{InvalidSpec, Plan, plan};
 use crate::status::{self, pod};
-use crate::steps::StepName;
+use crate::step_name::StepName;
+use crate::syntax::mebibytes;
 use crate::worker::report::BuildReport;
 
 /// Time until the next look while something waits. Events do not trigger one.
-pub const WHILE_WAITING: Duration = Duration::from_secs(5);
+pub(crate) const WHILE_WAITING: Duration = Duration::from_secs(5);
 /// Time until the next look while something runs and nothing changes.
-pub const WHILE_RUNNING: Duration = Duration::from_mins(5);
+pub(crate) const WHILE_RUNNING: Duration = Duration::from_mins(5);
 /// Time until the next look after a write conflict. The watch event usually comes first.
 const AFTER_CONFLICT: Duration = Duration::from_millis(200);
 /// How often a build begins again. Not without end, because the build may be what fills its node.
 const MAX_INTERRUPTIONS: i64 = 3;
 
 /// Result of a look.
-pub type Result<T> = operator_runtime::api::Result<T>;
+pub(crate) type Result<T> = operator_runtime::api::Result<T>;
 
 /// What all looks share.
-pub struct Context {
+pub(crate) struct Context {
     /// Requests to the API server.
-    pub requests: Requests,
+    pub(crate) requests: Requests,
     /// How the objects of a build look.
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// How long a build or an exporter may wait.
-    pub progress_deadline: SignedDuration,
+    pub(crate) progress_deadline: SignedDuration,
     /// The metrics.
-    pub metrics: Metrics,
+    pub(crate) metrics: Metrics,
 }
 
 /// Looks at one artifact. Returns when the next look is due.
-pub async fn reconcile(watched: &WatchedArtifact, context: &Context) -> Result<Next> {
+pub(crate) async fn reconcile(watched: &WatchedArtifact, context: &Context) -> Result<Next> {
     let requests = &context.requests;
     if watched.metadata.deletion_timestamp.is_some() {
         remove_finalizer(requests, watched).await?;
@@ -120,26 +120,26 @@ async fn remove_finalizer(requests: &Requests, artifact: &WatchedArtifact) -> Re
 }
 
 /// A look at an artifact, which changes its status.
-pub struct Look<'a> {
+pub(crate) struct Look<'a> {
     /// What all looks share.
-    pub context: &'a Context,
+    pub(crate) context: &'a Context,
     /// The artifact as the API server has it now.
-    pub artifact: &'a OSArtifact,
+    pub(crate) artifact: &'a OSArtifact,
     /// The status after this look.
-    pub status: OSArtifactStatus,
+    pub(crate) status: OSArtifactStatus,
     /// The time of the look.
-    pub now: Timestamp,
+    pub(crate) now: Timestamp,
 }
 
 impl Look<'_> {
     /// Sets the phase with its reason and message.
-    pub fn set(&mut self, phase: ArtifactPhase, reason: &str, message: &str) {
+    pub(crate) fn set(&mut self, phase: ArtifactPhase, reason: &str, message: &str) {
         status::set(&mut self.status, phase, reason, message, self.now);
     }
 
     /// Sets the phase Error. The message ends with the command for a retry, because the controller
     /// does not retry by itself.
-    pub fn fail(&mut self, reason: &str, message: &str) {
+    pub(crate) fn fail(&mut self, reason: &str, message: &str) {
         let message = format!(
             "{message}; to try again, run kubectl annotate osartifact {} --namespace {} --overwrite \
              {ANNOTATION_RETRY}=$(date +%s)",
@@ -150,7 +150,7 @@ impl Look<'_> {
     }
 
     /// Returns the value of the annotation for a retry.
-    pub fn retry(&self) -> Option<String> {
+    pub(crate) fn retry(&self) -> Option<String> {
         self.artifact.annotations().get(ANNOTATION_RETRY).cloned()
     }
 
@@ -385,7 +385,7 @@ impl Look<'_> {
 
     /// Records what the collector has reported. The next look starts the exporters.
     fn finish(&mut self, plan: &Plan, report: &str, notes: Option<&str>) {
-        let planned = files(plan);
+        let planned = plan.output_files();
         let Some(report) =
             BuildReport::parse(report).filter(|report| report.files.len() == planned.len())
         else {

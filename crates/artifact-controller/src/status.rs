@@ -1,7 +1,7 @@
 //! Writes phase, message and conditions into the status, and finds the change that deserves an
 //! Event. Pure.
 
-pub mod pod;
+pub(crate) mod pod;
 
 use api_types::conditions::{reasons, types};
 use api_types::osartifact::{ArtifactFile, ArtifactPhase, OSArtifactStatus};
@@ -15,7 +15,7 @@ const MAX_CONDITION_BYTES: usize = 4096;
 
 /// Sets the phase with its reason and message, and the conditions that follow from it. Built stays
 /// True until another build begins.
-pub fn set(
+pub(crate) fn set(
     status: &mut OSArtifactStatus,
     phase: ArtifactPhase,
     reason: &str,
@@ -43,7 +43,7 @@ pub fn set(
 }
 
 /// Records that the files exist, with notes about them.
-pub fn set_built(status: &mut OSArtifactStatus, notes: &str, now: Timestamp) {
+pub(crate) fn set_built(status: &mut OSArtifactStatus, notes: &str, now: Timestamp) {
     let notes = cut_text(notes, MAX_CONDITION_BYTES);
     let (generation, reason) = (status.observed_generation, reasons::COMPLETED);
     let (known, name) = (&mut status.conditions, types::BUILT);
@@ -52,24 +52,24 @@ pub fn set_built(status: &mut OSArtifactStatus, notes: &str, now: Timestamp) {
 }
 
 /// Returns the notes about the files.
-pub fn notes(status: &OSArtifactStatus) -> String {
+pub(crate) fn notes(status: &OSArtifactStatus) -> String {
     let built = conditions::find(&status.conditions, types::BUILT);
     built.map(|built| built.message.clone()).unwrap_or_default()
 }
 
 /// Reports whether the files exist.
-pub fn is_built(status: &OSArtifactStatus) -> bool {
+pub(crate) fn is_built(status: &OSArtifactStatus) -> bool {
     conditions::is_true(&status.conditions, types::BUILT)
 }
 
 /// Returns the reason of the condition Ready.
-pub fn reason(status: &OSArtifactStatus) -> &str {
+pub(crate) fn reason(status: &OSArtifactStatus) -> &str {
     let ready = conditions::find(&status.conditions, types::READY);
     ready.map_or(reasons::PENDING, |ready| &ready.reason)
 }
 
 /// Returns the Event for the change from status `before` to `after`, if it deserves one.
-pub fn report(before: &OSArtifactStatus, after: &OSArtifactStatus) -> Option<Report> {
+pub(crate) fn report(before: &OSArtifactStatus, after: &OSArtifactStatus) -> Option<Report> {
     let message = after.message.clone().unwrap_or_default();
     let build = after.builder_pod.clone().unwrap_or_default();
     let (was, now) = (reason(before), reason(after));

@@ -1,128 +1,36 @@
 //! The steps of a build, in order. Each is a container of the builder Pod. Pure.
 
-use strum::{EnumString, IntoStaticStr};
-
 use crate::formats::{Format, output_steps};
 use crate::paths;
 use crate::plan::{Plan, Source};
-use crate::tools::{Argv, Call, Pull, auroraboot, buildah};
+use crate::step_name::StepName;
+use crate::tools::command_line::{Argv, CommandLine, Pull};
+use crate::tools::{auroraboot, buildah};
 
 /// The name of the image in buildah's local storage.
-pub const LOCAL_TAG: &str = "localhost/kairos-build:image";
-
-/// The name of a step, in the order in which the steps run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr)]
-#[strum(serialize_all = "kebab-case")]
-pub enum StepName {
-    /// Writes the files that later steps read.
-    Prepare,
-    /// Builds the user's Dockerfile.
-    BuildImage,
-    /// Unpacks the image to the root file system.
-    UnpackImage,
-    /// Converts an image to a Kairos image.
-    ConvertImage,
-    /// Unpacks the converted image.
-    UnpackConverted,
-    /// Pushes the image that was built.
-    PushImage,
-    /// Unpacks bundles over the root file system.
-    UnpackBundles,
-    /// Copies the user's files and release texts over the root file system.
-    Customize,
-    /// Creates an image from the root file system.
-    PackImage,
-    /// Builds an ISO.
-    BuildIso,
-    /// Extracts the files for network boot from the ISO.
-    BuildNetboot,
-    /// Builds the raw disk, from which all disk formats are made.
-    BuildCloudImage,
-    /// Builds signed images.
-    BuildUki,
-    /// Moves the finished files to the volume, and reports them in its termination message.
-    Collect,
-}
-
-/// The program whose image a step runs in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tool {
-    /// Our own worker.
-    Worker,
-    /// AuroraBoot.
-    AuroraBoot,
-    /// buildah.
-    Buildah,
-}
-
-/// The rights of a step. The table is in docs/decisions/builds.md.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rights {
-    /// An ordinary user without capabilities.
-    None,
-    /// Root that may write files of any owner.
-    WriteFiles,
-    /// Root that may create a root file system: owners, modes, devices, file capabilities.
-    MakeRoot,
-    /// Root that may also mount and change its root directory, as a Dockerfile build needs it.
-    Chroot,
-    /// All rights, because disk images are built on loop devices.
-    Privileged,
-}
-
-impl StepName {
-    /// Returns the name of the step's container.
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
-
-    /// Returns the program whose image the step runs in, and the rights of the step.
-    pub fn runs_as(self) -> (Tool, Rights) {
-        match self {
-            Self::Prepare => (Tool::Worker, Rights::None),
-            Self::Collect => (Tool::Worker, Rights::WriteFiles),
-            Self::BuildImage | Self::ConvertImage | Self::PushImage => {
-                (Tool::Buildah, Rights::Chroot)
-            }
-            Self::BuildCloudImage => (Tool::AuroraBoot, Rights::Privileged),
-            _ => (Tool::AuroraBoot, Rights::MakeRoot),
-        }
-    }
-
-    /// Reports whether the step accesses registries.
-    pub fn reaches_registries(self) -> bool {
-        matches!(
-            self,
-            Self::BuildImage
-                | Self::UnpackImage
-                | Self::ConvertImage
-                | Self::PushImage
-                | Self::UnpackBundles
-        )
-    }
-}
+pub(crate) const LOCAL_TAG: &str = "localhost/kairos-build:image";
 
 /// A step of the build.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub(crate) struct Step {
     /// The name of the step.
-    pub name: StepName,
-    /// Options of `artifact-worker run`, which runs the calls.
-    pub options: Argv,
-    /// Calls of tools, in this order. Empty for steps that the worker does itself.
-    pub calls: Vec<Argv>,
+    pub(crate) name: StepName,
+    /// Options of `artifact-worker run`, which runs the commands.
+    pub(crate) options: Argv,
+    /// The commands to run, in this order. Empty for steps that the worker does itself.
+    pub(crate) commands: Vec<Argv>,
 }
 
-fn step(name: StepName, options: &[&str], calls: Vec<Argv>) -> Step {
+fn step(name: StepName, options: &[&str], commands: Vec<Argv>) -> Step {
     Step {
         name,
-        options: Call::new(options).positional(&[]),
-        calls,
+        options: CommandLine::new(options).positional(&[]),
+        commands,
     }
 }
 
 /// Returns the steps of `plan`. The user's importers are not included; they run before.
-pub fn steps(plan: &Plan) -> Vec<Step> {
+pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = vec![step(StepName::Prepare, &[], Vec::new())];
     plan.add_source(&mut steps);
     if let Some(name) = plan.archive.as_ref().filter(|_| plan.image.push) {
@@ -160,7 +68,7 @@ impl Plan {
     }
 
     fn auth_file(&self) -> Option<&'static str> {
-        (!self.logins.is_empty()).then_some(paths::REGISTRY_AUTH_FILE)
+        (!self.pull_secrets.is_empty()).then_some(paths::REGISTRY_AUTH_FILE)
     }
 
     /// Returns the name of the image inside archives between the steps.
@@ -168,7 +76,7 @@ impl Plan {
         self.archive.as_deref().unwrap_or(LOCAL_TAG)
     }
 
-    /// Reports whether a Dockerfile of the user has a build context.
+    /// Reports whether the user's Dockerfile has a build context.
     fn has_context(&self) -> bool {
         let dockerfile = self.dockerfile.as_ref();
         dockerfile.is_some_and(|dockerfile| dockerfile.build_context_volume.is_some())
@@ -176,13 +84,13 @@ impl Plan {
 
     /// Reports whether the image stays as the Dockerfile builds it, even if it is not a Kairos
     /// image.
-    pub fn is_as_built(&self) -> bool {
+    pub(crate) fn is_as_built(&self) -> bool {
         self.source == Source::Dockerfile && !self.needs_root()
     }
 
-    /// Returns the step that may use the image of an earlier build. Its archive must hold nothing
-    /// but this image. Files of a build context are not compared.
-    pub fn reuses_image_in(&self) -> Option<StepName> {
+    /// Returns the step that may reuse the image of the previous build. Its archive must hold
+    /// nothing but this image. Files of a build context are not compared.
+    pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
         let is_plain = self.archive.is_some() && !self.archive_is_changed();
         let builds = match self.source {
             Source::Dockerfile => StepName::BuildImage,
@@ -203,11 +111,11 @@ impl Plan {
         } else {
             paths::EMPTY_CONTEXT
         };
-        let calls = vec![
+        let commands = vec![
             buildah::build(dockerfile, context, LOCAL_TAG, &self.pull()),
             buildah::archive(LOCAL_TAG, file, self.archive_name()),
         ];
-        let mut step = step(name, conditions, calls);
+        let mut step = step(name, conditions, commands);
         if self.image.storage_volume.is_some() && is_first {
             // Layers of earlier builds would fill the volume, and hide newer base images.
             step.options
@@ -221,13 +129,13 @@ impl Plan {
 
     /// Returns the step that unpacks an image to the root file system, under these conditions.
     fn unpack(&self, name: StepName, image: &str, conditions: &[&str]) -> Step {
-        let mut calls = vec![auroraboot::unpack(image, &self.pull())];
+        let mut commands = vec![auroraboot::unpack(image, &self.pull())];
         // Without `arch`, AuroraBoot finds out the image's architecture, but signs for the node's.
         if self.files.arch.is_some() || self.is_signed() {
-            calls.push(self.worker("check-architecture", &[]));
+            commands.push(self.worker("check-architecture", &[]));
         }
         let options = [conditions, &["--clear", paths::ROOT]].concat();
-        step(name, &options, calls)
+        step(name, &options, commands)
     }
 
     /// Adds the steps that lead from the source to the root file system of a Kairos image.
@@ -264,18 +172,19 @@ impl Plan {
         if !unpacks.is_empty() {
             steps.push(step(StepName::UnpackBundles, &[], unpacks));
         }
-        let texts = self.files.os_release.is_some() || self.files.kairos_release.is_some();
-        if texts || self.files.overlay_rootfs_volume.is_some() {
-            let customize = Call::new(&[paths::WORKER, "customize"]).positional(&[]);
+        let changes_release =
+            self.files.os_release.is_some() || self.files.kairos_release.is_some();
+        if changes_release || self.files.overlay_rootfs_volume.is_some() {
+            let customize = CommandLine::new(&[paths::WORKER, "customize"]).positional(&[]);
             steps.push(step(StepName::Customize, &[], vec![customize]));
         }
     }
 
-    /// Returns a call of the worker with the architecture of the output.
-    fn worker(&self, command: &str, words: &[&str]) -> Argv {
-        Call::new(&[paths::WORKER, command])
+    /// Returns a worker command with the architecture of the output.
+    fn worker(&self, command: &str, args: &[&str]) -> Argv {
+        CommandLine::new(&[paths::WORKER, command])
             .flag_if("--arch", self.arch())
-            .positional(words)
+            .positional(args)
     }
 
     /// Returns a step that creates files from the root file system.
@@ -289,7 +198,7 @@ impl Plan {
         } else {
             Vec::new()
         };
-        let calls = match name {
+        let commands = match name {
             StepName::BuildIso => {
                 let has_overlay = files.overlay_iso_volume.is_some() || files.grub_config.is_some();
                 let overlay = has_overlay.then_some(paths::ISO_OVERLAY);
@@ -321,6 +230,6 @@ impl Plan {
                 vec![auroraboot::netboot()]
             }
         };
-        step(name, &options, calls)
+        step(name, &options, commands)
     }
 }

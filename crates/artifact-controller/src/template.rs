@@ -1,5 +1,5 @@
-//! Renders Dockerfile templates: the text/template of Go, by the crate gotmpl, for values that are
-//! text. docs/templates.md says what differs from Go.
+//! Renders Dockerfile templates: the text/template of Go, by the crate gotmpl, with string values.
+//! docs/templates.md says what differs from Go.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,21 +9,21 @@ use anyhow::{Result, anyhow};
 use gotmpl::parse::{ListNode, Node, Parser, TextNode};
 use gotmpl::{MissingKey, Template, TemplateError, Value};
 
-/// Iterations of all loops of a template together.
+/// Maximum total number of loop iterations.
 const MAX_ITERATIONS: u64 = 100_000;
-/// Size of the rendered text.
+/// Maximum size of the rendered text.
 const MAX_OUTPUT_BYTES: usize = 8 << 20;
 
 const NAME: &str = "Dockerfile";
-/// The last text of each template. If it does not end the top level, a block has no `end`, or an
-/// `end` has no block. gotmpl reports neither.
+/// A marker appended to each template. If it is not the last node of the top level, a block has no
+/// `end`, or an `end` has no block. gotmpl reports neither.
 const END: &str = "\0end";
-/// Beginning of a text that is not printed. It names the line of what follows.
+/// Prefix of a marker that is not printed. It holds the line number of the next node.
 const LINE: &str = "\0line ";
 
 /// Renders a template: `{{ .KEY }}` becomes the value of the key, or nothing if there is none. An
 /// error names the line, and may quote values.
-pub fn render(source: &str, values: &BTreeMap<String, String>) -> Result<String> {
+pub(crate) fn render(source: &str, values: &BTreeMap<String, String>) -> Result<String> {
     let template = Template::new(NAME)
         .add_parse_tree(NAME, parse(source)?)
         .missing_key(MissingKey::Error)
@@ -67,7 +67,7 @@ fn parse(source: &str) -> Result<ListNode> {
     source.push_str(END);
     let (mut tree, definitions) = Parser::new(&source, "{{", "}}")?.parse()?;
     if let Some(definition) = definitions.first() {
-        return Err(refused(definition.pos.line));
+        return Err(unsupported(definition.pos.line));
     }
     match tree.nodes.last_mut() {
         Some(Node::Text(last)) if last.text.ends_with(END) => {
@@ -79,20 +79,23 @@ fn parse(source: &str) -> Result<ListNode> {
             return Err(at_line(line, reason));
         }
     }
-    name_lines(&mut tree)?;
+    insert_line_markers(&mut tree)?;
     Ok(tree)
 }
 
-/// Puts the line of each node before it, because errors of gotmpl while rendering have no position.
-fn name_lines(list: &mut ListNode) -> Result<()> {
+/// Inserts a line marker before each node, because gotmpl's execution errors have no position.
+fn insert_line_markers(list: &mut ListNode) -> Result<()> {
     for mut node in std::mem::take(&mut list.nodes) {
         let line = line(&node);
         match &mut node {
             Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
-                name_lines(&mut branch.body)?;
-                branch.else_body.as_mut().map_or(Ok(()), name_lines)?;
+                insert_line_markers(&mut branch.body)?;
+                branch
+                    .else_body
+                    .as_mut()
+                    .map_or(Ok(()), insert_line_markers)?;
             }
-            Node::Template(_) => return Err(refused(line)),
+            Node::Template(_) => return Err(unsupported(line)),
             _ => {}
         }
         let text = format!("{LINE}{line}").into();
@@ -116,12 +119,12 @@ fn line(node: &Node) -> usize {
     position.line
 }
 
-fn refused(line: usize) -> anyhow::Error {
-    let reason = "define, template and block are refused; write the text where it is used";
+fn unsupported(line: usize) -> anyhow::Error {
+    let reason = "define, template and block are not supported; write the text where it is used";
     at_line(line, reason)
 }
 
-/// The function `index` of Go, in which a missing value is an empty text too.
+/// The function `index` of Go, in which a missing value is an empty string too.
 fn index(arguments: &[Value]) -> gotmpl::Result<Value> {
     let mut found = arguments.first().cloned().unwrap_or(Value::Nil);
     for key in arguments.iter().skip(1) {
@@ -171,7 +174,7 @@ mod tests {
         render(source, &values.into()).map_err(|error| error.to_string())
     }
 
-    /// Templates as people write them, with the texts that Go 1.26 renders.
+    /// Typical templates, with the output that Go 1.26 renders.
     const SAME_AS_GO: &[(&str, &str)] = &[
         // Values.
         ("FROM {{ .Base }}\nRUN a", "FROM debian:13\nRUN a"),
@@ -294,7 +297,7 @@ mod tests {
     ];
 
     #[test]
-    fn templates_that_people_write_have_the_same_output_as_in_go() {
+    fn typical_templates_have_the_same_output_as_in_go() {
         for (source, expected) in SAME_AS_GO {
             assert_eq!(rendered(source).as_deref(), Ok(*expected), "{source}");
         }
@@ -343,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_without_end_and_ends_without_block_are_refused() {
+    fn blocks_without_end_and_ends_without_block_are_unsupported() {
         for (source, line) in [
             ("a\n{{ if .A }}b", 2),
             ("a\n{{ if .Empty }}b", 2),
@@ -368,7 +371,7 @@ mod tests {
             "\n{{ template \"Dockerfile\" . }}",
         ] {
             let error = rendered(source).unwrap_err();
-            let expected = "template: 2: define, template and block are refused; ";
+            let expected = "template: 2: define, template and block are not supported; ";
             assert!(error.starts_with(expected), "{source}: {error}");
         }
     }

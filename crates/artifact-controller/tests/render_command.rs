@@ -65,7 +65,7 @@ fn a_bad_template_is_explained_on_standard_error_with_exit_code_1() {
 }
 
 #[test]
-fn a_value_that_is_not_a_string_is_refused_by_name() {
+fn a_value_that_is_not_a_string_is_rejected_by_name() {
     for (value, kind) in [
         ("3", "a number"),
         ("1.5", "a number"),
@@ -109,7 +109,7 @@ fn values_that_are_not_a_map_and_files_that_do_not_exist_are_explained() {
 }
 
 #[test]
-fn a_key_given_twice_is_refused() {
+fn a_key_given_twice_is_rejected() {
     let (code, _, message) = render(Some("A: one\nA: two\n"), b"{{ .A }}");
     assert_eq!(code, Some(1), "{message}");
 }

@@ -1,4 +1,4 @@
-//! Builds the container of one step: its image, its command and its rights.
+//! Builds the container of one step: its image, its command and its privileges.
 
 use api_types::osartifact::StepResources;
 use k8s_openapi::api::core::v1::{
@@ -7,20 +7,21 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::volumes::{has_logins, mounts};
+use super::volumes::{mounts, uses_pull_secrets};
 use crate::args::Settings;
 use crate::paths;
 use crate::plan::Plan;
-use crate::steps::{Rights, Step, StepName, Tool};
+use crate::step_name::{Privileges, StepName, Tool};
+use crate::steps::Step;
 use crate::worker::{PLAN, THEN};
 
 /// Path of the worker in its own image.
 const WORKER: &str = "/artifact-worker";
-/// User ID of steps without rights.
+/// User ID of unprivileged steps.
 const USER: i64 = 65532;
 
 /// Capabilities for creating a root file system: any owner and mode, devices, file capabilities.
-const MAKE_ROOT: &str = "CHOWN DAC_OVERRIDE FOWNER FSETID MKNOD SETFCAP";
+const CREATE_ROOTFS: &str = "CHOWN DAC_OVERRIDE FOWNER FSETID MKNOD SETFCAP";
 /// Capabilities for the instructions of a Dockerfile, which change users, root directory and
 /// mounts. buildah needs them all, because it gives this default set to each of its processes.
 const CHROOT: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE \
@@ -28,47 +29,47 @@ const CHROOT: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NE
 /// Capabilities for writing to the volume of finished files, also if another user owns it.
 const WRITE_FILES: &str = "DAC_OVERRIDE FOWNER";
 
-/// Returns the container of a step. Only the first one gets the plan, and keeps it for the others.
+/// Returns the container of a step. Only the first one gets the plan, and saves it for the others.
 pub(super) fn container(
     plan: &Plan,
     step: &Step,
     settings: &Settings,
-    given: Option<&StepResources>,
+    by_format: Option<&StepResources>,
 ) -> Container {
-    let (tool, rights) = step.name.runs_as();
+    let tool = step.name.tool();
     let image = match tool {
         Tool::Worker => &settings.worker_image,
         Tool::AuroraBoot => &settings.auroraboot_image,
         Tool::Buildah => &settings.buildah_image,
     };
-    let own_resources = given.and_then(|given| resources_for(given, plan, step.name));
+    let from_spec = by_format.and_then(|by_format| resources_for(by_format, plan, step.name));
     Container {
         name: step.name.name().to_owned(),
         image: Some(image.clone()),
         command: Some(command(step)),
         env: Some(environment(plan, step.name)),
         termination_message_policy: Some(message_policy(plan, step.name).to_owned()),
-        security_context: Some(security_context(tool, rights)),
-        resources: Some(own_resources.unwrap_or_else(|| resources(tool, settings))),
+        security_context: Some(security_context(tool, step.name.privileges())),
+        resources: Some(from_spec.unwrap_or_else(|| resources(tool, settings))),
         volume_mounts: Some(mounts(plan, step.name)),
         ..Container::default()
     }
 }
 
 /// Returns the resources that the spec sets for a step. If the step creates several output formats,
-/// the first one with resources counts.
+/// the first one with resources applies.
 fn resources_for(
-    given: &StepResources,
+    by_format: &StepResources,
     plan: &Plan,
     step: StepName,
 ) -> Option<ResourceRequirements> {
-    match step.runs_as().0 {
-        Tool::Buildah => return given.buildah.clone(),
-        _ if step.name().starts_with("unpack-") => return given.image_extractor.clone(),
+    match step.tool() {
+        Tool::Buildah => return by_format.buildah.clone(),
+        _ if step.name().starts_with("unpack-") => return by_format.image_extractor.clone(),
         _ => {}
     }
     // The fields have the same names as the kinds of files.
-    let fields = serde_json::to_value(given).ok()?;
+    let fields = serde_json::to_value(by_format).ok()?;
     let rows = plan.formats.iter().map(|format| format.row());
     rows.filter(|row| row.steps.contains(&step))
         .find_map(|row| serde_json::from_value(fields.get(row.kind)?.clone()).ok())
@@ -85,16 +86,16 @@ fn message_policy(plan: &Plan, step: StepName) -> &'static str {
     }
 }
 
-/// The worker runs the calls also in images of tools, so conditions and several calls need no
+/// The worker also runs the commands in the tools' images, so conditions and sequences need no
 /// shell.
 fn command(step: &Step) -> Vec<String> {
-    if step.calls.is_empty() {
+    if step.commands.is_empty() {
         return [WORKER, step.name.name()].map(str::to_owned).to_vec();
     }
     let mut command: Vec<String> = [paths::WORKER, "run"].map(str::to_owned).to_vec();
     command.extend(step.options.iter().cloned());
     command.push("--".to_owned());
-    command.extend(step.calls.join(&THEN.to_owned()));
+    command.extend(step.commands.join(&THEN.to_owned()));
     command
 }
 
@@ -111,33 +112,33 @@ fn environment(plan: &Plan, step: StepName) -> Vec<EnvVar> {
         // Kubernetes would replace `$$` and `$(NAME)`.
         environment.push(variable(PLAN, &text.replace('$', "\\u0024")));
     }
-    if step.reaches_registries() {
-        let own = plan.image.build_env.as_deref().unwrap_or_default();
-        environment.extend(own.iter().cloned());
-        environment.extend(proxies_in_lower_case(own));
-        // Both tools are written in Go: they read this folder besides the certificates in their
-        // image.
+    if step.accesses_registries() {
+        let build_env = plan.image.build_env.as_deref().unwrap_or_default();
+        environment.extend(build_env.iter().cloned());
+        environment.extend(proxies_in_lower_case(build_env));
+        // Both tools are written in Go: they read this directory in addition to the certificates in
+        // their image.
         if plan.image.ca_certificates_volume.is_some() {
             environment.push(variable("SSL_CERT_DIR", paths::CERTIFICATES));
         }
     }
-    // These come last, because the last variable with a name counts.
-    environment.push(variable("TMPDIR", paths::TEMPORARY));
-    if has_logins(plan, step) {
+    // These come last, because the last definition of a variable wins.
+    environment.push(variable("TMPDIR", paths::TMP));
+    if uses_pull_secrets(plan, step) {
         environment.push(variable("DOCKER_CONFIG", paths::REGISTRY_AUTH));
     }
     environment
 }
 
-/// Returns the variables for proxies under names in lower case, unless these are set. apt, which
-/// runs in Dockerfiles, reads no others, and curl takes only `http_proxy`.
+/// Returns lowercase copies of the proxy variables, unless they are set. apt, which runs in
+/// Dockerfiles, reads only those, and curl reads only `http_proxy`.
 fn proxies_in_lower_case(all: &[EnvVar]) -> impl Iterator<Item = EnvVar> {
     let renamed = all.iter().map(|variable| EnvVar {
         name: variable.name.to_lowercase(),
         ..variable.clone()
     });
     renamed.filter(move |renamed| {
-        renamed.name.ends_with("_proxy") && all.iter().all(|own| own.name != renamed.name)
+        renamed.name.ends_with("_proxy") && all.iter().all(|other| other.name != renamed.name)
     })
 }
 
@@ -153,24 +154,24 @@ fn resources(tool: Tool, settings: &Settings) -> ResourceRequirements {
     }
 }
 
-/// Returns the rights of a step. The table is in docs/decisions/builds.md.
-fn security_context(tool: Tool, rights: Rights) -> SecurityContext {
-    let (user, capabilities) = match rights {
-        Rights::Privileged => {
+/// Returns the security context of a step, as listed in docs/decisions/builds.md.
+fn security_context(tool: Tool, privileges: Privileges) -> SecurityContext {
+    let (user, capabilities) = match privileges {
+        Privileges::Privileged => {
             return SecurityContext {
                 privileged: Some(true),
                 run_as_user: Some(0),
                 ..SecurityContext::default()
             };
         }
-        Rights::None => (USER, ""),
-        Rights::WriteFiles => (0, WRITE_FILES),
-        Rights::MakeRoot => (0, MAKE_ROOT),
-        Rights::Chroot => (0, CHROOT),
+        Privileges::None => (USER, ""),
+        Privileges::WriteFiles => (0, WRITE_FILES),
+        Privileges::CreateRootfs => (0, CREATE_ROOTFS),
+        Privileges::Chroot => (0, CHROOT),
     };
     let added: Vec<String> = capabilities.split_whitespace().map(str::to_owned).collect();
-    // Instructions of a Dockerfile use set-user-ID programs, which the kernel counts as escalation.
-    let escalates = rights == Rights::Chroot;
+    // Instructions of a Dockerfile use setuid binaries, which the kernel counts as escalation.
+    let escalates = privileges == Privileges::Chroot;
     SecurityContext {
         run_as_user: Some(user),
         run_as_group: Some(user),

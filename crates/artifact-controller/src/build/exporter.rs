@@ -9,26 +9,27 @@ use kube::ResourceExt as _;
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
 
-use super::{MAX_PREFIX_LENGTH, add_label, affinity, equals, metadata, tolerations};
+use super::metadata::{MAX_PREFIX_LENGTH, add_label, metadata};
+use super::scheduling::{equals, preferred_affinity, required_affinity, tolerations};
 use crate::args::Settings;
 
 /// Returns the name of the Job for the exporter at this index.
-pub fn exporter_name(artifact: &str, index: usize) -> String {
+pub(crate) fn exporter_name(artifact: &str, index: usize) -> String {
     let artifact = cut_with_hash(artifact, MAX_PREFIX_LENGTH);
     format!("{artifact}-export-{index}")
 }
 
 /// Returns the hash that identifies one run of an exporter: its spec, the build, and the value of
-/// the annotation for a retry.
-pub fn run_hash(exporter: &JobSpec, build: &str, retry: Option<&str>) -> String {
+/// the retry annotation.
+pub(crate) fn run_hash(exporter: &JobSpec, build: &str, retry: Option<&str>) -> String {
     // The spec was parsed from JSON.
     let text = serde_json::to_string(exporter).unwrap_or_default();
     short_hash(&[&text, build, retry.unwrap_or_default()])
 }
 
-/// Returns the Job for a run of an exporter. It has no time to live until its result is recorded, so
-/// that it cannot expire before.
-pub fn exporter_job(
+/// Returns the Job for a run of an exporter. Its TTL is only set once its result is recorded, so
+/// that it cannot expire earlier.
+pub(crate) fn exporter_job(
     artifact: &OSArtifact,
     exporter: &JobSpec,
     run: &ExporterStatus,
@@ -36,15 +37,15 @@ pub fn exporter_job(
 ) -> Job {
     let mut spec = exporter.clone();
     spec.ttl_seconds_after_finished = None;
-    let of_pod = spec.template.metadata.get_or_insert_default();
-    add_label(of_pod, artifact);
-    mesh::keep_out(of_pod);
+    let pod_metadata = spec.template.metadata.get_or_insert_default();
+    add_label(pod_metadata, artifact);
+    mesh::keep_out(pod_metadata);
     let pod = spec.template.spec.get_or_insert_default();
     pod.restart_policy.get_or_insert_with(|| "Never".to_owned());
     mount(pod, artifact.files_volume(Some(true)));
     // The files may be only on the node that built.
-    if let Some(more) = tolerations(artifact, settings) {
-        pod.tolerations.get_or_insert_default().extend(more);
+    if let Some(inherited) = tolerations(artifact, settings) {
+        pod.tolerations.get_or_insert_default().extend(inherited);
     }
     let status = artifact.status.as_ref();
     if let Some(node) = status.and_then(|status| status.builder_node.as_ref())
@@ -55,9 +56,10 @@ pub fn exporter_job(
             match_fields: Some(equals("metadata.name", node)),
             match_expressions: None,
         };
-        let own = artifact.spec.own_volume();
-        let is_on_node = own.is_some_and(|volume| volume.host_path.is_some());
-        pod.affinity = Some(affinity(term, is_on_node));
+        pod.affinity = Some(match artifact.spec.own_volume() {
+            Some(volume) if volume.host_path.is_some() => required_affinity(term),
+            _ => preferred_affinity(term),
+        });
     }
     let index = usize::try_from(run.index).unwrap_or_default();
     let mut metadata = metadata(artifact, exporter_name(&artifact.name_any(), index));
@@ -77,8 +79,8 @@ pub fn exporter_job(
 fn mount(pod: &mut PodSpec, volume: Volume) {
     let volumes = pod.volumes.get_or_insert_default();
     volumes.retain(|other| other.name != volume.name);
-    let first = pod.init_containers.iter_mut().flatten();
-    let containers = first.chain(&mut pod.containers);
+    let init_containers = pod.init_containers.iter_mut().flatten();
+    let containers = init_containers.chain(&mut pod.containers);
     let mounts = containers.flat_map(|container| container.volume_mounts.iter_mut().flatten());
     for mount in mounts.filter(|mount| mount.name == volume.name) {
         mount.read_only = Some(true);

@@ -1,7 +1,8 @@
-//! Tests the objects for manifests of users, by snapshots and by rules for all of them.
+//! Tests the objects built for real manifests, with snapshots and with invariants for all of them.
 
 use std::collections::BTreeSet;
 
+use api_types::names::LABEL_ARTIFACT;
 use api_types::osartifact::{ExporterStatus, OSArtifactStatus};
 use k8s_openapi::api::batch::v1::Job;
 use serde::de::DeserializeOwned;
@@ -15,10 +16,10 @@ use crate::testing::{artifact, settings};
 
 /// Returns the `OSArtifacts` of users of the Go operator.
 fn artifacts() -> Vec<OSArtifact> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tests/data/compat");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tests/data/compat");
     let mut found = Vec::new();
-    for folder in [folder.to_owned(), format!("{folder}/nested")] {
-        for entry in std::fs::read_dir(folder).unwrap() {
+    for directory in [directory.to_owned(), format!("{directory}/nested")] {
+        for entry in std::fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             if path.extension().is_none_or(|extension| extension != "yaml") {
                 continue;
@@ -100,7 +101,7 @@ fn only_disk_images_are_privileged_and_no_pod_has_a_token() {
         let token = pod.spec.as_ref().unwrap().automount_service_account_token;
         assert_eq!(token, Some(false));
         for container in containers(&pod) {
-            // An importer has the rights that the user writes.
+            // An importer has the privileges that the user writes.
             let Some(context) = &container.security_context else {
                 continue;
             };
@@ -129,7 +130,7 @@ fn every_mount_names_a_volume_and_every_container_its_own_name() {
 }
 
 #[test]
-fn logins_proxies_and_certificates_reach_every_download() {
+fn credentials_proxies_and_certificates_reach_every_pull() {
     let artifact = artifact(
         "my",
         "{image: {ref: a, buildEnv: [{name: HTTPS_PROXY, value: b}], caCertificatesVolume: c}, imagePullSecrets: [{name: s}],
@@ -156,7 +157,7 @@ fn logins_proxies_and_certificates_reach_every_download() {
 }
 
 #[test]
-fn an_object_narrows_where_the_controller_builds_and_never_widens_it() {
+fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
     let spec = "{baseImageName: a, arch: arm64, nodeSelector: {disk: slow, zone: a}, tolerations: [{key: own}],
         affinity: {podAffinity: {}}}";
     let spec_of = |settings: &Settings| pod_with(&artifact("my", spec), settings).spec.unwrap();
@@ -192,7 +193,7 @@ fn an_exporter_runs_where_the_files_are() {
     let exporters = "exporters: [{template: {spec: {tolerations: [{key: own}], containers: [{name: a, image: b}]}}}]";
     let mut settings = settings();
     settings.tolerations = yaml("[{key: settings}]");
-    for (volume, is_tied) in [
+    for (volume, is_required) in [
         ("hostPath: {path: /a}", true),
         ("nfs: {server: a, path: /a}", false),
     ] {
@@ -202,7 +203,7 @@ fn an_exporter_runs_where_the_files_are() {
         let pod = job.spec.unwrap().template.spec.unwrap();
         let nodes = pod.affinity.unwrap().node_affinity.unwrap();
         let required = nodes.required_during_scheduling_ignored_during_execution;
-        assert_eq!(required.is_some(), is_tied);
+        assert_eq!(required.is_some(), is_required);
         assert_eq!(pod.tolerations.unwrap().len(), 2);
     }
 }
@@ -239,7 +240,7 @@ fn an_artifact_with_a_long_name_is_found_by_an_annotation_of_its_objects() {
 }
 
 /// Fields that accept any text.
-const TAKEN: [&str; 10] = [
+const FREE_FORM: [&str; 10] = [
     "dockerfile",
     "values",
     "value-name",
@@ -253,7 +254,7 @@ const TAKEN: [&str; 10] = [
 ];
 
 #[test]
-fn harmful_texts_reach_only_the_fields_that_they_are_meant_for() {
+fn hostile_strings_reach_only_the_fields_that_they_are_meant_for() {
     let container = |word: &str| json!({"name": "own", "image": "b", "command": [hostile(word)]});
     let spec = json!({
         "baseImageDockerfile": {"name": hostile("dockerfile")},
@@ -274,7 +275,7 @@ fn harmful_texts_reach_only_the_fields_that_they_are_meant_for() {
         !plan.contains('$'),
         "Kubernetes would replace $(HOST_DIR): {plan}"
     );
-    insta::assert_snapshot!(places(&pod, &TAKEN), @"
+    insta::assert_snapshot!(places(&pod, &FREE_FORM), @"
     .spec.imagePullSecrets[0].name is secret
     .spec.initContainers[0].command[0] is importer
     .spec.volumes[2].secret.secretName is dockerfile
@@ -283,7 +284,7 @@ fn harmful_texts_reach_only_the_fields_that_they_are_meant_for() {
     .spec.volumes[5].projected.sources[0].secret.name is secret
     ");
     let plan: Value = serde_json::from_str(&plan).unwrap();
-    insta::assert_snapshot!(places(&plan, &TAKEN), @r#"
+    insta::assert_snapshot!(places(&plan, &FREE_FORM), @r#"
     .dockerfile.ref.name is dockerfile
     a key of .dockerfile.templateValues is value-name
     .dockerfile.templateValues.--value-name=/../../etc '"
@@ -292,7 +293,7 @@ fn harmful_texts_reach_only_the_fields_that_they_are_meant_for() {
     .files.cloudConfigRef.name is cloud-config
     .files.grubConfig is grub
     .files.osRelease is os-release
-    .logins[0].name is secret
+    .pullSecrets[0].name is secret
     "#);
-    insta::assert_snapshot!(places(&job(artifact, &settings()), &TAKEN), @".spec.template.spec.containers[0].command[0] is exporter");
+    insta::assert_snapshot!(places(&job(artifact, &settings()), &FREE_FORM), @".spec.template.spec.containers[0].command[0] is exporter");
 }

@@ -10,13 +10,13 @@ use k8s_openapi::api::core::v1::{
 use crate::args::Settings;
 use crate::paths;
 use crate::plan::{KEYS_VOLUME, Plan};
-use crate::steps::{StepName, Tool};
+use crate::step_name::{StepName, Tool};
 
 /// Volume names that the Go operator uses too.
 const ARTIFACTS: &str = "artifacts";
 const BUILD: &str = "rootfs";
 const CLOUD_CONFIG: &str = "cloudconfig";
-/// Other volume names. Volumes of users may not have their prefix.
+/// Other volume names. Their prefix keeps them apart from the volumes in the spec.
 const DOCKERFILE: &str = "kairos-build-dockerfile";
 const VALUES: &str = "kairos-build-values";
 const PULL_SECRETS: &str = "kairos-build-pull-secrets";
@@ -34,11 +34,10 @@ pub(super) fn volumes(artifact: &OSArtifact, plan: &Plan, settings: &Settings) -
     if let Some(cloud_config) = &plan.files.cloud_config_ref {
         volumes.push(secret(CLOUD_CONFIG, cloud_config, "cloud-config.yaml"));
     }
-    if !plan.logins.is_empty() {
-        let needs_login = artifact.spec.image.as_ref();
-        let needs_login =
-            needs_login.is_some_and(|image| image.image_credentials_secret_ref.is_some());
-        volumes.push(pull_secrets(&plan.logins, needs_login));
+    if !plan.pull_secrets.is_empty() {
+        let image = artifact.spec.image.as_ref();
+        let required = image.and_then(|image| image.image_credentials_secret_ref.as_ref());
+        volumes.push(pull_secrets(&plan.pull_secrets, required));
         volumes.push(empty(REGISTRY_AUTH, Some("Memory")));
     }
     if plan.keys_volume() == Some(KEYS_VOLUME) {
@@ -96,106 +95,115 @@ fn secret(name: &str, entry: &SecretKeySelector, path: &str) -> Volume {
     volume
 }
 
-/// Returns a volume with all pull Secrets, each in a folder named by its index. If the spec names a
-/// login, it is the first one, and must exist.
-fn pull_secrets(logins: &[SecretKeySelector], needs_login: bool) -> Volume {
-    let source = |(index, login): (usize, &SecretKeySelector)| {
-        let key = login.key.as_deref().unwrap_or_default();
+/// Returns a volume with all pull Secrets, each in a directory named by its index. Only `required`
+/// must exist.
+fn pull_secrets(secrets: &[SecretKeySelector], required: Option<&SecretKeySelector>) -> Volume {
+    let source = |(index, secret): (usize, &SecretKeySelector)| {
+        let key = secret.key.as_deref().unwrap_or_default();
+        let is_required = required.is_some_and(|required| required.name == secret.name);
         VolumeProjection {
             secret: Some(SecretProjection {
-                name: login.name.clone(),
+                name: secret.name.clone(),
                 items: Some(vec![item(key, &format!("{index}/config.json"))]),
-                optional: (index > 0 || !needs_login).then_some(true),
+                optional: (!is_required).then_some(true),
             }),
             ..VolumeProjection::default()
         }
     };
     Volume {
         projected: Some(ProjectedVolumeSource {
-            sources: Some(logins.iter().enumerate().map(source).collect()),
+            sources: Some(secrets.iter().enumerate().map(source).collect()),
             ..ProjectedVolumeSource::default()
         }),
         ..named(PULL_SECRETS)
     }
 }
 
-/// Reports whether the step accesses registries and has logins. buildah fails if its credentials
-/// file does not exist.
-pub(super) fn has_logins(plan: &Plan, step: StepName) -> bool {
-    !plan.logins.is_empty() && step.reaches_registries()
+/// Reports whether the step accesses registries and has pull Secrets. buildah fails if its
+/// credentials file does not exist.
+pub(super) fn uses_pull_secrets(plan: &Plan, step: StepName) -> bool {
+    !plan.pull_secrets.is_empty() && step.accesses_registries()
 }
 
-/// Returns the mounts of a step's container: the folder of the build, and otherwise only what the
+/// Returns the mounts of a step's container: the build directory, and otherwise only what the
 /// step needs.
 pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
-    let mut mounts = vec![mount(BUILD, paths::BUILD, false)];
-    let folder = |name: &String, folder: &str, path: &str| VolumeMount {
-        sub_path: Some(folder.to_owned()),
-        ..mount(name, path, false)
+    let mut mounts = vec![writable(BUILD, paths::BUILD)];
+    let subdirectory = |name: &String, sub_path: &str, path: &str| VolumeMount {
+        sub_path: Some(sub_path.to_owned()),
+        ..writable(name, path)
     };
     if let Some(name) = &plan.image.storage_volume
-        && step.runs_as().0 == Tool::Buildah
+        && step.tool() == Tool::Buildah
     {
-        mounts.push(folder(name, "containers", paths::STORAGE));
+        mounts.push(subdirectory(name, "containers", paths::STORAGE));
     }
     if let Some(name) = &plan.files.rootfs_volume
         && !matches!(step, StepName::Prepare | StepName::Collect)
     {
-        mounts.push(folder(name, "rootfs", paths::ROOT));
+        mounts.push(subdirectory(name, "rootfs", paths::ROOT));
     }
-    let (files, dockerfile) = (&plan.files, plan.dockerfile.as_ref());
+    let files = &plan.files;
+    let dockerfile = plan.dockerfile.as_ref();
     match step {
         StepName::Prepare => {
             if let Some(dockerfile) = dockerfile {
-                mounts.push(mount(DOCKERFILE, paths::DOCKERFILE_SECRET, true));
+                mounts.push(read_only(DOCKERFILE, paths::DOCKERFILE_SECRET));
                 let values = dockerfile.template_values_from.as_ref();
-                mounts.extend(values.map(|_| mount(VALUES, paths::VALUES_SECRET, true)));
+                mounts.extend(values.map(|_| read_only(VALUES, paths::VALUES_SECRET)));
             }
             let config = files.cloud_config_ref.as_ref();
-            mounts.extend(config.map(|_| mount(CLOUD_CONFIG, paths::CLOUD_CONFIG_SECRET, true)));
-            if !plan.logins.is_empty() {
-                mounts.push(mount(PULL_SECRETS, paths::PULL_SECRETS, true));
-                mounts.push(mount(REGISTRY_AUTH, paths::REGISTRY_AUTH, false));
+            mounts.extend(config.map(|_| read_only(CLOUD_CONFIG, paths::CLOUD_CONFIG_SECRET)));
+            if !plan.pull_secrets.is_empty() {
+                mounts.push(read_only(PULL_SECRETS, paths::PULL_SECRETS));
+                mounts.push(writable(REGISTRY_AUTH, paths::REGISTRY_AUTH));
             }
             let overlay = files.overlay_iso_volume.as_deref();
-            mounts.extend(of_user(overlay, paths::ISO_OVERLAY_VOLUME));
-            mounts.extend(of_user(plan.keys_volume(), paths::KEYS));
+            mounts.extend(user_mount(overlay, paths::ISO_OVERLAY_VOLUME));
+            mounts.extend(user_mount(plan.keys_volume(), paths::KEYS));
         }
         StepName::Customize => {
             let overlay = files.overlay_rootfs_volume.as_deref();
-            mounts.extend(of_user(overlay, paths::ROOT_OVERLAY_VOLUME));
+            mounts.extend(user_mount(overlay, paths::ROOT_OVERLAY_VOLUME));
         }
-        StepName::Collect => mounts.push(mount(ARTIFACTS, paths::ARTIFACTS, false)),
-        StepName::BuildUki => mounts.extend(of_user(plan.keys_volume(), paths::KEYS)),
+        StepName::Collect => mounts.push(writable(ARTIFACTS, paths::ARTIFACTS)),
+        StepName::BuildUki => mounts.extend(user_mount(plan.keys_volume(), paths::KEYS)),
         StepName::BuildImage | StepName::ConvertImage => {
-            let context = dockerfile.and_then(|own| own.build_context_volume.as_deref());
-            mounts.extend(of_user(context, paths::CONTEXT_VOLUME));
+            let context =
+                dockerfile.and_then(|dockerfile| dockerfile.build_context_volume.as_deref());
+            mounts.extend(user_mount(context, paths::CONTEXT_VOLUME));
         }
         _ => {}
     }
     if plan.reuses_image_in() == Some(step) {
-        mounts.push(mount(ARTIFACTS, paths::ARTIFACTS, true));
+        mounts.push(read_only(ARTIFACTS, paths::ARTIFACTS));
     }
-    if has_logins(plan, step) {
-        mounts.push(mount(REGISTRY_AUTH, paths::REGISTRY_AUTH, true));
+    if uses_pull_secrets(plan, step) {
+        mounts.push(read_only(REGISTRY_AUTH, paths::REGISTRY_AUTH));
     }
-    if step.reaches_registries() {
+    if step.accesses_registries() {
         let certificates = plan.image.ca_certificates_volume.as_deref();
-        mounts.extend(of_user(certificates, paths::CERTIFICATES));
+        mounts.extend(user_mount(certificates, paths::CERTIFICATES));
     }
     mounts
 }
 
-/// Returns the mount of a volume of the user, which may be missing.
-fn of_user(name: Option<&str>, path: &str) -> Option<VolumeMount> {
-    name.map(|name| mount(name, path, true))
+/// Returns the read-only mount of a volume in `spec.volumes`, if the spec names one.
+fn user_mount(name: Option<&str>, path: &str) -> Option<VolumeMount> {
+    name.map(|name| read_only(name, path))
 }
 
-fn mount(name: &str, path: &str, read_only: bool) -> VolumeMount {
+fn read_only(name: &str, path: &str) -> VolumeMount {
+    VolumeMount {
+        read_only: Some(true),
+        ..writable(name, path)
+    }
+}
+
+fn writable(name: &str, path: &str) -> VolumeMount {
     VolumeMount {
         name: name.to_owned(),
         mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
         ..VolumeMount::default()
     }
 }

@@ -1,4 +1,4 @@
-//! Tests how a spec becomes a plan, and why it is refused.
+//! Tests how a spec becomes a plan, and why it is rejected.
 
 use api_types::osartifact::{FORMATS, UKI_FORMATS};
 use strum::IntoEnumIterator as _;
@@ -7,7 +7,7 @@ use super::*;
 use crate::steps::steps;
 use crate::testing::{artifact, settings};
 
-fn refusal(spec: &str) -> String {
+fn validation_error(spec: &str) -> String {
     plan(&artifact("my", spec), &settings()).unwrap_err().0
 }
 
@@ -69,7 +69,7 @@ fn each_source_has_its_steps_in_both_forms() {
 }
 
 #[test]
-fn the_older_form_names_the_built_image_by_image_name() {
+fn the_legacy_form_names_the_built_image_by_image_name() {
     for (spec, name) in [
         (
             "imageName: quay.io/kairos/opensuse:v3.6.0",
@@ -100,7 +100,7 @@ fn secrets_have_default_keys_and_unused_ones_are_not_waited_for() {
         key(plan.dockerfile.unwrap().reference.unwrap()),
         "Dockerfile"
     );
-    assert_eq!(key(plan.logins[0].clone()), ".dockerconfigjson");
+    assert_eq!(key(plan.pull_secrets[0].clone()), ".dockerconfigjson");
     let netboot = planned("{imageName: a, netboot: true, cloudConfigRef: {name: c}}");
     assert_eq!(netboot.files.cloud_config_ref, None);
 }
@@ -132,10 +132,10 @@ fn the_version_comes_from_the_options_then_from_the_release_file_then_from_the_s
 }
 
 #[test]
-fn each_refusal_says_what_to_write() {
+fn each_validation_error_says_what_to_write() {
     let base = "image: {buildOptions: {version: v1, baseImage: a";
     let files = "artifacts: {iso: true";
-    for (spec, words) in [
+    for (spec, expected) in [
         ("iso: true", "set image.ref or imageName to a Kairos image"),
         ("{image: {}, artifacts: {iso: true}}", "set image.ref"),
         (
@@ -158,7 +158,7 @@ fn each_refusal_says_what_to_write() {
             "{baseImageName: a, kairosRelease: latest}",
             "for example, \"v3.6.0\"",
         ),
-        ("{imageName: a, osRelease: 'two words'}", "nor one word"),
+        ("{imageName: a, osRelease: 'two expected'}", "nor one word"),
         (
             "{imageName: a, bundles: ['a b']}",
             "is not an image reference",
@@ -215,16 +215,16 @@ fn each_refusal_says_what_to_write() {
             "two files have the name my-uki.iso",
         ),
     ] {
-        let sentence = refusal(spec);
-        assert!(sentence.contains(words), "{spec}: {sentence}");
+        let message = validation_error(spec);
+        assert!(message.contains(expected), "{spec}: {message}");
     }
 }
 
 #[test]
-fn what_stands_beside_an_existing_image_is_ignored_as_by_the_go_operator() {
-    let beside = "push: true, buildOptions: {version: v1}, ociSpec: {ref: {name: d}}";
+fn other_sources_next_to_an_existing_image_are_ignored_as_by_the_go_operator() {
+    let others = "push: true, buildOptions: {version: v1}, ociSpec: {ref: {name: d}}";
     let plan = planned(&format!(
-        "{{image: {{ref: a, {beside}}}, artifacts: {{iso: true}}}}"
+        "{{image: {{ref: a, {others}}}, artifacts: {{iso: true}}}}"
     ));
     assert_eq!(plan.source, Source::Image("a".into()));
     assert_eq!((plan.dockerfile, plan.image.push), (None, false));
@@ -267,7 +267,7 @@ fn keys_of_the_settings_sign_images_whose_spec_names_none() {
 }
 
 #[test]
-fn a_model_is_for_arm64() {
+fn a_board_model_defaults_to_arm64() {
     let plan = planned("{image: {buildOptions: {version: v1, baseImage: a, model: rpi4}}}");
     assert_eq!(plan.arch(), Some("arm64"));
     assert_eq!(planned("baseImageName: a").arch(), None);
@@ -285,7 +285,7 @@ fn the_api_lists_every_format_and_one_build_can_have_them_all() {
 }
 
 #[test]
-fn the_settings_for_raw_disks_are_checked() {
+fn the_settings_for_raw_disks_are_validated() {
     let mut artifact = artifact("my", "{imageName: a, cloudImage: true, diskSize: 10G}");
     for (name, value, is_known) in [
         ("boot_active", "true", true),

@@ -14,12 +14,12 @@ const MAX_MESSAGE_BYTES: usize = 1024;
 const EXPECTED: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// The reason of containerd for a container that a reboot has ended.
 const LOST: &str = "Unknown";
-/// Time after which a Pod without a sandbox counts as ended. After a reboot, the kubelet leaves it as
-/// it is.
+/// Time after which a Pod without a sandbox counts as ended. After a reboot, the kubelet leaves it
+/// as it is.
 const MAX_STANDSTILL: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns the phase of the Pod, or an empty text if it has none yet.
-pub fn phase(pod: &Pod) -> &str {
+pub(crate) fn phase(pod: &Pod) -> &str {
     let status = pod.status.as_ref();
     status
         .and_then(|status| status.phase.as_deref())
@@ -49,7 +49,7 @@ fn has_begun(pod: &Pod) -> bool {
 }
 
 /// Returns the termination message of a container that has succeeded.
-pub fn message_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a str> {
+pub(crate) fn message_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a str> {
     let status = statuses(pod).find(|status| status.name == container)?;
     let ended = terminated(status).filter(|ended| ended.exit_code == 0)?;
     Some(ended.message.as_deref().unwrap_or_default().trim())
@@ -57,7 +57,7 @@ pub fn message_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a str> {
 
 /// Returns the steps that have started, and the current one, such as `3/6 build-iso`. Leaves out
 /// importers that run as sidecars, because they end after the steps.
-pub fn steps(pod: &Pod) -> (Vec<StepStatus>, Option<String>) {
+pub(crate) fn steps(pod: &Pod) -> (Vec<StepStatus>, Option<String>) {
     let spec = pod.spec.iter();
     let all = spec.flat_map(|spec| {
         let first = spec.init_containers.iter().flatten();
@@ -90,9 +90,9 @@ pub fn steps(pod: &Pod) -> (Vec<StepStatus>, Option<String>) {
     (steps, current)
 }
 
-/// Returns what has ended the Pod from outside, if anything did: a drain, an eviction, a deletion, a
-/// reboot, or a node that did not take it.
-pub fn interruption(pod: &Pod, now: Timestamp) -> Option<String> {
+/// Returns what has ended the Pod from outside, if anything did: a drain, an eviction, a deletion,
+/// a reboot, or a node that did not take it.
+pub(crate) fn interruption(pod: &Pod, now: Timestamp) -> Option<String> {
     let name = pod.name_any();
     let condition = |wanted: &str, is: &str| {
         let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
@@ -122,12 +122,12 @@ pub fn interruption(pod: &Pod, now: Timestamp) -> Option<String> {
 }
 
 /// Reports whether the Pod has ended, so that none of its containers will run again.
-pub fn has_ended(pod: &Pod) -> bool {
+pub(crate) fn has_ended(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")
 }
 
 /// Returns why a Pod failed: the words of Kubernetes, or the end of the output of its container.
-pub fn failure(pod: &Pod) -> String {
+pub(crate) fn failure(pod: &Pod) -> String {
     let container = statuses(pod).find_map(|status| {
         let ended = terminated(status).filter(|ended| ended.exit_code != 0)?;
         Some(exit(&status.name, ended))
@@ -162,7 +162,7 @@ fn exit(container: &str, ended: &ContainerStateTerminated) -> String {
 }
 
 /// Returns what keeps the containers of a Pod from starting, as its status says it.
-pub fn obstacle(pod: &Pod) -> Option<String> {
+pub(crate) fn obstacle(pod: &Pod) -> Option<String> {
     if let Some(why) = unscheduled(pod) {
         return Some(format!("no node takes the Pod {}: {why}", pod.name_any()));
     }
@@ -183,7 +183,7 @@ pub fn obstacle(pod: &Pod) -> Option<String> {
 }
 
 /// Returns why no node takes the Pod, if that is so.
-pub fn unscheduled(pod: &Pod) -> Option<String> {
+pub(crate) fn unscheduled(pod: &Pod) -> Option<String> {
     let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
     let condition = conditions
         .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
@@ -192,7 +192,7 @@ pub fn unscheduled(pod: &Pod) -> Option<String> {
 }
 
 /// Returns since when nothing of the Pod has run, or `None` while a container runs.
-pub fn idle_since(pod: &Pod) -> Option<Timestamp> {
+pub(crate) fn idle_since(pod: &Pod) -> Option<Timestamp> {
     if statuses(pod).any(runs) && pod.metadata.deletion_timestamp.is_none() {
         return None;
     }
@@ -208,16 +208,16 @@ pub fn idle_since(pod: &Pod) -> Option<Timestamp> {
 
 /// The cause that Events give for a wait.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Explanation {
+pub(crate) enum Explanation {
     /// An image is being downloaded. The container runtime ends a download that makes no progress.
     Download(String),
     /// A problem that persists.
     Problem(String),
 }
 
-/// Returns the explanation of the latest Event about an object. Once the first container of a Pod has
-/// run, only a download explains the wait, because older Events name causes that are over.
-pub fn explanation(events: &[Event], pod: Option<&Pod>) -> Option<Explanation> {
+/// Returns the explanation of the latest Event about an object. Once the first container of a Pod
+/// has run, only a download explains the wait, because older Events name causes that are over.
+pub(crate) fn explanation(events: &[Event], pod: Option<&Pod>) -> Option<Explanation> {
     let last = |event: &&Event| {
         let series = event
             .series

@@ -1,13 +1,13 @@
-//! Calls of AuroraBoot, v0.24.0 or newer.
+//! Command lines of AuroraBoot, v0.24.0 or newer.
 
-use super::{Argv, Call, Pull};
+use super::command_line::{Argv, CommandLine, Pull};
 use crate::paths;
-use crate::plan::with_registry;
+use crate::syntax::with_registry;
 
-/// Unpacks an image to [`paths::ROOT`]. AuroraBoot finds credentials by the variable
+/// Unpacks an image to [`paths::ROOT`]. AuroraBoot finds credentials through the variable
 /// `DOCKER_CONFIG`.
-pub fn unpack(image: &str, pull: &Pull<'_>) -> Argv {
-    Call::new(&["auroraboot", "unpack"])
+pub(crate) fn unpack(image: &str, pull: &Pull<'_>) -> Argv {
+    CommandLine::new(&["auroraboot", "unpack"])
         .flag_if("--arch", pull.arch)
         .switch_if("--allow-insecure-registries", pull.insecure)
         .positional(&[image, paths::ROOT])
@@ -15,12 +15,12 @@ pub fn unpack(image: &str, pull: &Pull<'_>) -> Argv {
 
 /// Returns an image of a registry as a source for AuroraBoot. Without `oci:`, it cannot read a
 /// reference such as `10.0.0.1:5000/kairos:v1`.
-pub fn registry(image: &str) -> String {
+pub(crate) fn registry(image: &str) -> String {
     format!("oci:{}", with_registry(image))
 }
 
 /// Returns an image archive as a source for AuroraBoot.
-pub fn archive(file: &str) -> String {
+pub(crate) fn archive(file: &str) -> String {
     format!("ocifile:{file}")
 }
 
@@ -30,8 +30,12 @@ fn root() -> String {
 }
 
 /// Builds [`paths::ISO_FILE`].
-pub fn build_iso(cloud_config: Option<&str>, overlay: Option<&str>, arch: Option<&str>) -> Argv {
-    Call::new(&["auroraboot", "build-iso"])
+pub(crate) fn build_iso(
+    cloud_config: Option<&str>,
+    overlay: Option<&str>,
+    arch: Option<&str>,
+) -> Argv {
+    CommandLine::new(&["auroraboot", "build-iso"])
         .flag("--override-name", paths::ISO_NAME)
         .flag("--output", paths::ISO)
         .flag_if("--cloud-config", cloud_config)
@@ -40,23 +44,23 @@ pub fn build_iso(cloud_config: Option<&str>, overlay: Option<&str>, arch: Option
         .positional(&[&root()])
 }
 
-/// Extracts kernel, initrd and root file system from [`paths::ISO_FILE`]. The target folder must
+/// Extracts kernel, initrd and root file system from [`paths::ISO_FILE`]. The target directory must
 /// exist.
-pub fn netboot() -> Argv {
-    Call::new(&["auroraboot", "netboot"]).positional(&[
+pub(crate) fn netboot() -> Argv {
+    CommandLine::new(&["auroraboot", "netboot"]).positional(&[
         paths::ISO_FILE,
         paths::NETBOOT,
         paths::NETBOOT_NAME,
     ])
 }
 
-/// Builds a signed image of this type in a folder from the root file system, with the keys in
+/// Builds a signed image of this type in a directory from the root file system, with the keys in
 /// [`paths::KEYS`].
-pub fn uki(output_type: &str, folder: &str, overlay: Option<&str>) -> Argv {
+pub(crate) fn uki(output_type: &str, directory: &str, overlay: Option<&str>) -> Argv {
     let key = |name: &str| format!("{}/{name}", paths::KEYS);
-    Call::new(&["auroraboot", "build-uki"])
+    CommandLine::new(&["auroraboot", "build-uki"])
         .flag("--name", paths::UKI_NAME)
-        .flag("--output-dir", folder)
+        .flag("--output-dir", directory)
         .flag("--output-type", output_type)
         .flag_if("--overlay-iso", overlay)
         .flag("--public-keys", paths::KEYS)
@@ -68,8 +72,8 @@ pub fn uki(output_type: &str, folder: &str, overlay: Option<&str>) -> Argv {
 
 /// Builds a raw disk in [`paths::DISK`]. AuroraBoot chooses the file name. A setting is a key below
 /// `disk` with its value.
-pub fn disk(settings: &[String], cloud_config: Option<&str>, arch: Option<&str>) -> Argv {
-    let mut call = Call::new(&["auroraboot"])
+pub(crate) fn disk(settings: &[String], cloud_config: Option<&str>, arch: Option<&str>) -> Argv {
+    let mut call = CommandLine::new(&["auroraboot"])
         .flag_if("--cloud-config", cloud_config)
         .flag("--set", "disk.efi=true")
         .flag("--set", "disable_netboot=true")

@@ -1,17 +1,17 @@
-//! Calls of kairos-init, v0.17.3 or newer, which converts an image to a Kairos image.
+//! Command lines of kairos-init, v0.17.3 or newer, which converts an image to a Kairos image.
 
 use api_types::osartifact::BuildOptions;
 
-use super::{Argv, Call};
+use super::command_line::{Argv, CommandLine};
 
-/// Path of the program in its own image, and in the image during the conversion.
-pub const PROGRAM: &str = "/kairos-init";
+/// Path of the binary in its own image, and in the image during the conversion.
+pub(crate) const BINARY: &str = "/kairos-init";
 
 /// Runs one stage of the conversion: `install` for packages, then `init` for configuration, kernel
 /// and initrd.
-pub fn convert(stage: &str, options: &BuildOptions) -> Argv {
+pub(crate) fn convert(stage: &str, options: &BuildOptions) -> Argv {
     let distro = options.kubernetes_distro.as_deref();
-    let mut call = Call::new(&[PROGRAM])
+    let mut call = CommandLine::new(&[BINARY])
         .flag("-s", stage)
         .flag("-m", options.model.as_deref().unwrap_or("generic"))
         .flag_if("-t", options.trusted_boot.then_some("true"))

@@ -1,22 +1,22 @@
-//! Calls of GNU tar, which is part of the image with AuroraBoot.
+//! Command lines of GNU tar, which is part of the image with AuroraBoot.
 
-use super::{Argv, Call};
+use super::command_line::{Argv, CommandLine};
 
-/// Packs a folder with owners, links and file capabilities. Writes the archive to the standard
+/// Packs a directory with owners, links and file capabilities. Writes the archive to the standard
 /// output.
-pub fn pack(folder: &str) -> Argv {
-    Call::new(&["tar", "--create", "--numeric-owner", "--xattrs"])
+pub(crate) fn pack(directory: &str) -> Argv {
+    CommandLine::new(&["tar", "--create", "--numeric-owner", "--xattrs"])
         .flag("--xattrs-include", "security.capability")
         .flag("--exclude", "./lost+found")
-        .flag("--directory", folder)
+        .flag("--directory", directory)
         .flag("--file", "-")
         .positional(&["."])
 }
 
-/// Unpacks an archive from the standard input over a folder. Folders that exist keep their owners
-/// and permissions, also if they are behind a link.
-pub fn unpack(folder: &str) -> Argv {
-    Call::new(&[
+/// Unpacks an archive from the standard input over a directory. Directories that exist keep their
+/// owners and permissions, also if they are behind a link.
+pub(crate) fn unpack(directory: &str) -> Argv {
+    CommandLine::new(&[
         "tar",
         "--extract",
         "--numeric-owner",
@@ -24,7 +24,7 @@ pub fn unpack(folder: &str) -> Argv {
     ])
     .switch_if("--no-overwrite-dir", true)
     .switch_if("--keep-directory-symlink", true)
-    .flag("--directory", folder)
+    .flag("--directory", directory)
     .flag("--file", "-")
     .positional(&[])
 }

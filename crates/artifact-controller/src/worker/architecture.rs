@@ -1,49 +1,47 @@
-//! Compares the architecture of the programs in an image with the one that is asked for.
+//! Checks that the binaries in an image are for the requested CPU architecture.
 
 use anyhow::{Result, bail};
 use clap::Args;
 
+use super::fs::{Layout, file};
 use super::root::Root;
-use super::{Layout, file};
 use crate::paths;
 
-/// Programs of which every system has at least one.
-const PROGRAMS: [&str; 4] = ["bin/sh", "bin/busybox", "sbin/init", "usr/bin/env"];
+/// Every system has at least one of these binaries.
+const BINARIES: [&str; 4] = ["bin/sh", "bin/busybox", "sbin/init", "usr/bin/env"];
 
 /// The architecture that the image must have.
 #[derive(Debug, Args)]
-pub struct WantedArchitecture {
+pub(super) struct ExpectedArchitecture {
     /// Name of the architecture. Default: the architecture of this machine.
     #[arg(long)]
     arch: Option<String>,
 }
 
-impl WantedArchitecture {
-    /// Returns an error if the programs of the image are for another architecture. Its labels and
-    /// release files are not asked, because whoever built the image may have got them wrong.
+impl ExpectedArchitecture {
+    /// Returns an error if the binaries in the image are for another architecture. Its labels and
+    /// release files are not consulted, because they may be wrong.
     pub(super) fn check(&self, layout: &Layout) -> Result<()> {
         let path = layout.path(paths::ROOT);
         let root = file("open", &path, Root::open(&path))?;
-        let mut headers = PROGRAMS
-            .iter()
-            .filter_map(|program| root.read(program).ok()?);
-        let Some(own) = headers.find_map(|header| machine(&header)) else {
+        let mut headers = BINARIES.iter().filter_map(|binary| root.read(binary).ok()?);
+        let Some(actual) = headers.find_map(|header| machine(&header)) else {
             return Ok(());
         };
         match self.arch.as_deref() {
-            Some(arch) if arch != own => bail!(
-                "the programs of the image are for {own}, but arch is {arch}; name another image, or set arch to {own}"
+            Some(arch) if arch != actual => bail!(
+                "the binaries in the image are for {actual}, but arch is {arch}; name another image, or set arch to {actual}"
             ),
-            None if this() != own => bail!(
-                "the programs of the image are for {own}, but the node is {}; set arch to {own}",
-                this()
+            None if host() != actual => bail!(
+                "the binaries in the image are for {actual}, but the node is {}; set arch to {actual}",
+                host()
             ),
             _ => Ok(()),
         }
     }
 }
 
-/// Returns the architecture in the header of a program.
+/// Returns the architecture in an ELF header.
 fn machine(header: &[u8]) -> Option<&'static str> {
     match (header.get(..4)?, header.get(18..20)?) {
         (b"\x7fELF", [62, 0]) => Some("amd64"),
@@ -53,7 +51,7 @@ fn machine(header: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns the architecture of this machine as images name it.
-pub(super) fn this() -> &'static str {
+pub(super) fn host() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

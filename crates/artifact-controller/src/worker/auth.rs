@@ -5,18 +5,19 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::file;
+use super::fs::file;
 
-/// The only key under which AuroraBoot finds a login for Docker Hub. buildah takes it, too.
+/// The only key under which AuroraBoot finds credentials for Docker Hub. buildah accepts it too.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
-/// Merges the Secrets below `folder` into `target`. Each has a folder of its own, and the first one
-/// that knows a registry wins. Returns the names of Secrets that are missing or empty.
-pub(super) fn merge(folder: &Path, secrets: &[String], target: &Path) -> Result<Vec<String>> {
+/// Merges the Secrets below `directory` into `target`. Each has a directory of its own, and the
+/// first one with an entry for a registry wins. Returns the names of Secrets that are missing or
+/// empty.
+pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Result<Vec<String>> {
     let mut merged = Map::new();
     let mut missing = Vec::new();
     for (index, name) in secrets.iter().enumerate() {
-        let path = folder.join(index.to_string()).join("config.json");
+        let path = directory.join(index.to_string()).join("config.json");
         if !path.exists() {
             missing.push(name.clone());
             continue;
@@ -54,17 +55,17 @@ mod tests {
     use super::*;
 
     fn merged(contents: &[&str]) -> Result<(Vec<String>, Value)> {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (index, content) in contents.iter().enumerate() {
-            let own = folder.path().join(index.to_string());
-            std::fs::create_dir(&own).unwrap();
+            let secret = directory.path().join(index.to_string());
+            std::fs::create_dir(&secret).unwrap();
             if !content.is_empty() {
-                std::fs::write(own.join("config.json"), content).unwrap();
+                std::fs::write(secret.join("config.json"), content).unwrap();
             }
         }
-        let target = folder.path().join("merged");
+        let target = directory.path().join("merged");
         let names = ["one", "two", "three"].map(str::to_owned);
-        let missing = merge(folder.path(), &names[..contents.len()], &target)?;
+        let missing = merge(directory.path(), &names[..contents.len()], &target)?;
         let text = std::fs::read(target).unwrap();
         Ok((missing, serde_json::from_slice(&text).unwrap()))
     }
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn registry_logins_are_stored_under_the_address_that_the_tools_look_up() {
+    fn registry_credentials_are_stored_under_the_address_that_the_tools_look_up() {
         for address in ["docker.io", "https://registry-1.docker.io/v2/", DOCKER_HUB] {
             assert_eq!(key(address), DOCKER_HUB);
         }

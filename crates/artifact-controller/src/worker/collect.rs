@@ -9,75 +9,77 @@ use operator_runtime::names::short_hash;
 use rustix::fs::{XattrFlags, setxattr};
 use sha2::{Digest as _, Sha256};
 
+use super::disk;
 use super::encode::copy_file;
-use super::report::{BuildReport, Measured, hexadecimal};
+use super::fs::{Layout, create_directory, entries, file, remove, write};
+use super::report::{BuildReport, FileDigest, hex};
 use super::run::SOURCES;
-use super::{Layout, create_folder, disk, entries, file, remove, write};
-use crate::formats::{Encoding, OutputFile, files};
+use crate::formats::{Encoding, OutputFile};
 use crate::paths;
 use crate::plan::Plan;
 
-/// The end of the names of files that get a file with their checksum.
+/// Files with this suffix get a checksum file.
 const WITH_CHECKSUM: &str = ".iso";
 
-/// Copies all files to a hidden folder, then moves them out, then removes files of the last build
-/// that this build does not have. Returns the report. Other `OSArtifact`s may use the same volume.
+/// Copies all files to a hidden staging directory, then moves them out, then removes files of the
+/// previous build that this build does not have. Returns the report. Other `OSArtifact`s may use
+/// the same volume.
 pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     let volume = layout.path(paths::ARTIFACTS);
-    let hidden = volume.join(format!(".kairos-build-{}", short_hash(&[&plan.artifact])));
-    remove(&hidden)?;
-    let files = files(plan);
+    let staging = volume.join(format!(".kairos-build-{}", short_hash(&[&plan.artifact])));
+    remove(&staging)?;
+    let files = plan.output_files();
     // Find all files before the first copy, so that an incomplete build changes nothing.
     let sources = files
         .iter()
         .map(|file| find(layout, &file.name, file.output));
     let sources: Vec<PathBuf> = sources.collect::<Result<_>>()?;
-    create_folder(&hidden)?;
+    create_directory(&staging)?;
     let mut report = BuildReport::default();
     let mut names = Vec::new();
     for (file, source) in files.iter().zip(&sources) {
-        let target = hidden.join(&file.name);
+        let target = staging.join(&file.name);
         let (bytes, sha256) = match file.output.encoding {
-            Encoding::Folder => copy_folder(source, &target)?,
+            Encoding::Directory => copy_directory(source, &target)?,
             encoding => copy_file(source, &target, encoding)?,
         };
-        let checksum = hexadecimal(&sha256);
+        let checksum = hex(&sha256);
         println!("{}: {bytes} bytes, sha256 {checksum}", file.name);
-        report.files.push(Measured::new(bytes, &sha256));
+        report.files.push(FileDigest::new(bytes, &sha256));
         names.push(file.name.clone());
         if file.output.suffix.ends_with(WITH_CHECKSUM) {
             let name = checksum_file(&file.name);
-            // Two blanks: `sha256sum --check` of busybox refuses a single one.
-            write(&hidden.join(&name), format!("{checksum}  {}\n", file.name))?;
+            // Two spaces: `sha256sum --check` of busybox rejects a single one.
+            write(&staging.join(&name), format!("{checksum}  {}\n", file.name))?;
             names.push(name);
         }
     }
-    // Some file systems have no extended attributes. There, no image is used again.
-    if let Ok(noted) = std::fs::read(layout.path(paths::IMAGE_SOURCES)) {
-        let image = hidden.join(plan.image_file());
-        setxattr(image, SOURCES, &noted, XattrFlags::empty()).ok();
+    // Some file systems have no extended attributes. There, no image is reused.
+    if let Ok(sources_hash) = std::fs::read(layout.path(paths::IMAGE_SOURCES)) {
+        let image = staging.join(plan.image_file());
+        setxattr(image, SOURCES, &sources_hash, XattrFlags::empty()).ok();
     }
     for name in &names {
         let target = volume.join(name);
-        // A folder replaces only an empty folder.
+        // A directory replaces only an empty directory.
         if target.is_dir() {
             remove(&target)?;
         }
         file(
             "rename to",
             &target,
-            std::fs::rename(hidden.join(name), &target),
+            std::fs::rename(staging.join(name), &target),
         )?;
     }
     // Exporters copy everything in the volume.
-    let former = plan.former_files.iter();
-    for name in former.flat_map(|name| [checksum_file(name), name.clone()]) {
+    let previous = plan.previous_files.iter();
+    for name in previous.flat_map(|name| [checksum_file(name), name.clone()]) {
         if !names.contains(&name) && !name.contains('/') {
             remove(&volume.join(name))?;
         }
     }
-    remove(&hidden)?;
-    let synced = File::open(&volume).and_then(|folder| folder.sync_all());
+    remove(&staging)?;
+    let synced = File::open(&volume).and_then(|directory| directory.sync_all());
     file("sync", &volume, synced)?;
     report.min_disk = sources
         .iter()
@@ -99,7 +101,7 @@ fn find(layout: &Layout, name: &str, output: &OutputFile) -> Result<PathBuf> {
         let count = found.len();
         ensure!(
             count < 2,
-            "{count} files could be {name}; look at the logs of the steps"
+            "{count} files could be {name}; check the logs of the steps"
         );
         let metadata = found.first().and_then(|path| path.metadata().ok());
         match metadata {
@@ -108,41 +110,41 @@ fn find(layout: &Layout, name: &str, output: &OutputFile) -> Result<PathBuf> {
             None => {}
         }
     }
-    bail!("{name} {problem}, although no step failed; look at the logs of the steps")
+    bail!("{name} {problem}, although no step failed; check the logs of the steps")
 }
 
 /// Returns the path, or the files that match if its last part has a `*`. AuroraBoot chooses some
 /// names itself.
 fn matching(path: &Path) -> Result<Vec<PathBuf>> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let Some((begin, end)) = name.split_once('*') else {
+    let Some((prefix, suffix)) = name.split_once('*') else {
         return Ok(vec![path.to_owned()]);
     };
     let mut found = entries(path.parent().unwrap_or(path))?;
-    found.retain(|(name, _)| name.starts_with(begin) && name.ends_with(end));
+    found.retain(|(name, _)| name.starts_with(prefix) && name.ends_with(suffix));
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Copies a folder with everything in it. Returns the size of all files, and the SHA-256 of what
+/// Copies a directory with everything in it. Returns the size of all files, and the SHA-256 of what
 /// `sha256sum` prints for them in the order of their paths.
-fn copy_folder(source: &Path, target: &Path) -> Result<(u64, [u8; 32])> {
+fn copy_directory(source: &Path, target: &Path) -> Result<(u64, [u8; 32])> {
     let mut files = BTreeMap::new();
-    let mut folders = vec![String::new()];
-    while let Some(folder) = folders.pop() {
-        create_folder(&target.join(&folder))?;
-        for (name, from) in entries(&source.join(&folder))? {
-            let path = format!("{folder}{name}");
+    let mut directories = vec![String::new()];
+    while let Some(directory) = directories.pop() {
+        create_directory(&target.join(&directory))?;
+        for (name, from) in entries(&source.join(&directory))? {
+            let path = format!("{directory}{name}");
             if from.is_dir() {
-                folders.push(format!("{path}/"));
+                directories.push(format!("{path}/"));
             } else {
-                let measures = copy_file(&from, &target.join(&path), Encoding::Plain)?;
-                files.insert(path, measures);
+                let digest = copy_file(&from, &target.join(&path), Encoding::Plain)?;
+                files.insert(path, digest);
             }
         }
     }
     let lines = files
         .iter()
-        .map(|(path, (_, sum))| format!("{}  {path}\n", hexadecimal(sum)));
+        .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)));
     let sum = Sha256::digest(lines.collect::<String>()).into();
     Ok((files.values().map(|(bytes, _)| bytes).sum(), sum))
 }

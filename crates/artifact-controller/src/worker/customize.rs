@@ -5,9 +5,9 @@ use std::path::Path;
 
 use anyhow::Result;
 
+use super::fs::{Layout, file};
 use super::root::Root;
 use super::run::{command, read_output};
-use super::{Layout, file};
 use crate::paths;
 use crate::plan::Plan;
 use crate::tools::tar;

@@ -1,7 +1,7 @@
 //! Computes the smallest disk for the first boot of a disk image. The first boot adds two
 //! partitions: state (three times the recovery partition and 100 MiB) and persistent. A disk that
-//! boots the active system at once (`disk.boot_active`) has the state partition already, as its last
-//! one.
+//! boots the active system at once (`disk.boot_active`) has the state partition already, as its
+//! last one.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -42,7 +42,7 @@ pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
 
 /// Returns the blocks of a partition.
 fn blocks(entry: &[u8]) -> Option<Range<u64>> {
-    let number = |place: usize| Some(u64::from_le_bytes(entry[place..][..8].try_into().ok()?));
+    let number = |offset: usize| Some(u64::from_le_bytes(entry[offset..][..8].try_into().ok()?));
     Some(number(32)?..number(40)?.checked_add(1)?)
 }
 
@@ -69,8 +69,8 @@ mod tests {
             let entry = &mut disk[1024 + index * 128..][..128];
             entry[32..40].copy_from_slice(&u64::to_le_bytes(first));
             entry[40..48].copy_from_slice(&u64::to_le_bytes(first + blocks - 1));
-            for (place, unit) in name.encode_utf16().enumerate() {
-                entry[56 + 2 * place..][..2].copy_from_slice(&unit.to_le_bytes());
+            for (offset, unit) in name.encode_utf16().enumerate() {
+                entry[56 + 2 * offset..][..2].copy_from_slice(&unit.to_le_bytes());
             }
             first += blocks;
         }

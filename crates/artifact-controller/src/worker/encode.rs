@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
-use super::file;
+use super::fs::file;
 use crate::formats::Encoding;
 
 mod qcow2;
@@ -34,11 +34,11 @@ pub(super) fn copy_file(
     file("sync", target, to.finish())
 }
 
-/// A file that is measured while it is written. Zeros become holes in the file: most of a disk
-/// image is empty, and need not take space in the volume.
+/// A file whose size and checksum are computed while it is written. Zeros become holes in the file:
+/// most of a disk image is empty, and need not take space in the volume.
 struct Target {
     file: File,
-    nothing: Vec<u8>,
+    zeros: Vec<u8>,
     bytes: u64,
     hasher: Sha256,
 }
@@ -47,7 +47,7 @@ impl Target {
     fn new(file: File) -> Self {
         Self {
             file,
-            nothing: vec![0; CHUNK],
+            zeros: vec![0; CHUNK],
             bytes: 0,
             hasher: Sha256::new(),
         }
@@ -65,7 +65,7 @@ impl Target {
 impl Write for Target {
     fn write(&mut self, part: &[u8]) -> io::Result<usize> {
         let part = &part[..part.len().min(CHUNK)];
-        if self.nothing.starts_with(part) {
+        if self.zeros.starts_with(part) {
             let length = i64::try_from(part.len()).unwrap_or_default();
             self.file.seek(SeekFrom::Current(length))?;
         } else {
@@ -86,7 +86,7 @@ impl Write for Target {
 fn encode(encoding: Encoding, source: File, target: &mut Target) -> io::Result<()> {
     let size = source.metadata()?.len();
     match encoding {
-        Encoding::Plain | Encoding::Folder => copy(source, target),
+        Encoding::Plain | Encoding::Directory => copy(source, target),
         Encoding::Qcow2 => qcow2::write(&source, size.next_multiple_of(SECTOR), target),
         Encoding::Vhd => {
             let size = size.next_multiple_of(MEBIBYTE);
@@ -121,8 +121,8 @@ fn copy(source: impl Read, target: &mut Target) -> io::Result<()> {
 /// Image Format Specification.
 fn vhd_footer(size: u64, id: &[u8]) -> [u8; 512] {
     let mut footer = [0; 512];
-    let mut put = |place: usize, bytes: &[u8]| {
-        footer[place..place + bytes.len()].copy_from_slice(bytes);
+    let mut put = |offset: usize, bytes: &[u8]| {
+        footer[offset..offset + bytes.len()].copy_from_slice(bytes);
     };
     put(0, b"conectix");
     // Reserved, always set.
@@ -163,8 +163,8 @@ mod tests {
 
     /// Returns the raw disk in another encoding, and how many bytes of the volume it takes.
     fn encoded(encode: impl FnOnce(File, &mut Target) -> io::Result<()>) -> (Vec<u8>, u64) {
-        let folder = tempfile::tempdir().unwrap();
-        let (from, to) = (folder.path().join("from"), folder.path().join("to"));
+        let directory = tempfile::tempdir().unwrap();
+        let (from, to) = (directory.path().join("from"), directory.path().join("to"));
         std::fs::write(&from, disk()).unwrap();
         let mut target = Target::new(File::create(&to).unwrap());
         encode(File::open(from).unwrap(), &mut target).unwrap();
@@ -188,9 +188,9 @@ mod tests {
         // Header, list, counts, directory, table, and one cluster of the disk.
         assert_eq!(content.len(), 6 * CLUSTER);
         assert_eq!(&content[..8], b"QFI\xfb\0\0\0\x03");
-        let number = |place: usize| {
-            let bytes = content[place..place + 8].try_into().unwrap();
-            // The first bit of an address is a mark.
+        let number = |offset: usize| {
+            let bytes = content[offset..offset + 8].try_into().unwrap();
+            // The first bit of an address is a flag.
             usize::try_from(u64::from_be_bytes(bytes) & (u64::MAX >> 1)).unwrap()
         };
         assert_eq!(number(24), disk().len());
@@ -198,7 +198,7 @@ mod tests {
         let stored =
             (0..disk().len().div_ceil(CLUSTER)).flat_map(|index| match number(table + 8 * index) {
                 0 => vec![0; CLUSTER],
-                place => content[place..place + CLUSTER].to_vec(),
+                offset => content[offset..offset + CLUSTER].to_vec(),
             });
         let read: Vec<u8> = stored.take(disk().len()).collect();
         assert!(read == disk(), "the same content");
@@ -216,9 +216,9 @@ mod tests {
         assert_eq!(&footer[..8], b"conectix");
         assert_eq!(footer[48..56], (6_u64 << 20).to_be_bytes());
         let sum = footer.iter().map(|byte| u32::from(*byte)).sum::<u32>();
-        let own = &footer[64..68];
-        let without = sum - own.iter().map(|byte| u32::from(*byte)).sum::<u32>();
-        assert_eq!(own, (!without).to_be_bytes());
+        let checksum = &footer[64..68];
+        let without = sum - checksum.iter().map(|byte| u32::from(*byte)).sum::<u32>();
+        assert_eq!(checksum, (!without).to_be_bytes());
     }
 
     #[test]

@@ -9,9 +9,10 @@ use clap::Args;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use super::report::hexadecimal;
+use super::architecture;
+use super::fs::{Layout, file};
+use super::report::hex;
 use super::run::read_output;
-use super::{Layout, architecture, file};
 use crate::paths;
 use crate::tools::tar::pack;
 
@@ -22,7 +23,7 @@ const HEADER_BYTES: u64 = 512;
 
 /// Name and architecture of the image.
 #[derive(Debug, Args)]
-pub struct Pack {
+pub(super) struct Pack {
     /// The architecture of the image. Default: the architecture of this machine.
     #[arg(long)]
     arch: Option<String>,
@@ -30,13 +31,13 @@ pub struct Pack {
     name: String,
 }
 
-/// A layer that is measured while it is read.
-struct MeasuredLayer<R> {
+/// A layer that is hashed while it is read.
+struct HashingReader<R> {
     layer: R,
     hasher: Sha256,
 }
 
-impl<R: Read> Read for MeasuredLayer<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.layer.read(buffer)?;
         self.hasher.update(&buffer[..count]);
@@ -49,9 +50,9 @@ impl Pack {
     pub(super) fn run(self, layout: &Layout) -> Result<()> {
         let target = layout.path(paths::PACKED_ARCHIVE);
         let call = pack(&layout.path(paths::ROOT).to_string_lossy());
-        let (written, ended) = read_output(&call, |layer| self.write(layer, &target))?;
+        let (written, exited) = read_output(&call, |layer| self.write(layer, &target))?;
         file("write", &target, written)?;
-        ended
+        exited
     }
 
     /// Writes the archive. The size of the layer is known at its end, so its header comes last.
@@ -59,7 +60,7 @@ impl Pack {
         let mut file = File::create(target)?;
         file.seek(SeekFrom::Start(HEADER_BYTES))?;
         let hasher = Sha256::new();
-        let mut layer = MeasuredLayer { layer, hasher };
+        let mut layer = HashingReader { layer, hasher };
         let mut header = header(io::copy(&mut layer, &mut file)?);
         header.set_path(LAYER)?;
         header.set_cksum();
@@ -68,13 +69,13 @@ impl Pack {
         file.seek(SeekFrom::End(0))?;
 
         let config = json!({
-            "architecture": self.arch.as_deref().unwrap_or_else(|| architecture::this()),
+            "architecture": self.arch.as_deref().unwrap_or_else(|| architecture::host()),
             "os": "linux",
             "config": {},
-            "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", hexadecimal(&layer.hasher.finalize()))]},
+            "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", hex(&layer.hasher.finalize()))]},
         })
         .to_string();
-        let config_name = format!("{}.json", hexadecimal(&Sha256::digest(&config)));
+        let config_name = format!("{}.json", hex(&Sha256::digest(&config)));
         let manifest = json!([{"Config": config_name, "RepoTags": [self.name], "Layers": [LAYER]}]);
         let mut archive = tar::Builder::new(file);
         for (name, text) in [
@@ -105,8 +106,8 @@ mod tests {
 
     #[test]
     fn an_image_names_its_layer_by_its_checksum() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::below(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::under(directory.path());
         std::fs::create_dir_all(layout.path("/build/images")).unwrap();
         std::fs::create_dir_all(layout.path("/build/rootfs")).unwrap();
         std::fs::write(layout.path("/build/rootfs/motd"), "hello").unwrap();
@@ -130,7 +131,7 @@ mod tests {
         let config = json(manifest[0]["Config"].as_str().unwrap());
         assert_eq!(config["architecture"], "arm64");
         let layer = &files["layer.tar"];
-        let sum = hexadecimal(&Sha256::digest(layer));
+        let sum = hex(&Sha256::digest(layer));
         assert_eq!(config["rootfs"]["diff_ids"][0], format!("sha256:{sum}"));
         let mut unpacked = tar::Archive::new(&**layer);
         let names = unpacked.entries().unwrap().map(|entry| {

@@ -1,4 +1,4 @@
-//! The first step: writes everything that later steps read to the folder of the build.
+//! The first step: writes everything that later steps read to the build directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,22 +6,24 @@ use std::path::Path;
 use anyhow::{Result, anyhow, bail, ensure};
 use operator_runtime::names::short_hash;
 
-use super::{Layout, architecture, auth, create_folder, entries, file, set_mode, write};
+use super::fs::{Layout, create_directory, entries, file, set_mode, write};
+use super::{architecture, auth};
 use crate::formats::Format;
 use crate::plan::{Plan, Source};
 use crate::steps::LOCAL_TAG;
-use crate::{paths, template, texts};
+use crate::{generated, paths, template};
 
-/// Folders that tools expect. The root file system is not in this list, because root must own it.
-const FOLDERS: [&str; 8] = [
-    paths::PROGRAMS,
+/// Directories that tools expect. The root file system is not in this list, because root must own
+/// it.
+const DIRECTORIES: [&str; 8] = [
+    paths::BIN,
     paths::EMPTY_CONTEXT,
     paths::IMAGES,
     paths::ISO,
     paths::NETBOOT,
     paths::DISK,
     paths::UKI,
-    paths::TEMPORARY,
+    paths::TMP,
 ];
 /// Replaces mksquashfs for AuroraBoot, which does not choose a compression. The default, gzip -9,
 /// takes most of the time of an ISO. Every kernel and boot loader reads gzip.
@@ -40,34 +42,38 @@ const KEYS: [&str; 6] = [
     "tpm2-pcr-private.pem",
 ];
 
-/// Writes all files. Returns notes for the user, although nothing failed.
+/// Writes all files. Returns warnings for the user.
 pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
-    for folder in FOLDERS {
-        create_folder(&layout.path(folder))?;
+    for directory in DIRECTORIES {
+        create_directory(&layout.path(directory))?;
     }
-    // Images of tools do not contain the worker.
+    // The tools' images do not contain the worker.
     let worker = layout.path(paths::WORKER);
     file(
         "copy the worker to",
         &worker,
         std::fs::copy("/proc/self/exe", &worker),
     )?;
-    let mksquashfs = layout.path(paths::PROGRAMS).join("mksquashfs");
+    let mksquashfs = layout.path(paths::BIN).join("mksquashfs");
     write(&mksquashfs, MKSQUASHFS)?;
-    for program in [worker, mksquashfs] {
-        set_mode(&program, 0o755)?;
+    for executable in [worker, mksquashfs] {
+        set_mode(&executable, 0o755)?;
     }
-    let mut notes = Vec::new();
-    if !plan.logins.is_empty() {
+    let mut warnings = Vec::new();
+    if !plan.pull_secrets.is_empty() {
         let merged = layout.path(paths::REGISTRY_AUTH_FILE);
-        let names: Vec<String> = plan.logins.iter().map(|login| login.name.clone()).collect();
+        let names: Vec<String> = plan
+            .pull_secrets
+            .iter()
+            .map(|secret| secret.name.clone())
+            .collect();
         for missing in auth::merge(&layout.path(paths::PULL_SECRETS), &names, &merged)? {
-            notes.push(format!("the pull Secret {missing:?} is missing or empty"));
+            warnings.push(format!("the pull Secret {missing:?} is missing or empty"));
         }
     }
     write_dockerfiles(layout, plan)?;
     if plan.files.cloud_config_ref.is_some() {
-        notes.extend(copy_cloud_config(layout)?);
+        warnings.extend(copy_cloud_config(layout)?);
     }
     let overlay = layout.path(paths::ISO_OVERLAY);
     copy_iso_overlay(layout, plan, &overlay)?;
@@ -92,22 +98,22 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
     }
     if let Some(url) = &plan.files.netboot_url {
         let name = plan.names.get(Format::Netboot.row().kind);
-        let script = texts::ipxe(url.trim_end_matches('/'), name.unwrap_or(&plan.artifact));
+        let script = generated::ipxe(url.trim_end_matches('/'), name.unwrap_or(&plan.artifact));
         write(&layout.path(paths::NETBOOT_SCRIPT), script)?;
     }
-    Ok(notes.join("; "))
+    Ok(warnings.join("; "))
 }
 
-/// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The image of
-/// an earlier build with the same hash is used again.
+/// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The
+/// previous build's image is reused if its hash is the same.
 fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
-    let own = match plan.dockerfile {
+    let rendered = match plan.dockerfile {
         Some(_) => Some(render(layout, plan)?),
         None => None,
     };
     let (base, instructions) = match &plan.source {
         Source::Image(image) => (image.as_str(), None),
-        Source::Base(image) => (image.as_str(), own.as_deref()),
+        Source::Base(image) => (image.as_str(), rendered.as_deref()),
         Source::Dockerfile => (LOCAL_TAG, None),
     };
     if instructions.is_some_and(has_from) {
@@ -116,17 +122,20 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
              the base image; remove one of the two"
         );
     }
-    let convert = texts::convert_dockerfile(base, &plan.conversion, instructions)?;
+    let convert = generated::convert_dockerfile(base, &plan.conversion, instructions)?;
     let sources = [
         convert.as_str(),
-        own.as_deref().unwrap_or_default(),
-        plan.arch().unwrap_or_else(|| architecture::this()),
+        rendered.as_deref().unwrap_or_default(),
+        plan.arch().unwrap_or_else(|| architecture::host()),
         plan.rebuild.as_deref().unwrap_or_default(),
         if plan.is_as_built() { "as built" } else { "" },
     ];
     write(&layout.path(paths::IMAGE_SOURCES), short_hash(&sources))?;
     write(&layout.path(paths::CONVERT_DOCKERFILE), &convert)?;
-    write(&layout.path(paths::DOCKERFILE), own.unwrap_or_default())
+    write(
+        &layout.path(paths::DOCKERFILE),
+        rendered.unwrap_or_default(),
+    )
 }
 
 /// Renders the user's Dockerfile.
@@ -147,10 +156,10 @@ fn render(layout: &Layout, plan: &Plan) -> Result<String> {
     })
 }
 
-/// Reads one value per file of a mounted Secret, without the links that the kubelet adds.
-fn secret_values(folder: &Path) -> Result<BTreeMap<String, String>> {
+/// Reads one value per file of a mounted Secret, without the symlinks that the kubelet adds.
+fn secret_values(directory: &Path) -> Result<BTreeMap<String, String>> {
     let mut values = BTreeMap::new();
-    for (key, path) in entries(folder)? {
+    for (key, path) in entries(directory)? {
         if !key.starts_with("..") {
             let text = file("read", &path, std::fs::read_to_string(&path))?;
             values.insert(key, text);
@@ -180,10 +189,10 @@ fn has_from(dockerfile: &str) -> bool {
     words.any(|word| word.eq_ignore_ascii_case("FROM"))
 }
 
-/// Copies the cloud config, and returns notes about it. AuroraBoot renders `[[[ … ]]]` in it.
+/// Copies the cloud config, and returns warnings about it. AuroraBoot renders `[[[ … ]]]` in it.
 fn copy_cloud_config(layout: &Layout) -> Result<Vec<String>> {
-    let folder = layout.path(paths::CLOUD_CONFIG_SECRET);
-    let path = folder.join("cloud-config.yaml");
+    let directory = layout.path(paths::CLOUD_CONFIG_SECRET);
+    let path = directory.join("cloud-config.yaml");
     let text = file("read", &path, std::fs::read_to_string(&path))?;
     ensure!(
         !text.trim().is_empty(),
@@ -195,28 +204,28 @@ fn copy_cloud_config(layout: &Layout) -> Result<Vec<String>> {
     // Kairos reads nine lines to find out whether it is one.
     let mut lines = text.lines().take(9).map(str::trim_end);
     let headers = ["#cloud-config", "#kairos-config", "#node-config"];
-    let mut notes = Vec::new();
+    let mut warnings = Vec::new();
     if !lines.any(|line| headers.contains(&line)) {
-        notes.push(
+        warnings.push(
             "the cloud config does not begin with the line \"#cloud-config\", so Kairos ignores its users and settings"
                 .to_owned(),
         );
     }
     if text.contains("[[[") {
-        notes.push(
+        warnings.push(
             "the cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a template"
                 .to_owned(),
         );
     }
-    Ok(notes)
+    Ok(warnings)
 }
 
-/// Copies the user's files for an ISO to this folder. What is behind links is copied, because a
-/// ConfigMap has only links.
-fn copy_iso_overlay(layout: &Layout, plan: &Plan, folder: &Path) -> Result<()> {
-    create_folder(folder)?;
+/// Copies the user's files for an ISO to this directory. Symlinks are followed, because a ConfigMap
+/// volume contains only symlinks.
+fn copy_iso_overlay(layout: &Layout, plan: &Plan, directory: &Path) -> Result<()> {
+    create_directory(directory)?;
     if plan.files.overlay_iso_volume.is_some() {
-        copy_files(&layout.path(paths::ISO_OVERLAY_VOLUME), folder)?;
+        copy_files(&layout.path(paths::ISO_OVERLAY_VOLUME), directory)?;
     }
     Ok(())
 }
@@ -224,12 +233,12 @@ fn copy_iso_overlay(layout: &Layout, plan: &Plan, folder: &Path) -> Result<()> {
 fn copy_files(source: &Path, target: &Path) -> Result<()> {
     for (name, from) in entries(source)? {
         let to = target.join(&name);
-        // The kubelet's own folders, and a folder that every ext4 disk has.
+        // The kubelet's own directories, and a directory that every ext4 disk has.
         if name.starts_with("..") || name == "lost+found" {
             continue;
         }
         if from.is_dir() {
-            create_folder(&to)?;
+            create_directory(&to)?;
             copy_files(&from, &to)?;
         } else {
             file("copy", &from, std::fs::copy(&from, &to))?;

@@ -1,6 +1,7 @@
 //! The report about the finished files, as the termination message of the last step. It must be
-//! short: the containers of a Pod share 12 KiB equally, and longer messages are cut silently. So
-//! checksums are in base64, and the files have no names: they are those of the plan, in its order.
+//! short: the containers of a Pod share 12 KiB equally, and longer messages are silently truncated.
+//! So checksums are in base64, and the files have no names: they are those of the plan, in its
+//! order.
 
 use std::fmt::Write as _;
 
@@ -10,49 +11,49 @@ use serde::{Deserialize, Serialize};
 
 /// The report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BuildReport {
+pub(crate) struct BuildReport {
     /// The finished files.
-    pub files: Vec<Measured>,
+    pub(crate) files: Vec<FileDigest>,
     /// Size in GiB of the smallest disk on which the disk images can boot for the first time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub min_disk: Option<u64>,
+    pub(crate) min_disk: Option<u64>,
     /// The digest of the pushed image, such as `sha256:…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pushed: Option<String>,
+    pub(crate) pushed: Option<String>,
 }
 
 /// A finished file: its size in bytes, and its SHA-256 in base64.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Measured(pub i64, String);
+pub(crate) struct FileDigest(pub i64, String);
 
-impl Measured {
+impl FileDigest {
     /// Returns the entry of a file with this size and checksum.
-    pub fn new(bytes: u64, sha256: &[u8]) -> Self {
+    pub(crate) fn new(bytes: u64, sha256: &[u8]) -> Self {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         Self(bytes, STANDARD_NO_PAD.encode(sha256))
     }
 
     /// Returns the checksum in hexadecimal.
-    pub fn sha256(&self) -> String {
-        hexadecimal(&STANDARD_NO_PAD.decode(&self.1).unwrap_or_default())
+    pub(crate) fn sha256(&self) -> String {
+        hex(&STANDARD_NO_PAD.decode(&self.1).unwrap_or_default())
     }
 }
 
 impl BuildReport {
     /// Returns the termination message.
-    pub fn message(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         // Serialization cannot fail.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Parses a termination message. Returns `None` if it was cut.
-    pub fn parse(message: &str) -> Option<Self> {
+    /// Parses a termination message. Returns `None` if it was truncated.
+    pub(crate) fn parse(message: &str) -> Option<Self> {
         serde_json::from_str(message).ok()
     }
 }
 
 /// Returns bytes as lower-case hexadecimal digits.
-pub fn hexadecimal(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").ok();
         text

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 /// Limit of bytes to read: release files, and headers of programs.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// An open root folder.
+/// An open root directory.
 pub(super) struct Root(OwnedFd);
 
 impl Root {

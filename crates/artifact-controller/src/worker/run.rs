@@ -11,14 +11,15 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use rustix::fs::{CWD, FileType, Mode, getxattr, makedev, mknodat};
 
+use super::fs::{Layout, create_directory, entries, file, remove, set_mode};
 use super::root::is_kairos;
-use super::{Layout, create_folder, entries, file, remove, set_mode};
 use crate::paths;
 use crate::steps::LOCAL_TAG;
-use crate::tools::{Pull, buildah};
+use crate::tools::buildah;
+use crate::tools::command_line::Pull;
 
 /// Separates one call from the next. No argument can be equal, because no value begins with `-`.
-pub const THEN: &str = "--then";
+pub(crate) const THEN: &str = "--then";
 /// Extended attribute of an archived image: the hash in [`paths::IMAGE_SOURCES`].
 pub(super) const SOURCES: &str = "user.kairos.sources";
 /// More loop devices than a node uses at once.
@@ -31,15 +32,15 @@ const MIN_HIDDEN_BYTES: usize = 12;
 
 /// Programs to run, and the conditions.
 #[derive(Debug, Args)]
-pub struct Run {
+pub(super) struct Run {
     /// Do nothing if the root file system is a Kairos system already.
     #[arg(long)]
     unless_kairos: bool,
     /// Do nothing if this file does not exist.
     #[arg(long, value_name = "FILE")]
     if_exists: Option<PathBuf>,
-    /// Empty this folder first.
-    #[arg(long, value_name = "FOLDER")]
+    /// Empty this directory first.
+    #[arg(long, value_name = "DIRECTORY")]
     clear: Option<PathBuf>,
     /// Create the files of all loop devices first.
     #[arg(long)]
@@ -47,8 +48,8 @@ pub struct Run {
     /// Leave out what the last program prints of this file.
     #[arg(long, value_name = "FILE")]
     hide: Option<PathBuf>,
-    /// Load the image of an earlier build instead of running the first program, if it was built from
-    /// the same sources.
+    /// Load the image of an earlier build instead of running the first program, if it was built
+    /// from the same sources.
     #[arg(long)]
     reuse: bool,
     /// The programs with their arguments, separated by --then.
@@ -57,8 +58,8 @@ pub struct Run {
 }
 
 impl Run {
-    /// Runs the programs. The last one replaces this process, so that it receives the Pod's signals,
-    /// unless its output needs a filter.
+    /// Runs the programs. The last one replaces this process, so that it receives the Pod's
+    /// signals, unless its output needs a filter.
     pub(super) fn run(self, layout: &Layout) -> Result<()> {
         let root = layout.path(paths::ROOT);
         if self.unless_kairos && file("read the release files of", &root, is_kairos(&root))? {
@@ -69,8 +70,8 @@ impl Run {
             println!("nothing to do: {} does not exist", path.display());
             return Ok(());
         }
-        if let Some(folder) = &self.clear {
-            clear(folder)?;
+        if let Some(directory) = &self.clear {
+            clear(directory)?;
         }
         if self.loop_devices {
             create_loop_devices(&layout.path("/dev"));
@@ -92,15 +93,15 @@ impl Run {
     }
 }
 
-/// Empties the folder, which may be a volume, or creates it as this user. The folder becomes the
-/// root directory of the image, and systemd refuses to work below a root directory that root does
-/// not own.
-fn clear(folder: &Path) -> Result<()> {
-    create_folder(folder)?;
-    for (_, path) in entries(folder)? {
+/// Empties the directory, which may be a volume, or creates it as this user. The directory becomes
+/// the root directory of the image, and systemd rejects to work below a root directory that root
+/// does not own.
+fn clear(directory: &Path) -> Result<()> {
+    create_directory(directory)?;
+    for (_, path) in entries(directory)? {
         remove(&path)?;
     }
-    set_mode(folder, 0o755)
+    set_mode(directory, 0o755)
 }
 
 /// Creates the missing files of loop devices. A container has a copy of the node's `/dev` from its
@@ -115,8 +116,8 @@ fn create_loop_devices(devices: &Path) {
     }
 }
 
-/// Loads the image of an earlier build under [`LOCAL_TAG`], and returns true, if its sources are the
-/// same. Any problem only means that the image has to be built.
+/// Loads the image of an earlier build under [`LOCAL_TAG`], and returns true, if its sources are
+/// the same. Any problem only means that the image has to be built.
 fn load_earlier_image(layout: &Layout) -> bool {
     let load = || {
         let sources = std::fs::read(layout.path(paths::IMAGE_SOURCES))?;
@@ -145,8 +146,8 @@ fn load_earlier_image(layout: &Layout) -> bool {
     true
 }
 
-/// Runs a program that quotes a secret file in its output, and leaves out the lines that quote one of
-/// its lines. AuroraBoot writes the cloud config into its log, which more people can read than
+/// Runs a program that quotes a secret file in its output, and leaves out the lines that quote one
+/// of its lines. AuroraBoot writes the cloud config into its log, which more people can read than
 /// Secrets.
 fn run_hiding(call: &[OsString], secret: &Path) -> Result<()> {
     let bytes = file("read", secret, std::fs::read(secret))?;
@@ -181,7 +182,7 @@ pub(super) fn print_without(
 pub(super) fn command<S: AsRef<OsStr>>(call: &[S]) -> Command {
     let mut words = call.iter();
     let program = words.next().map_or(OsStr::new(""), AsRef::as_ref);
-    let mut path = OsString::from(paths::PROGRAMS);
+    let mut path = OsString::from(paths::BIN);
     if let Some(others) = env::var_os("PATH") {
         path.push(":");
         path.push(others);

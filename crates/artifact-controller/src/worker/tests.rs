@@ -1,6 +1,7 @@
-//! Tests the steps of the worker in folders of their own.
+//! Tests the steps of the worker in temporary directories.
 
 use std::ffi::OsString;
+use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 
 use api_types::osartifact::OSArtifact;
@@ -8,34 +9,36 @@ use sha2::{Digest as _, Sha256};
 
 use super::collect::collect;
 use super::customize::customize;
+use super::fs::{create_directory, entries};
 use super::prepare::prepare;
-use super::report::{BuildReport, hexadecimal};
+use super::report::{BuildReport, hex};
 use super::root::{Root, is_kairos};
 use super::*;
+use crate::plan::Plan;
 use crate::testing::{artifact, settings};
 
-struct Place {
-    folder: tempfile::TempDir,
+struct Sandbox {
+    directory: tempfile::TempDir,
     layout: Layout,
 }
 
-impl Place {
+impl Sandbox {
     fn new(files: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::below(folder.path());
-        let place = Self { folder, layout };
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout::under(directory.path());
+        let sandbox = Self { directory, layout };
         for path in [
             "/registry-auth",
             "/artifacts",
             "/build/disk",
             "/build/rootfs/etc",
         ] {
-            create_folder(&place.layout.path(path)).unwrap();
+            create_directory(&sandbox.layout.path(path)).unwrap();
         }
         for (path, text) in files {
-            place.write(path, text);
+            sandbox.write(path, text);
         }
-        place
+        sandbox
     }
 
     fn write(&self, path: &str, content: impl AsRef<[u8]>) {
@@ -79,7 +82,7 @@ const TEMPLATE: &str = "{baseImageDockerfile: {name: d}, dockerfileTemplateValue
 
 #[test]
 fn the_dockerfile_is_rendered_and_values_of_the_spec_win() {
-    let place = Place::new(&[
+    let sandbox = Sandbox::new(&[
         (
             "/kairos/dockerfile/Dockerfile",
             "FROM {{ .Base }}\nRUN echo {{ .Version }}\n",
@@ -87,25 +90,25 @@ fn the_dockerfile_is_rendered_and_values_of_the_spec_win() {
         ("/kairos/values/Base", "opensuse/leap:15.6"),
         ("/kairos/values/Version", "1.0.0"),
     ]);
-    assert_eq!(prepare(&place.layout, &plan(TEMPLATE)).unwrap(), "");
+    assert_eq!(prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap(), "");
     assert_eq!(
-        place.read("/build/dockerfiles/Dockerfile"),
+        sandbox.read("/build/dockerfiles/Dockerfile"),
         "FROM opensuse/leap:15.6\nRUN echo {{ .Base }} 2\n",
         "values are never parsed again"
     );
-    let sources = place.read("/build/images/sources");
-    place.write("/kairos/values/Base", "opensuse/leap:16.0");
-    prepare(&place.layout, &plan(TEMPLATE)).unwrap();
-    assert_ne!(place.read("/build/images/sources"), sources);
+    let sources = sandbox.read("/build/images/sources");
+    sandbox.write("/kairos/values/Base", "opensuse/leap:16.0");
+    prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap();
+    assert_ne!(sandbox.read("/build/images/sources"), sources);
 }
 
 #[test]
 fn a_template_error_names_secret_and_line_and_hides_secret_values() {
-    let place = Place::new(&[
+    let sandbox = Sandbox::new(&[
         ("/kairos/dockerfile/Dockerfile", "FROM a\n{{ printf . }}"),
         ("/kairos/values/Password", "correct horse"),
     ]);
-    let error = prepare(&place.layout, &plan(TEMPLATE))
+    let error = prepare(&sandbox.layout, &plan(TEMPLATE))
         .unwrap_err()
         .to_string();
     assert!(
@@ -122,21 +125,23 @@ fn a_template_error_names_secret_and_line_and_hides_secret_values() {
 fn instructions_without_from_go_between_the_base_image_and_its_conversion() {
     let spec = "{image: {buildOptions: {version: v1, baseImage: a}, ociSpec: {ref: {name: d}}}}";
     let path = "/kairos/dockerfile/Dockerfile";
-    let place = Place::new(&[(path, "RUN echo \\\n  from b")]);
-    prepare(&place.layout, &plan(spec)).unwrap();
-    let text = place.read("/build/dockerfiles/Dockerfile.convert");
+    let sandbox = Sandbox::new(&[(path, "RUN echo \\\n  from b")]);
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
+    let text = sandbox.read("/build/dockerfiles/Dockerfile.convert");
     assert!(text.contains("RUN echo \\\n  from b\nUSER 0\n"), "{text}");
-    place.write(path, "RUN true\n from debian");
-    let error = prepare(&place.layout, &plan(spec)).unwrap_err().to_string();
+    sandbox.write(path, "RUN true\n from debian");
+    let error = prepare(&sandbox.layout, &plan(spec))
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("remove one of the two"), "{error}");
 }
 
 #[test]
-fn what_is_odd_about_the_input_becomes_a_note() {
+fn suspicious_input_becomes_a_warning() {
     let spec =
         "{imageName: a, iso: true, cloudConfigRef: {name: c}, imagePullSecrets: [{name: s}]}";
     let config = "/kairos/cloud-config/cloud-config.yaml";
-    for (text, words) in [
+    for (text, expected) in [
         ("users: []", "Kairos ignores its users"),
         ("#cloud-config\na: '[[[ .X ]]]'", "contains \"[[[\""),
         (
@@ -144,34 +149,34 @@ fn what_is_odd_about_the_input_becomes_a_note() {
             "the pull Secret \"s\" is missing",
         ),
     ] {
-        let note = prepare(&Place::new(&[(config, text)]).layout, &plan(spec)).unwrap();
-        assert!(note.contains(words), "{note}");
+        let warnings = prepare(&Sandbox::new(&[(config, text)]).layout, &plan(spec)).unwrap();
+        assert!(warnings.contains(expected), "{warnings}");
         assert_eq!(
-            note.matches("the cloud config").count(),
+            warnings.matches("the cloud config").count(),
             usize::from(!text.starts_with("##"))
         );
     }
-    let error = prepare(&Place::new(&[(config, " \n")]).layout, &plan(spec)).unwrap_err();
+    let error = prepare(&Sandbox::new(&[(config, " \n")]).layout, &plan(spec)).unwrap_err();
     assert!(error.to_string().contains("is empty"), "{error}");
 }
 
 #[test]
-fn the_iso_gets_the_files_of_the_user_and_the_grub_config_of_the_spec() {
-    let place = Place::new(&[
+fn the_iso_gets_the_overlay_and_the_grub_config_of_the_spec() {
+    let sandbox = Sandbox::new(&[
         ("/kairos/overlay-iso/..2026/README", "hello"),
         ("/kairos/overlay-iso/boot/grub2/grub.cfg", "other"),
     ]);
-    let volume = place.layout.path("/kairos/overlay-iso");
+    let volume = sandbox.layout.path("/kairos/overlay-iso");
     symlink("..2026", volume.join("..data")).unwrap();
     symlink("..data/README", volume.join("README")).unwrap();
     let spec = "{imageName: a, iso: true, netboot: true, netbootURL: 'http://a/b/', grubConfig: x, volumeBindings: {overlayISO: o}}";
-    prepare(&place.layout, &plan(spec)).unwrap();
-    assert_eq!(place.read("/build/iso-overlay/boot/grub2/grub.cfg"), "x");
-    let readme = place.layout.path("/build/iso-overlay/README");
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
+    assert_eq!(sandbox.read("/build/iso-overlay/boot/grub2/grub.cfg"), "x");
+    let readme = sandbox.layout.path("/build/iso-overlay/README");
     assert!(readme.symlink_metadata().unwrap().is_file());
-    assert!(!place.exists("/build/iso-overlay/..data"));
+    assert!(!sandbox.exists("/build/iso-overlay/..data"));
     assert!(
-        place
+        sandbox
             .read("/build/netboot/net.ipxe")
             .contains("http://a/b/my-kernel")
     );
@@ -180,23 +185,25 @@ fn the_iso_gets_the_files_of_the_user_and_the_grub_config_of_the_spec() {
 #[test]
 fn keys_that_are_missing_are_named_and_the_signed_iso_gets_the_cloud_config() {
     let spec = "{image: {ref: a}, artifacts: {uki: {iso: true, keysVolume: k}, cloudConfigRef: {name: c}}}";
-    let place = Place::new(&[("/kairos/cloud-config/cloud-config.yaml", "#cloud-config")]);
+    let sandbox = Sandbox::new(&[("/kairos/cloud-config/cloud-config.yaml", "#cloud-config")]);
     for name in ["PK.auth", "KEK.auth", "db.auth", "db.key", "db.pem"] {
-        place.write(&format!("/kairos/keys/{name}"), "");
+        sandbox.write(&format!("/kairos/keys/{name}"), "");
     }
-    let error = prepare(&place.layout, &plan(spec)).unwrap_err().to_string();
+    let error = prepare(&sandbox.layout, &plan(spec))
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("has no tpm2-pcr-private.pem"), "{error}");
-    place.write("/kairos/keys/tpm2-pcr-private.pem", "");
-    prepare(&place.layout, &plan(spec)).unwrap();
+    sandbox.write("/kairos/keys/tpm2-pcr-private.pem", "");
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
     assert_eq!(
-        place.read("/build/uki-overlay/config.yaml"),
+        sandbox.read("/build/uki-overlay/config.yaml"),
         "#cloud-config"
     );
 }
 
 #[test]
-fn files_are_moved_and_measured_and_those_of_the_last_build_are_removed() {
-    let place = Place::new(&[
+fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
+    let sandbox = Sandbox::new(&[
         ("/build/iso/installer.iso", "abc"),
         ("/artifacts/my.iso", "old"),
         ("/artifacts/former.iso", "old"),
@@ -206,29 +213,26 @@ fn files_are_moved_and_measured_and_those_of_the_last_build_are_removed() {
     ]);
     let mut disk = vec![0; 32 << 20];
     disk[5 << 20] = 1;
-    place.write("/build/disk/kairos-x.raw", &disk);
+    sandbox.write("/build/disk/kairos-x.raw", &disk);
     let mut plan = plan("{imageName: a, iso: true, cloudImage: true}");
-    plan.former_files = ["my.iso", "former.iso", "my-uki", "gone.raw"]
+    plan.previous_files = ["my.iso", "former.iso", "my-uki", "gone.raw"]
         .map(str::to_owned)
         .into();
-    let report = BuildReport::parse(&collect(&place.layout, &plan).unwrap()).unwrap();
-    assert_eq!(place.finished(), "my.iso my.iso.sha256 my.raw other.txt");
+    let report = BuildReport::parse(&collect(&sandbox.layout, &plan).unwrap()).unwrap();
+    assert_eq!(sandbox.finished(), "my.iso my.iso.sha256 my.raw other.txt");
     let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     assert_eq!(
         (report.files[0].0, report.files[0].sha256()),
         (3, sum.to_owned())
     );
-    let written = place.read("/artifacts/my.iso.sha256");
+    let written = sandbox.read("/artifacts/my.iso.sha256");
     assert_eq!(
         written,
         format!("{sum}  my.iso\n"),
         "as sha256sum --check wants it"
     );
-    assert_eq!(
-        report.files[1].sha256(),
-        hexadecimal(&Sha256::digest(&disk))
-    );
-    let copy = place.layout.path("/artifacts/my.raw");
+    assert_eq!(report.files[1].sha256(), hex(&Sha256::digest(&disk)));
+    let copy = sandbox.layout.path("/artifacts/my.raw");
     let taken = copy.metadata().unwrap().blocks() * 512;
     assert!(taken <= 2 << 20, "empty parts take no space: {taken} bytes");
     assert!(std::fs::read(copy).unwrap() == disk, "the same content");
@@ -238,7 +242,7 @@ fn files_are_moved_and_measured_and_those_of_the_last_build_are_removed() {
 fn a_missing_empty_or_ambiguous_output_is_an_error_and_touches_nothing() {
     let plan = plan("{imageName: a, iso: true, cloudImage: true}");
     let (iso, disk) = ("/build/iso/installer.iso", "/build/disk/kairos-x.raw");
-    for (files, words) in [
+    for (files, expected) in [
         (&[(disk, "raw")][..], "my.iso was not built"),
         (&[(iso, ""), (disk, "raw")], "my.iso is empty"),
         (&[(iso, "abc")], "my.raw was not built"),
@@ -247,20 +251,20 @@ fn a_missing_empty_or_ambiguous_output_is_an_error_and_touches_nothing() {
             "2 files could be my.raw",
         ),
     ] {
-        let place = Place::new(files);
-        place.write("/artifacts/my.iso", "old");
-        let error = collect(&place.layout, &plan).unwrap_err().to_string();
-        assert!(error.starts_with(words), "{error}");
+        let sandbox = Sandbox::new(files);
+        sandbox.write("/artifacts/my.iso", "old");
+        let error = collect(&sandbox.layout, &plan).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
         assert_eq!(
-            (place.finished(), place.read("/artifacts/my.iso")),
+            (sandbox.finished(), sandbox.read("/artifacts/my.iso")),
             ("my.iso".into(), "old".into())
         );
     }
 }
 
 #[test]
-fn a_folder_as_output_has_the_checksum_of_its_list_of_files() {
-    let place = Place::new(&[
+fn a_directory_as_output_has_the_checksum_of_its_list_of_files() {
+    let sandbox = Sandbox::new(&[
         ("/build/uki/efi/EFI/BOOT/a.efi", "a"),
         ("/build/uki/efi/loader/b.conf", "bc"),
         ("/build/uki/efi/EFI-x", "d"),
@@ -268,18 +272,18 @@ fn a_folder_as_output_has_the_checksum_of_its_list_of_files() {
         ("/build/images/packed.tar", "image"),
     ]);
     let plan = plan("{image: {ref: a}, artifacts: {uki: {efi: true, keysVolume: k}}}");
-    let report = BuildReport::parse(&collect(&place.layout, &plan).unwrap()).unwrap();
+    let report = BuildReport::parse(&collect(&sandbox.layout, &plan).unwrap()).unwrap();
     assert_eq!(report.files[1].0, 4);
     // find * -type f | LC_ALL=C sort | xargs sha256sum | sha256sum
     let sum = "3c731a0a9a375e7385695a8fc784eec2dd324b31df1aece94cb504e2b2411746";
     assert_eq!(report.files[1].sha256(), sum);
-    assert!(!place.exists("/artifacts/my-uki/old"));
-    assert_eq!(place.read("/artifacts/my-uki/EFI/BOOT/a.efi"), "a");
+    assert!(!sandbox.exists("/artifacts/my-uki/old"));
+    assert_eq!(sandbox.read("/artifacts/my-uki/EFI/BOOT/a.efi"), "a");
 }
 
 #[test]
 fn the_report_of_the_largest_build_fits_into_its_share_of_the_termination_messages() {
-    let entry = report::Measured::new(64 << 40, &[0xab; 32]);
+    let entry = report::FileDigest::new(64 << 40, &[0xab; 32]);
     let digest = format!("sha256:{}", "ab".repeat(32));
     let report = BuildReport {
         files: vec![entry; 13],
@@ -294,8 +298,8 @@ fn the_report_of_the_largest_build_fits_into_its_share_of_the_termination_messag
 }
 
 #[test]
-fn release_fields_set_their_keys_over_the_files_of_the_user() {
-    let place = Place::new(&[
+fn release_fields_set_their_keys_over_the_overlay() {
+    let sandbox = Sandbox::new(&[
         ("/build/rootfs/etc/os-release", "ID=x\nIMAGE_ID=old\nNAME=y"),
         (
             "/build/rootfs/etc/kairos-release",
@@ -308,16 +312,16 @@ fn release_fields_set_their_keys_over_the_files_of_the_user() {
         ),
         ("/kairos/overlay-rootfs/lib/a.so", "a"),
     ]);
-    let volume = place.layout.path("/kairos/overlay-rootfs");
+    let volume = sandbox.layout.path("/kairos/overlay-rootfs");
     symlink("a.so", volume.join("lib/b.so")).unwrap();
     std::fs::set_permissions(volume.join("lib/a.so"), Permissions::from_mode(0o4750)).unwrap();
-    symlink("usr/lib", place.layout.path("/build/rootfs/lib")).unwrap();
+    symlink("usr/lib", sandbox.layout.path("/build/rootfs/lib")).unwrap();
     let release = "kairosRelease: \"KAIROS_NAME=mine\\nKAIROS_VERSION=v3\\n\"";
     let plan = plan(&format!(
         "{{imageName: a, osRelease: leap-15.6, {release}, volumeBindings: {{overlayRootfs: o}}}}"
     ));
-    customize(&place.layout, &plan).unwrap();
-    let read = |name: &str| place.read(&format!("/build/rootfs/{name}"));
+    customize(&sandbox.layout, &plan).unwrap();
+    let read = |name: &str| sandbox.read(&format!("/build/rootfs/{name}"));
     assert_eq!(
         read("etc/os-release"),
         "ID=x\nNAME=y\nIMAGE_ID=\"leap-15.6\"\n"
@@ -327,17 +331,22 @@ fn release_fields_set_their_keys_over_the_files_of_the_user() {
         "KAIROS_ARCH=amd64\nKAIROS_NAME=mine\nKAIROS_VERSION=v3\n"
     );
     assert!(
-        place.layout.path("/build/rootfs/lib").is_symlink(),
-        "a link to a folder stays"
+        sandbox.layout.path("/build/rootfs/lib").is_symlink(),
+        "a link to a directory stays"
     );
-    let library = place.layout.path("/build/rootfs/usr/lib/a.so");
+    let library = sandbox.layout.path("/build/rootfs/usr/lib/a.so");
     assert_eq!(library.metadata().unwrap().mode() & 0o7777, 0o4750);
-    assert!(place.layout.path("/build/rootfs/usr/lib/b.so").is_symlink());
+    assert!(
+        sandbox
+            .layout
+            .path("/build/rootfs/usr/lib/b.so")
+            .is_symlink()
+    );
     assert_eq!(read("usr/lib/old"), "old");
 }
 
 #[test]
-fn the_architecture_is_that_of_the_programs_whatever_the_release_file_says() {
+fn the_architecture_is_that_of_the_binaries_whatever_the_release_file_says() {
     let program = |machine: u8| [b"\x7fELF".as_slice(), &[0; 14], &[machine, 0]].concat();
     for (machine, arch, advice) in [
         (62, "amd64", ""),
@@ -345,44 +354,44 @@ fn the_architecture_is_that_of_the_programs_whatever_the_release_file_says() {
         (62, "arm64", "or set arch to amd64"),
         (0, "arm64", ""),
     ] {
-        let place = Place::new(&[("/build/rootfs/etc/kairos-release", "KAIROS_ARCH=arm64")]);
-        place.write("/build/rootfs/usr/bin/busybox", program(machine));
-        symlink("usr/bin", place.layout.path("/build/rootfs/bin")).unwrap();
+        let sandbox = Sandbox::new(&[("/build/rootfs/etc/kairos-release", "KAIROS_ARCH=arm64")]);
+        sandbox.write("/build/rootfs/usr/bin/busybox", program(machine));
+        symlink("usr/bin", sandbox.layout.path("/build/rootfs/bin")).unwrap();
         symlink(
             "/bin/busybox",
-            place.layout.path("/build/rootfs/usr/bin/sh"),
+            sandbox.layout.path("/build/rootfs/usr/bin/sh"),
         )
         .unwrap();
-        let sentence = place.run(&format!("check-architecture --arch {arch}"));
+        let message = sandbox.run(&format!("check-architecture --arch {arch}"));
         assert!(
-            sentence.ends_with(advice) && sentence.is_empty() == advice.is_empty(),
-            "{sentence}"
+            message.ends_with(advice) && message.is_empty() == advice.is_empty(),
+            "{message}"
         );
     }
 }
 
 #[test]
-fn programs_run_only_if_the_conditions_are_met() {
-    let place = Place::new(&[("/old/file", "old")]);
-    let (old, new) = (place.layout.path("/old"), place.layout.path("/new"));
+fn commands_run_only_if_the_conditions_are_met() {
+    let sandbox = Sandbox::new(&[("/old/file", "old")]);
+    let (old, new) = (sandbox.layout.path("/old"), sandbox.layout.path("/new"));
     let (old, new) = (old.display(), new.display());
-    assert_eq!(place.run(&format!("run --if-exists {new} -- false")), "");
-    let secret = place.layout.path("/secret");
-    place.write("/secret", "password: correct-horse");
+    assert_eq!(sandbox.run(&format!("run --if-exists {new} -- false")), "");
+    let secret = sandbox.layout.path("/secret");
+    sandbox.write("/secret", "password: correct-horse");
     let hide = format!("--hide {}", secret.display());
     assert_eq!(
-        place.run(&format!(
+        sandbox.run(&format!(
             "run --clear {old} {hide} -- touch {new} --then cat {new}"
         )),
         ""
     );
-    assert!(place.exists("/new") && !place.exists("/old/file"));
+    assert!(sandbox.exists("/new") && !sandbox.exists("/old/file"));
     assert_eq!(
-        place.run(&format!("run {hide} -- false --then true")),
+        sandbox.run(&format!("run {hide} -- false --then true")),
         "false ended with exit status: 1"
     );
-    place.write("/build/rootfs/etc/kairos-release", "KAIROS_NAME=x\n");
-    assert_eq!(place.run("run --unless-kairos -- false"), "");
+    sandbox.write("/build/rootfs/etc/kairos-release", "KAIROS_NAME=x\n");
+    assert_eq!(sandbox.run("run --unless-kairos -- false"), "");
 }
 
 #[test]
@@ -396,20 +405,20 @@ fn lines_that_quote_the_cloud_config_are_left_out() {
 
 #[test]
 fn links_of_an_image_are_followed_below_its_own_root() {
-    let place = Place::new(&[("/outside", "outside"), ("/build/rootfs/usr/lib/x", "")]);
-    let path = place.layout.path("/build/rootfs");
+    let sandbox = Sandbox::new(&[("/outside", "outside"), ("/build/rootfs/usr/lib/x", "")]);
+    let path = sandbox.layout.path("/build/rootfs");
     symlink(
-        place.layout.path("/outside"),
+        sandbox.layout.path("/outside"),
         path.join("etc/kairos-release"),
     )
     .unwrap();
     symlink("/usr/lib/os-release", path.join("etc/os-release")).unwrap();
     let root = Root::open(&path).unwrap();
     assert!(root.write("etc/kairos-release", "x").is_err());
-    assert_eq!(place.read("/outside"), "outside");
+    assert_eq!(sandbox.read("/outside"), "outside");
     assert!(!is_kairos(&path).unwrap());
     root.write("etc/os-release", "KAIROS_VERSION=v1\n").unwrap();
     assert!(path.join("usr/lib/os-release").is_file());
     assert!(is_kairos(&path).unwrap());
-    drop(place.folder);
+    drop(sandbox.directory);
 }

@@ -1,13 +1,14 @@
 //! Checks a call of a tool against the table of flags in `tests/data/tool-flags.yaml`. Stand-ins
-//! use it too, to refuse calls that the real tools would misread silently.
+//! use it too, to reject calls that the real tools would misread silently.
 
-#[path = "../../src/plan/text.rs"]
+#[path = "../../src/syntax.rs"]
 #[allow(
+    clippy::duplicate_mod,
     dead_code,
     unreachable_pub,
     reason = "only the versions are needed here"
 )]
-mod text;
+mod syntax;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -50,7 +51,7 @@ struct Command {
 #[serde(untagged)]
 enum Value {
     /// text, number, count, bool, version, source or set. The tools take an invalid number as 0,
-    /// and refuse an invalid count. A bool needs no value.
+    /// and reject an invalid count. A bool needs no value.
     Kind(String),
     /// The only allowed values.
     Words(Vec<String>),
@@ -97,12 +98,12 @@ pub(crate) fn check(argv: &[String]) -> Result<Checked, String> {
         && tool.flags_end_at_first_positional
     {
         return Err(format!(
-            "{flag} stands after a positional word, where it is dropped in silence"
+            "{flag} follows a positional argument, so it is silently dropped"
         ));
     }
     if !positional.contains(&rest.len()) {
         return Err(format!(
-            "{} positional words, not {positional:?}: {rest:?}",
+            "{} positional arguments, not {positional:?}: {rest:?}",
             rest.len()
         ));
     }
@@ -171,21 +172,21 @@ fn find<'a>(known: &'a BTreeMap<String, Value>, flag: &str) -> Option<&'a Value>
 }
 
 fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), String> {
-    let refuse = |what: &str| Err(format!("{flag} has the value {value:?}, which is {what}"));
+    let reject = |what: &str| Err(format!("{flag} has the value {value:?}, which is {what}"));
     match kind {
         Value::Words(words) if words.iter().any(|word| word == value) => Ok(()),
-        Value::Words(words) => refuse(&format!("none of {words:?}")),
+        Value::Words(words) => reject(&format!("none of {words:?}")),
         Value::Kind(kind) => match kind.as_str() {
             "bool" if ["", "true", "false"].contains(&value) => Ok(()),
-            "bool" => refuse("neither true nor false"),
+            "bool" => reject("neither true nor false"),
             "number" if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) => {
                 Ok(())
             }
-            "number" => refuse("not a whole number: the tool takes it as 0"),
+            "number" => reject("not a whole number: the tool takes it as 0"),
             "count" if value.parse::<u32>().is_ok() => Ok(()),
-            "count" => refuse("not a whole number"),
-            "version" if text::is_version(value) => Ok(()),
-            "version" => refuse("not a semantic version"),
+            "count" => reject("not a whole number"),
+            "version" if syntax::is_version(value) => Ok(()),
+            "version" => reject("not a semantic version"),
             "source" => is_source(value),
             "set" => {
                 let (key, value) = value
@@ -198,8 +199,8 @@ fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), St
                     .ok_or_else(|| format!("{flag} has no key {key}"))?;
                 is_value(key, value, kind, tool)
             }
-            _ if value.is_empty() => refuse("empty"),
-            _ if value.starts_with('-') && value != "-" => refuse("a flag: a value is missing"),
+            _ if value.is_empty() => reject("empty"),
+            _ if value.starts_with('-') && value != "-" => reject("a flag: a value is missing"),
             _ => Ok(()),
         },
     }

@@ -2,9 +2,7 @@
 //! All tables come first, because a target is written from the beginning to the end.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-
-use super::Target;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
 
 /// Binary logarithm of the size of a cluster, the unit of the image.
 const CLUSTER_BITS: u64 = 16;
@@ -17,12 +15,12 @@ const COUNTS: u64 = CLUSTER / 2;
 const UNSHARED: u64 = 1 << 63;
 
 /// Writes the image of a disk with `size` bytes, a whole number of sectors.
-pub(super) fn write(source: &File, size: u64, target: &mut Target) -> io::Result<()> {
-    let filled = filled(source, size, &target.nothing)?;
+pub(super) fn write(source: &File, size: u64, target: &mut impl Write) -> io::Result<()> {
+    let allocated = allocated(source, size)?;
     // The directory has the addresses of the tables, which have those of the clusters of the disk.
     let tables = size.div_ceil(CLUSTER * ADDRESSES);
     let directory = tables.div_ceil(ADDRESSES);
-    let data = u64::try_from(filled.len()).unwrap_or_default();
+    let data = u64::try_from(allocated.len()).unwrap_or_default();
     let others = 1 + directory + tables + data;
     // Every cluster of the image has a count, also those that hold counts and their addresses.
     let (mut lists, mut counts) = (1_u64, 1_u64);
@@ -39,7 +37,7 @@ pub(super) fn write(source: &File, size: u64, target: &mut Target) -> io::Result
     let header = [
         // The signature, and version 3 of the format.
         u64::from_be_bytes(*b"QFI\xfb\0\0\0\x03"),
-        // The image is based on no other file.
+        // No backing file.
         0,
         CLUSTER_BITS,
         size,
@@ -55,40 +53,41 @@ pub(super) fn write(source: &File, size: u64, target: &mut Target) -> io::Result
         // The binary logarithm of the bits of a count, and the length of this header.
         (4 << 32) + 104,
     ];
-    let address = |place: u64| (place * CLUSTER).to_be_bytes();
-    let unshared = |place: u64| (UNSHARED | (place * CLUSTER)).to_be_bytes();
+    let address = |offset: u64| (offset * CLUSTER).to_be_bytes();
+    let unshared = |offset: u64| (UNSHARED | (offset * CLUSTER)).to_be_bytes();
     put(target, header.into_iter().map(u64::to_be_bytes))?;
     put(target, (counts_at..directory_at).map(address))?;
     put(target, (0..data_at + data).map(|_| 1_u16.to_be_bytes()))?;
     put(target, (tables_at..data_at).map(unshared))?;
-    let mut places = filled.iter().zip(data_at..).peekable();
+    let mut offsets = allocated.iter().zip(data_at..).peekable();
     for table in 0..tables {
         let clusters = table * ADDRESSES..(table + 1) * ADDRESSES;
         let addresses = clusters.map(|index| {
-            let place = places.next_if(|(filled, _)| **filled == index);
-            place.map_or([0; 8], |(_, place)| unshared(place))
+            let offset = offsets.next_if(|(allocated, _)| **allocated == index);
+            offset.map_or([0; 8], |(_, offset)| unshared(offset))
         });
         put(target, addresses)?;
     }
     let mut cluster = vec![0; 1 << CLUSTER_BITS];
-    for index in filled {
+    for index in allocated {
         read(source, index, &mut cluster)?;
         target.write_all(&cluster)?;
     }
     Ok(())
 }
 
-/// Returns the clusters of the disk that have more than zeros.
-fn filled(source: &File, size: u64, zeros: &[u8]) -> io::Result<Vec<u64>> {
+/// Returns the clusters of the disk that are not all zeros.
+fn allocated(source: &File, size: u64) -> io::Result<Vec<u64>> {
     let mut cluster = vec![0; 1 << CLUSTER_BITS];
-    let mut filled = Vec::new();
+    let zeros = cluster.clone();
+    let mut allocated = Vec::new();
     for index in 0..size.div_ceil(CLUSTER) {
         read(source, index, &mut cluster)?;
-        if !zeros.starts_with(&cluster) {
-            filled.push(index);
+        if cluster != zeros {
+            allocated.push(index);
         }
     }
-    Ok(filled)
+    Ok(allocated)
 }
 
 /// Reads a cluster of the disk. After the end of the disk there are zeros.
@@ -99,7 +98,7 @@ fn read(mut source: &File, index: u64, cluster: &mut [u8]) -> io::Result<()> {
 
 /// Writes numbers, and zeros up to the end of their last cluster.
 fn put<const BYTES: usize>(
-    target: &mut Target,
+    target: &mut impl Write,
     numbers: impl Iterator<Item = [u8; BYTES]>,
 ) -> io::Result<()> {
     let mut bytes: Vec<u8> = numbers.flatten().collect();

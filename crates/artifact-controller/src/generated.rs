@@ -1,24 +1,24 @@
-//! Writes the Dockerfile that converts an image, and the script for network boot.
+//! Generates the Dockerfile that converts an image to Kairos, and the iPXE script.
 
 use anyhow::{Result, anyhow};
 use api_types::osartifact::BuildOptions;
 use minijinja::value::{Value, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, context};
 
-use crate::plan::{is_reference, is_word, with_registry};
-use crate::tools::kairos_init::{self, PROGRAM};
+use crate::syntax::{is_reference, is_word, with_registry};
+use crate::tools::kairos_init::{self, BINARY};
 
-const CONVERT: &str = include_str!("texts/convert.dockerfile.j2");
-const KAIROS_INIT: &str = include_str!("texts/kairos-init.dockerfile.j2");
+const CONVERT: &str = include_str!("generated/convert.dockerfile.j2");
+const KAIROS_INIT: &str = include_str!("generated/kairos-init.dockerfile.j2");
 
-/// Returns the Dockerfile that converts the image `base`, after the user's instructions. They can use
-/// the same build arguments and stage names as with the Go operator.
-pub fn convert_dockerfile(
+/// Returns the Dockerfile that converts the image `base`, after the user's instructions. They can
+/// use the same build arguments and stage names as with the Go operator.
+pub(crate) fn convert_dockerfile(
     base: &str,
     options: &BuildOptions,
     instructions: Option<&str>,
 ) -> Result<String> {
-    let given = |text: &Option<String>| text.clone();
+    let optional = |text: &Option<String>| text.clone();
     let flag = |is: bool, yes: &str, no: &str| Some(if is { yes } else { no }.to_owned());
     let model = options.model.as_deref().unwrap_or("generic");
     let all = [
@@ -26,29 +26,29 @@ pub fn convert_dockerfile(
         ("TRUSTED_BOOT", flag(options.trusted_boot, "true", "false")),
         ("FIPS", flag(options.fips, "fips", "no-fips")),
         ("VERSION", Some(options.version.clone())),
-        ("KUBERNETES_DISTRO", given(&options.kubernetes_distro)),
-        ("KUBERNETES_VERSION", given(&options.kubernetes_version)),
+        ("KUBERNETES_DISTRO", optional(&options.kubernetes_distro)),
+        ("KUBERNETES_VERSION", optional(&options.kubernetes_version)),
     ];
     let arguments = instructions.map_or_else(Vec::new, |_| Vec::from(all));
     let init_image = options.kairos_init_image.as_deref().unwrap_or_default();
-    let begin = context! {
+    let header = context! {
         base => with_registry(base), kairos_init => with_registry(init_image), arguments,
     };
     let stage = |stage| kairos_init::convert(stage, options);
-    let end = context! { program => PROGRAM, install => stage("install"), init => stage("init") };
-    let mut text = render(CONVERT, begin)?;
+    let footer = context! { program => BINARY, install => stage("install"), init => stage("init") };
+    let mut text = render(CONVERT, header)?;
     if let Some(instructions) = instructions {
         text.push_str(instructions);
         text.push('\n');
     }
-    text.push_str(&render(KAIROS_INIT, end)?);
+    text.push_str(&render(KAIROS_INIT, footer)?);
     Ok(text)
 }
 
-/// Returns the iPXE script that boots the files of `name` at `url`, which the plan has checked.
-/// AuroraBoot has `nodepair.enable`, which would wait for pairing, instead of `install-mode`. The root
-/// file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`.
-pub fn ipxe(url: &str, name: &str) -> String {
+/// Returns the iPXE script that boots the files of `name` at `url`, which the plan has validated.
+/// AuroraBoot has `nodepair.enable`, which would wait for pairing, instead of `install-mode`. The
+/// root file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`.
+pub(crate) fn ipxe(url: &str, name: &str) -> String {
     format!(
         "#!ipxe\nkernel {url}/{name}-kernel initrd={name}-initrd rd.live.overlay.overlayfs rd.neednet=1 ip=dhcp \
          rd.cos.disable root=live:{url}/{name}.squashfs netboot install-mode console=tty1 console=ttyS0\n\
@@ -62,7 +62,7 @@ fn render(text: &str, values: Value) -> Result<String> {
     environment.set_formatter(|output, _, value| Ok(output.write_str(&escape(value)?)?));
     let rendered = environment
         .render_str(text, values)
-        .map_err(|error| anyhow!("failed to write the Dockerfile: {error:#}"))?;
+        .map_err(|error| anyhow!("failed to generate the Dockerfile: {error:#}"))?;
     // Rendering drops the last newline.
     Ok(rendered + "\n")
 }
@@ -81,7 +81,7 @@ fn escape(value: &Value) -> Result<String, Error> {
         }
         _ => Err(Error::new(
             ErrorKind::InvalidOperation,
-            format!("{value:?} cannot stand in a Dockerfile"),
+            format!("{value:?} cannot be used in a Dockerfile"),
         )),
     }
 }
@@ -114,17 +114,17 @@ mod tests {
             kubernetes_version: Some("v1.35.2+k3s1".into()),
             ..options()
         };
-        let own = Some("RUN echo ${MODEL} > /etc/model");
-        insta::assert_snapshot!(convert_dockerfile("debian:13", &options, own).unwrap());
+        let instructions = Some("RUN echo ${MODEL} > /etc/model");
+        insta::assert_snapshot!(convert_dockerfile("debian:13", &options, instructions).unwrap());
     }
 
     #[test]
-    fn an_image_name_that_would_be_another_instruction_is_refused() {
+    fn an_image_name_that_would_be_another_instruction_is_rejected() {
         for base in ["a\nRUN reboot", "$HOME", "--platform=x a", "a b"] {
             let error = convert_dockerfile(base, &options(), None).unwrap_err();
             let message = error.to_string();
             assert!(
-                message.contains("cannot stand in a Dockerfile"),
+                message.contains("cannot be used in a Dockerfile"),
                 "{message}"
             );
         }

@@ -4,49 +4,49 @@
 use std::process::{Command, Stdio};
 
 use api_types::osartifact::BuildOptions;
-use artifact_controller::tools::kairos_init::convert;
 use serde_json::Value;
 
-use crate::check::check;
+use super::check::check;
+use crate::tools::kairos_init::convert;
 
 const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../e2e/tests/data/stand-in-kairos-init.sh"
 );
 
-/// Reports whether the script accepts these arguments. Panics if it refuses them but writes files.
-fn accepts(words: &[String]) -> bool {
-    let folder = tempfile::tempdir().unwrap();
+/// Reports whether the script accepts these arguments. Panics if it rejects them but writes files.
+fn script_accepts(args: &[String]) -> bool {
+    let directory = tempfile::tempdir().unwrap();
     let status = Command::new("sh")
         .arg(SCRIPT)
-        .args(words)
-        .env("STAND_IN_ROOT", folder.path())
+        .args(args)
+        .env("STAND_IN_ROOT", directory.path())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()
         .unwrap();
-    let left = folder.path().read_dir().unwrap().count();
-    assert!(status.success() || left == 0, "{words:?} left files");
+    let left = directory.path().read_dir().unwrap().count();
+    assert!(status.success() || left == 0, "{args:?} left files");
     status.success()
 }
 
 /// Reports whether the arguments are accepted. Panics if script and table disagree.
-fn verdict(words: &[String]) -> bool {
-    let argv: Vec<String> = ["kairos-init".to_owned()]
+fn is_accepted(args: &[String]) -> bool {
+    let command: Vec<String> = ["kairos-init".to_owned()]
         .into_iter()
-        .chain(words.iter().cloned())
+        .chain(args.iter().cloned())
         .collect();
-    let table = check(&argv);
-    assert_eq!(accepts(words), table.is_ok(), "{words:?}: {table:?}");
+    let table = check(&command);
+    assert_eq!(script_accepts(args), table.is_ok(), "{args:?}: {table:?}");
     table.is_ok()
 }
 
-fn words(text: &str) -> Vec<String> {
+fn args(text: &str) -> Vec<String> {
     text.split(' ').map(str::to_owned).collect()
 }
 
 const VERSIONS: [&str; 5] = ["v3.6.0", "3", "3.6", "v3.6.0-rc.1", "v3.6.0-b-1+k3s-v1.33"];
-const NO_VERSIONS: [&str; 13] = [
+const INVALID_VERSIONS: [&str; 13] = [
     "",
     "v",
     "latest",
@@ -64,9 +64,9 @@ const NO_VERSIONS: [&str; 13] = [
 
 /// Returns valid values of this kind, then invalid ones.
 fn values(kind: &Value) -> (Vec<String>, Vec<String>) {
-    let owned = |words: &[&str]| words.iter().copied().map(str::to_owned).collect();
+    let owned = |args: &[&str]| args.iter().copied().map(str::to_owned).collect();
     match kind.as_str() {
-        Some("version") => (owned(&VERSIONS), owned(&NO_VERSIONS)),
+        Some("version") => (owned(&VERSIONS), owned(&INVALID_VERSIONS)),
         Some("text") => (owned(&["a", "v1.33.1+k3s1"]), owned(&["", "-x"])),
         Some("bool") => (owned(&["", "true", "false"]), owned(&["maybe"])),
         _ => {
@@ -78,20 +78,20 @@ fn values(kind: &Value) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn the_stand_in_accepts_what_builds_call() {
+fn the_stand_in_accepts_the_commands_of_builds() {
     let options = BuildOptions {
         version: "v3.6.0".into(),
         ..BuildOptions::default()
     };
     for stage in ["install", "init"] {
         let call = convert(stage, &options);
-        assert!(verdict(&call[1..]), "{call:?}");
+        assert!(is_accepted(&call[1..]), "{call:?}");
     }
 }
 
 #[test]
 fn the_stand_in_knows_the_flags_of_the_table_with_their_good_and_bad_values() {
-    let text = include_str!("../data/tool-flags.yaml");
+    let text = include_str!("../../../tests/data/tool-flags.yaml");
     let table: Value = serde_saphyr::from_str(text).unwrap();
     let flags = table["kairos-init"]["global"].as_object().unwrap();
     assert!(flags.len() > 8, "{flags:?}");
@@ -103,20 +103,20 @@ fn the_stand_in_knows_the_flags_of_the_table_with_their_good_and_bad_values() {
             .map(|value| (value, true))
             .chain(bad.iter().map(|value| (value, false)));
         for (value, is_good) in all {
-            let inline = [words("-v v3.6.0"), vec![format!("{flag}={value}")]].concat();
-            assert_eq!(verdict(&inline), is_good, "{inline:?}");
+            let inline = [args("-v v3.6.0"), vec![format!("{flag}={value}")]].concat();
+            assert_eq!(is_accepted(&inline), is_good, "{inline:?}");
             if kind != "bool" {
-                let apart = [words("-v v3.6.0"), vec![flag.clone(), value.clone()]].concat();
-                assert_eq!(verdict(&apart), is_good, "{apart:?}");
+                let apart = [args("-v v3.6.0"), vec![flag.clone(), value.clone()]].concat();
+                assert_eq!(is_accepted(&apart), is_good, "{apart:?}");
             }
         }
-        let last = [words("-v v3.6.0"), vec![flag.clone()]].concat();
-        assert_eq!(verdict(&last), kind == "bool", "{last:?}");
+        let last = [args("-v v3.6.0"), vec![flag.clone()]].concat();
+        assert_eq!(is_accepted(&last), kind == "bool", "{last:?}");
     }
 }
 
 #[test]
-fn the_stand_in_refuses_unknown_arguments_before_it_writes() {
+fn the_stand_in_rejects_unknown_arguments_before_it_writes() {
     for call in [
         "-s install -m generic",
         "-v v3.6.0 --k8sversion v1.30",
@@ -126,9 +126,9 @@ fn the_stand_in_refuses_unknown_arguments_before_it_writes() {
         "-v v3.6.0 --",
         "validate -v v3.6.0",
     ] {
-        assert!(!verdict(&words(call)), "{call}");
+        assert!(!is_accepted(&args(call)), "{call}");
     }
     for call in ["validate", "steps-info", "version", "-v v3.6.0 -s all"] {
-        assert!(verdict(&words(call)), "{call}");
+        assert!(is_accepted(&args(call)), "{call}");
     }
 }

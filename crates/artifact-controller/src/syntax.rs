@@ -1,11 +1,11 @@
-//! Checks texts that become arguments of tools or lines of a Dockerfile.
+//! Validates and parses strings that become arguments of tools or lines of a Dockerfile.
 
-/// Limit of characters: a registry host, 255 for the path, 128 for the tag, and a digest.
+/// Maximum length: a registry host, 255 for the path, 128 for the tag, and a digest.
 const MAX_REFERENCE_LENGTH: usize = 1024;
 
-/// Reports whether the text is only an image reference: without blanks, quotes, `$` (which a
+/// Reports whether the text is only an image reference: without whitespace, quotes, `$` (which a
 /// Dockerfile would replace) and a leading `-` (which a tool would read as a flag).
-pub fn is_reference(text: &str) -> bool {
+pub(crate) fn is_reference(text: &str) -> bool {
     let plain =
         |character: char| character.is_ascii_alphanumeric() || "._-/:@[]".contains(character);
     text.len() <= MAX_REFERENCE_LENGTH
@@ -17,7 +17,7 @@ pub fn is_reference(text: &str) -> bool {
 }
 
 /// Reports whether a colon in a part before the last `/` only precedes a port. Tools would read
-/// `dir:/etc` as a local folder.
+/// `dir:/etc` as a local directory.
 fn has_port_or_no_colon(part: &str) -> bool {
     part.ends_with(']')
         || part.rsplit_once(':').is_none_or(|(_, port)| {
@@ -25,13 +25,13 @@ fn has_port_or_no_colon(part: &str) -> bool {
         })
 }
 
-/// Returns the reference with its registry; Docker Hub if it names none. buildah would ask at a
-/// terminal for the registry and fail. AuroraBoot would misread the tag in `docker:27` or `dir:v1`.
-pub fn with_registry(text: &str) -> String {
-    let names_one =
+/// Returns the reference with its registry; Docker Hub if it names none. buildah would try to
+/// prompt for the registry and fail. AuroraBoot would misread the tag in `docker:27` or `dir:v1`.
+pub(crate) fn with_registry(text: &str) -> String {
+    let is_registry =
         |first: &str| first.contains(['.', ':']) || first == "localhost" || first.starts_with('[');
     match text.split_once('/') {
-        Some((first, _)) if names_one(first) => text.to_owned(),
+        Some((first, _)) if is_registry(first) => text.to_owned(),
         Some(_) => format!("docker.io/{text}"),
         None => format!("docker.io/library/{text}"),
     }
@@ -39,7 +39,7 @@ pub fn with_registry(text: &str) -> String {
 
 /// Reports whether kairos-init accepts the text as a version: a semantic one with one to three
 /// numbers, with or without a leading `v`.
-pub fn is_version(text: &str) -> bool {
+pub(crate) fn is_version(text: &str) -> bool {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (rest, build) = split(text, '+');
     let (numbers, pre_release) = split(rest, '-');
@@ -49,12 +49,16 @@ pub fn is_version(text: &str) -> bool {
             && part.bytes().all(|byte| byte.is_ascii_digit())
             && (part.len() == 1 || !part.starts_with('0'))
     };
-    let is_word = |word: &str| {
+    let is_identifier = |word: &str| {
         let mut bytes = word.bytes();
         !word.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
-    let words = |text: Option<&str>| text.is_none_or(|text| text.split('.').all(is_word));
-    parts.len() <= 3 && parts.iter().all(number) && words(pre_release) && words(build)
+    let are_identifiers =
+        |text: Option<&str>| text.is_none_or(|text| text.split('.').all(is_identifier));
+    parts.len() <= 3
+        && parts.iter().all(number)
+        && are_identifiers(pre_release)
+        && are_identifiers(build)
 }
 
 fn split(text: &str, at: char) -> (&str, Option<&str>) {
@@ -65,14 +69,14 @@ fn split(text: &str, at: char) -> (&str, Option<&str>) {
 }
 
 /// Reports whether the text is one word that neither a shell nor a tool interprets.
-pub fn is_word(text: &str) -> bool {
+pub(crate) fn is_word(text: &str) -> bool {
     let plain = |character: char| character.is_ascii_alphanumeric() || "._+-".contains(character);
     text.chars().all(plain) && text.starts_with(|first: char| first.is_ascii_alphanumeric())
 }
 
 /// Parses a size such as `10G` or `16Gi`, or a bare number of MiB. Returns MiB, rounded up, as
 /// AuroraBoot needs them.
-pub fn mebibytes(text: &str) -> Option<u64> {
+pub(crate) fn mebibytes(text: &str) -> Option<u64> {
     const MEBIBYTE: u128 = 1 << 20;
     // 64 TiB. AuroraBoot counts MiB in 32 bits.
     const MAX_MEBIBYTES: u64 = 64 << 20;
@@ -92,7 +96,7 @@ pub fn mebibytes(text: &str) -> Option<u64> {
 }
 
 /// Returns the value of a key such as `KAIROS_VERSION` in the text of a release file.
-pub fn in_release_text(text: &str, key: &str) -> Option<String> {
+pub(crate) fn in_release_text(text: &str, key: &str) -> Option<String> {
     let line = |line: &'_ str| {
         line.trim()
             .strip_prefix(key)?
@@ -108,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_of_all_shapes_are_taken_and_get_their_registry() {
+    fn references_of_all_shapes_are_accepted_and_get_their_registry() {
         for (text, whole) in [
             ("debian", "docker.io/library/debian"),
             ("docker:27", "docker.io/library/docker:27"),
@@ -148,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_that_kairos_init_takes_are_taken() {
+    fn the_same_versions_are_accepted_as_by_kairos_init() {
         for text in [
             "v3.6.0",
             "3.6",

@@ -1,24 +1,21 @@
-//! Tests that the tools accept every call that a build makes, by the table of their flags.
+//! Tests that the tools accept every command that a build runs, against the table of their flags.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test ends at the first surprise"
+#[path = "../../tests/tool_flags/check.rs"]
+#[allow(
+    clippy::duplicate_mod,
+    reason = "the stand-in for AuroraBoot includes this file too"
 )]
-
-#[path = "tool_flags/check.rs"]
 mod check;
-#[path = "tool_flags/stand_in.rs"]
 mod stand_in;
 
+use crate::args::Args;
+use crate::paths;
+use crate::plan::plan;
+use crate::steps::steps;
+use crate::tools::command_line::Pull;
+use crate::tools::kairos_init::convert;
+use crate::tools::{buildah, tar};
 use api_types::osartifact::{BuildOptions, OSArtifact};
-use artifact_controller::args::Args;
-use artifact_controller::paths;
-use artifact_controller::plan::plan;
-use artifact_controller::steps::steps;
-use artifact_controller::tools::kairos_init::convert;
-use artifact_controller::tools::{Pull, buildah, tar};
 use check::check;
 use clap::Parser as _;
 use proptest::prelude::*;
@@ -36,7 +33,7 @@ fn calls(spec: &Value, insecure_registries: bool) -> Vec<Vec<String>> {
     let plan = plan(&artifact, &settings).unwrap();
     steps(&plan)
         .into_iter()
-        .flat_map(|step| step.calls)
+        .flat_map(|step| step.commands)
         .filter(|call| call[0] != paths::WORKER)
         .collect()
 }
@@ -79,7 +76,7 @@ fn specs() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn every_call_of_every_plan_is_understood(
+    fn the_tools_accept_every_command_of_every_plan(
         spec in specs(), insecure_registries in any::<bool>(),
     ) {
         for call in calls(&spec, insecure_registries) {
@@ -90,7 +87,7 @@ proptest! {
 }
 
 #[test]
-fn both_stages_of_a_conversion_are_understood() {
+fn kairos_init_accepts_both_stages_of_a_conversion() {
     let usual = BuildOptions {
         version: "v3.6.0".into(),
         ..BuildOptions::default()
@@ -110,7 +107,7 @@ fn both_stages_of_a_conversion_are_understood() {
 }
 
 #[test]
-fn calls_of_the_worker_are_understood() {
+fn the_tools_accept_the_commands_of_the_worker() {
     let pull = Pull {
         arch: Some("arm64"),
         insecure: true,
@@ -127,15 +124,15 @@ fn calls_of_the_worker_are_understood() {
     }
 }
 
-/// Calls that the Go operator made wrongly, and calls that the tools misread without an error.
-const WRONG_CALLS: &[(&str, &str)] = &[
+/// Commands that the Go operator got wrong, and commands that the tools misread without an error.
+const INVALID_COMMANDS: &[(&str, &str)] = &[
     (
         "auroraboot build-iso dir:/rootfs --output /artifacts",
-        "dropped in silence",
+        "silently dropped",
     ),
     (
         "auroraboot build-iso --output /artifacts",
-        "0 positional words",
+        "0 positional arguments",
     ),
     (
         "auroraboot build-iso --name my dir:/rootfs",
@@ -168,18 +165,18 @@ const WRONG_CALLS: &[(&str, &str)] = &[
         "auroraboot build-uki --efi-size-warn large dir:/rootfs",
         "not a whole number",
     ),
-    ("auroraboot genkey my -o /keys", "dropped in silence"),
-    ("auroraboot genkey -o /keys", "0 positional words"),
-    ("auroraboot unpack quay.io/a:v1", "1 positional words"),
+    ("auroraboot genkey my -o /keys", "silently dropped"),
+    ("auroraboot genkey -o /keys", "0 positional arguments"),
+    ("auroraboot unpack quay.io/a:v1", "1 positional arguments"),
     (
         "auroraboot unpack quay.io/a:v1 /rootfs --arch arm64",
-        "dropped in silence",
+        "silently dropped",
     ),
     (
         "auroraboot unpack --insecure quay.io/a:v1 /rootfs",
         "--insecure is not a flag here",
     ),
-    ("auroraboot netboot my.iso /out", "2 positional words"),
+    ("auroraboot netboot my.iso /out", "2 positional arguments"),
     (
         "auroraboot netboot --url http://a my.iso /out my",
         "--url is not a flag here",
@@ -201,9 +198,9 @@ const WRONG_CALLS: &[(&str, &str)] = &[
     ),
     (
         "auroraboot --cloud-config c config.yaml --set disk.efi=true",
-        "dropped in silence",
+        "silently dropped",
     ),
-    ("auroraboot build-vhd dir:/rootfs", "2 positional words"),
+    ("auroraboot build-vhd dir:/rootfs", "2 positional arguments"),
     ("kairos-init -s install -m generic", "-v is missing"),
     ("kairos-init -s install -v latest", "not a semantic version"),
     ("kairos-init -v vlatest", "not a semantic version"),
@@ -221,9 +218,9 @@ const WRONG_CALLS: &[(&str, &str)] = &[
     ("kairos-init -s install -m pc -v v3.6.0", "none of"),
     (
         "buildah build --isolation chroot -t a",
-        "0 positional words",
+        "0 positional arguments",
     ),
-    ("buildah build . --file Dockerfile", "dropped in silence"),
+    ("buildah build . --file Dockerfile", "silently dropped"),
     ("buildah build --isolation vm .", "none of"),
     (
         "buildah push --tls-verify=maybe a b",
@@ -233,16 +230,16 @@ const WRONG_CALLS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn wrong_calls_are_refused() {
-    for (call, words) in WRONG_CALLS {
+fn invalid_commands_are_rejected() {
+    for (call, expected) in INVALID_COMMANDS {
         let argv: Vec<String> = call.split(' ').map(str::to_owned).collect();
         let error = check(&argv).expect_err(call);
-        assert!(error.contains(words), "{call}: {error}");
+        assert!(error.contains(expected), "{call}: {error}");
     }
 }
 
 #[test]
-fn correct_calls_that_no_build_makes_are_accepted() {
+fn valid_commands_that_no_build_runs_are_accepted() {
     for call in [
         "auroraboot build-uki -n my -d /out -t iso -x one --sdboot-in-source --efi-size-warn 2048 --secure-boot-enroll off \
          --public-keys /keys --tpm-pcr-private-key p --sb-key k --sb-cert c dir:/rootfs",
@@ -258,7 +255,7 @@ fn correct_calls_that_no_build_makes_are_accepted() {
 }
 
 #[test]
-fn the_arguments_of_a_call_have_no_special_characters_of_a_shell() {
+fn arguments_contain_no_shell_metacharacters() {
     let spec = json!({"imageName": "a", "cloudImage": true, "diskSize": "10G"});
     for call in calls(&spec, false) {
         assert!(
@@ -281,7 +278,7 @@ fn images_have_the_docker_format_which_allows_the_shell_instruction() {
 }
 
 #[test]
-fn signed_images_and_a_push_are_understood() {
+fn the_tools_accept_the_commands_for_signed_images_and_a_push() {
     let spec = json!({
         "image": {
             "buildOptions": {"version": "v3.6.0", "baseImage": "ubuntu:24.04", "trustedBoot": true},

@@ -1,0 +1,75 @@
+//! File operations whose errors name the path, and the location of the build's files.
+
+use std::fs::{DirEntry, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, anyhow};
+
+use crate::paths;
+use crate::plan::Plan;
+
+/// The directory that contains the fixed paths of [`crate::paths`]: `/`, or another one in tests.
+pub(super) struct Layout(PathBuf);
+
+impl Layout {
+    pub(super) fn under(directory: impl Into<PathBuf>) -> Self {
+        Self(directory.into())
+    }
+
+    /// Returns the location of an absolute path of [`crate::paths`].
+    pub(super) fn path(&self, path: &str) -> PathBuf {
+        self.0.join(path.trim_start_matches('/'))
+    }
+
+    /// Reads the plan that the first step has saved.
+    pub(super) fn plan(&self) -> Result<Plan> {
+        let path = self.path(paths::PLAN);
+        let text = file("read", &path, std::fs::read(&path))?;
+        let plan = serde_json::from_slice(&text).map_err(io::Error::from);
+        file("read", &path, plan)
+    }
+}
+
+/// Adds the attempted action and the path to an I/O error.
+pub(super) fn file<T>(action: &str, path: &Path, result: io::Result<T>) -> Result<T> {
+    result.map_err(|error| anyhow!("failed to {action} {}: {error}", path.display()))
+}
+
+/// Returns the names and paths of everything in a directory.
+pub(super) fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let named = |entry: DirEntry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        (name, entry.path())
+    };
+    let entries = std::fs::read_dir(directory)
+        .and_then(|entries| entries.map(|entry| entry.map(named)).collect());
+    file("read", directory, entries)
+}
+
+pub(super) fn create_directory(directory: &Path) -> Result<()> {
+    file("create", directory, std::fs::create_dir_all(directory))
+}
+
+/// Writes a file, and creates its directory.
+pub(super) fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {
+    create_directory(path.parent().unwrap_or(path))?;
+    file("write", path, std::fs::write(path, text))
+}
+
+/// Removes a file, or a directory with everything in it, if it exists.
+pub(super) fn remove(path: &Path) -> Result<()> {
+    let removed = match path.symlink_metadata() {
+        Ok(metadata) if metadata.is_dir() => std::fs::remove_dir_all(path),
+        Ok(_) => std::fs::remove_file(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    };
+    file("remove", path, removed)
+}
+
+pub(super) fn set_mode(path: &Path, mode: u32) -> Result<()> {
+    let result = std::fs::set_permissions(path, Permissions::from_mode(mode));
+    file("change the mode of", path, result)
+}
