@@ -45,6 +45,8 @@ const FIELDS_THAT_CHANGE_NO_FILE: [&str; 10] = [
 ];
 /// Ephemeral storage in MiB for each step that writes an image, a root file system or a disk.
 const MEBIBYTES_PER_STEP: usize = 2048;
+/// Ephemeral storage in MiB for logs, Dockerfiles and the worker binary.
+const MEBIBYTES_FOR_SMALL_FILES: usize = 100;
 /// Node label with the architecture.
 const ARCH: &str = "kubernetes.io/arch";
 
@@ -178,11 +180,17 @@ fn with_storage(mut collector: Container, others: &[Container], plan: &Plan) -> 
     let needs_storage = |container: &&Container| match StepName::from_str(&container.name) {
         Ok(StepName::UnpackImage | StepName::UnpackConverted) => plan.files.rootfs_volume.is_none(),
         Ok(StepName::BuildImage | StepName::ConvertImage) => plan.image.storage_volume.is_none(),
-        Ok(StepName::PackImage | StepName::BuildIso | StepName::BuildCloudImage) => true,
+        Ok(StepName::PackImage | StepName::BuildIso | StepName::BuildCloudImage) => {
+            plan.scratch_volume().is_none()
+        }
         _ => false,
     };
     let count = others.iter().filter(needs_storage).count();
-    let size = Quantity(format!("{}Mi", (count + 1) * MEBIBYTES_PER_STEP));
+    let temporary = match plan.scratch_volume() {
+        Some(_) => MEBIBYTES_FOR_SMALL_FILES,
+        None => MEBIBYTES_PER_STEP,
+    };
+    let size = Quantity(format!("{}Mi", count * MEBIBYTES_PER_STEP + temporary));
     let resources = collector.resources.get_or_insert_default();
     let requests = resources.requests.get_or_insert_default();
     requests.insert("ephemeral-storage".to_owned(), size);

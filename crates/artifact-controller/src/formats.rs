@@ -97,7 +97,7 @@ const fn file(suffix: &'static str, from: &'static [&'static str]) -> OutputFile
 }
 
 const fn disk(suffix: &'static str, encoding: Encoding) -> OutputFile {
-    output(suffix, &["/build/disk/kairos-*.raw"], encoding)
+    output(suffix, &["/build/scratch/disk/kairos-*.raw"], encoding)
 }
 
 const IMAGES: &[&str] = &[
@@ -108,17 +108,17 @@ const IMAGES: &[&str] = &[
 const IMAGE: &[OutputFile] = &[file(".tar", IMAGES)];
 const ISO: &[OutputFile] = &[file(".iso", &[paths::ISO_FILE])];
 const NETBOOT: &[OutputFile] = &[
-    file(".squashfs", &["/build/netboot/net.squashfs"]),
-    file("-kernel", &["/build/netboot/net-kernel"]),
-    file("-initrd", &["/build/netboot/net-initrd"]),
+    file(".squashfs", &["/build/scratch/netboot/net.squashfs"]),
+    file("-kernel", &["/build/scratch/netboot/net-kernel"]),
+    file("-initrd", &["/build/scratch/netboot/net-initrd"]),
 ];
 const NETBOOT_SCRIPT: &[OutputFile] = &[file(".ipxe", &[paths::NETBOOT_SCRIPT])];
 const CLOUD_IMAGE: &[OutputFile] = &[disk(".raw", Encoding::Plain)];
 const QCOW2: &[OutputFile] = &[disk(".qcow2", Encoding::Qcow2)];
 const AZURE_IMAGE: &[OutputFile] = &[disk(".vhd", Encoding::Vhd)];
 const GCE_IMAGE: &[OutputFile] = &[disk(".gce.tar.gz", Encoding::GoogleCloud)];
-const UKI_ISO: &[OutputFile] = &[file("-uki.iso", &["/build/uki/signed.iso"])];
-const UKI_CONTAINER: &[OutputFile] = &[file("-uki.tar", &["/build/uki/kairos-*.tar"])];
+const UKI_ISO: &[OutputFile] = &[file("-uki.iso", &["/build/scratch/uki/signed.iso"])];
+const UKI_CONTAINER: &[OutputFile] = &[file("-uki.tar", &["/build/scratch/uki/kairos-*.tar"])];
 const UKI_EFI: &[OutputFile] = &[output("-uki", &[paths::UKI_EFI], Encoding::Directory)];
 
 impl Format {

@@ -10,6 +10,7 @@ pub mod controller;
 mod exporters;
 mod formats;
 mod generated;
+mod last_error;
 mod metrics;
 mod objects;
 mod paths;

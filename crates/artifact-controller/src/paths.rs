@@ -16,16 +16,22 @@ pub(crate) const EMPTY_CONTEXT: &str = "/build/context";
 pub(crate) const DOCKERFILE: &str = "/build/dockerfiles/Dockerfile";
 /// The Dockerfile that converts an image to Kairos.
 pub(crate) const CONVERT_DOCKERFILE: &str = "/build/dockerfiles/Dockerfile.convert";
+/// The values from a Secret that the Dockerfile contains, as JSON, so that they can be redacted.
+pub(crate) const SECRET_VALUES: &str = "/build/dockerfiles/secret-values.json";
+/// The directory for large temporary files. It is on the user's volume, if the spec names one.
+pub(crate) const SCRATCH: &str = "/build/scratch";
+/// The directories in [`SCRATCH`] that the tools expect to exist.
+pub(crate) const SCRATCH_DIRECTORIES: [&str; 6] = [IMAGES, ISO, NETBOOT, DISK, UKI, TMP];
 /// Image archives between the steps: as built, as converted, as packed.
-pub(crate) const IMAGES: &str = "/build/images";
+pub(crate) const IMAGES: &str = "/build/scratch/images";
 /// The image that the Dockerfile built.
-pub(crate) const BUILT_ARCHIVE: &str = "/build/images/built.tar";
+pub(crate) const BUILT_ARCHIVE: &str = "/build/scratch/images/built.tar";
 /// The image after its conversion.
-pub(crate) const CONVERTED_ARCHIVE: &str = "/build/images/converted.tar";
+pub(crate) const CONVERTED_ARCHIVE: &str = "/build/scratch/images/converted.tar";
 /// The image that consists of the root file system.
-pub(crate) const PACKED_ARCHIVE: &str = "/build/images/packed.tar";
+pub(crate) const PACKED_ARCHIVE: &str = "/build/scratch/images/packed.tar";
 /// A hash of what the image is built from.
-pub(crate) const IMAGE_SOURCES: &str = "/build/images/sources";
+pub(crate) const IMAGE_SOURCES: &str = "/build/image-sources";
 /// The images and layers of buildah.
 pub(crate) const STORAGE: &str = "/build/storage";
 /// State of buildah while it runs.
@@ -33,31 +39,31 @@ pub(crate) const RUN_STORAGE: &str = "/build/storage-run";
 /// Files to add to the ISO.
 pub(crate) const ISO_OVERLAY: &str = "/build/iso-overlay";
 /// The directory in which the ISO is built.
-pub(crate) const ISO: &str = "/build/iso";
+pub(crate) const ISO: &str = "/build/scratch/iso";
 /// Name of the ISO in [`ISO`], without its extension.
 pub(crate) const ISO_NAME: &str = "installer";
 /// The ISO as AuroraBoot builds it.
-pub(crate) const ISO_FILE: &str = "/build/iso/installer.iso";
+pub(crate) const ISO_FILE: &str = "/build/scratch/iso/installer.iso";
 /// Files for network boot, as AuroraBoot writes them.
-pub(crate) const NETBOOT: &str = "/build/netboot";
+pub(crate) const NETBOOT: &str = "/build/scratch/netboot";
 /// Prefix of the names of these files.
 pub(crate) const NETBOOT_NAME: &str = "net";
 /// The iPXE script that boots these files.
-pub(crate) const NETBOOT_SCRIPT: &str = "/build/netboot/net.ipxe";
+pub(crate) const NETBOOT_SCRIPT: &str = "/build/net.ipxe";
 /// The directory in which AuroraBoot builds the raw disk, with a file name that it chooses.
-pub(crate) const DISK: &str = "/build/disk";
+pub(crate) const DISK: &str = "/build/scratch/disk";
 /// The directory in which signed images are built.
-pub(crate) const UKI: &str = "/build/uki";
+pub(crate) const UKI: &str = "/build/scratch/uki";
 /// Name of the signed ISO in [`UKI`], without its extension.
 pub(crate) const UKI_NAME: &str = "signed";
 /// The directory with the signed EFI files.
-pub(crate) const UKI_EFI: &str = "/build/uki/efi";
+pub(crate) const UKI_EFI: &str = "/build/scratch/uki/efi";
 /// Files to add to the signed ISO, with the cloud config.
 pub(crate) const UKI_OVERLAY: &str = "/build/uki-overlay";
 /// The digest of the image that was pushed.
-pub(crate) const PUSHED_DIGEST: &str = "/build/images/pushed";
+pub(crate) const PUSHED_DIGEST: &str = "/build/scratch/images/pushed";
 /// Temporary files of the tools: their `TMPDIR`.
-pub(crate) const TMP: &str = "/build/tmp";
+pub(crate) const TMP: &str = "/build/scratch/tmp";
 /// The cloud config as a plain file. A mounted Secret contains symlinks, which tools would copy as
 /// such.
 pub(crate) const CLOUD_CONFIG: &str = "/build/cloud-config.yaml";

@@ -142,6 +142,21 @@ impl Plan {
         uki?.keys_volume.as_deref()
     }
 
+    /// Returns the user's volume for large temporary files. `None` means the node's disk.
+    pub(crate) fn scratch_volume(&self) -> Option<&String> {
+        let storage = self.image.storage_volume.as_ref();
+        self.files.rootfs_volume.as_ref().or(storage)
+    }
+
+    /// Reports whether the step's errors may quote values from a Secret: buildah quotes the
+    /// instruction that failed. Redaction misses a value that was transformed, so they stay out of
+    /// the status.
+    pub(crate) fn may_quote_secrets(&self, step: StepName) -> bool {
+        let dockerfile = self.dockerfile.as_ref();
+        dockerfile.is_some_and(|dockerfile| dockerfile.template_values_from.is_some())
+            && matches!(step, StepName::BuildImage | StepName::ConvertImage)
+    }
+
     /// Returns the name of the architecture, if the spec names one.
     pub(crate) fn arch(&self) -> Option<&'static str> {
         self.files.arch.map(Architecture::name)

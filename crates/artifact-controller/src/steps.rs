@@ -33,6 +33,11 @@ fn step(name: StepName, options: &[&str], commands: Vec<Argv>) -> Step {
 pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = vec![step(StepName::Prepare, &[], Vec::new())];
     plan.add_source(&mut steps);
+    if let Some(first_tool) = steps.get_mut(1).filter(|_| plan.scratch_volume().is_some()) {
+        // A failed build leaves files there, which this build would mistake for its own.
+        let clear = ["--clear", paths::SCRATCH].map(str::to_owned);
+        first_tool.options.extend(clear);
+    }
     if let Some(name) = plan.archive.as_ref().filter(|_| plan.image.push) {
         let insecure = plan.image.push_insecure_registry;
         let push = buildah::push(LOCAL_TAG, name, plan.auth_file(), insecure);
@@ -123,6 +128,9 @@ impl Plan {
         }
         if self.reuses_image_in() == Some(name) {
             step.options.push("--reuse".to_owned());
+        }
+        if self.may_quote_secrets(name) {
+            step.options.push("--withhold-error".to_owned());
         }
         step
     }

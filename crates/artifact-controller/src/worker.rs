@@ -11,31 +11,36 @@ mod encode;
 mod fs;
 mod pack;
 mod prepare;
+mod process;
+mod redact;
 pub(crate) mod report;
 mod root;
 mod run;
 
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use operator_runtime::names::cut_text;
+use tokio::runtime::Builder;
+use tokio::signal::unix::{SignalKind, signal};
 
+use crate::last_error::last_error;
 use crate::paths;
 use fs::{Layout, write};
 
 use architecture::ExpectedArchitecture;
 use pack::Pack;
+use process::ToolError;
 use run::Run;
 pub(crate) use run::THEN;
 
 /// Environment variable with the plan, for the first step. That step saves the plan for the others.
 pub(crate) const PLAN: &str = "KAIROS_BUILD_PLAN";
 
-/// Limit of the error text in a termination message, in bytes. An error begins with its location
-/// and may quote long values, and the kubelet and the controller cut the beginning of long texts.
-const MAX_ERROR_BYTES: usize = 1000;
+/// The conventional exit code after SIGTERM.
+const TERMINATED: i32 = 143;
 
 /// The steps that the worker runs.
 #[derive(Debug, Parser)]
@@ -59,20 +64,23 @@ enum StepArgs {
     Run(Run),
 }
 
-/// Runs the step that the command line names, and writes its result to the termination message. If
-/// a tool ran, the kubelet uses the end of the tool's output instead.
+/// Runs the step that the command line names, and writes its result or error to the container's
+/// termination message, which the status of the OSArtifact shows.
 pub fn main() -> ExitCode {
-    let step = StepArgs::parse();
-    let is_tool = matches!(step, StepArgs::Run(_));
-    let (message, code) = match run(step) {
+    std::thread::spawn(exit_on_sigterm);
+    let (message, code) = match run(StepArgs::parse()) {
         Ok(message) => (message, ExitCode::SUCCESS),
-        Err(error) => {
-            eprintln!("{error}");
-            (termination_message(&error), ExitCode::FAILURE)
-        }
+        Err(error) => match error.downcast::<ToolError>() {
+            // The log has the tool's error already.
+            Ok(failure) => (failure.message, ExitCode::from(failure.exit_code)),
+            Err(error) => {
+                eprintln!("{error}");
+                let one_line = error.to_string().replace('\n', " ");
+                (last_error(&one_line).unwrap_or_default(), ExitCode::FAILURE)
+            }
+        },
     };
     if !message.is_empty()
-        && !is_tool
         && let Err(error) = write(Path::new(paths::TERMINATION_LOG), &message)
     {
         eprintln!("{error}");
@@ -81,7 +89,17 @@ pub fn main() -> ExitCode {
     code
 }
 
-/// Runs one step. Returns the termination message.
+/// The worker is PID 1 of its container, for which the kernel ignores signals without a handler.
+/// When it exits, the kernel kills the tools.
+fn exit_on_sigterm() -> io::Result<()> {
+    let runtime = Builder::new_current_thread().enable_io().build()?;
+    runtime.block_on(async {
+        signal(SignalKind::terminate())?.recv().await;
+        std::process::exit(TERMINATED)
+    })
+}
+
+/// Runs one step. Returns the termination message, which is empty if it has nothing to report.
 fn run(step: StepArgs) -> Result<String> {
     let layout = Layout::under("/");
     let done = match step {
@@ -93,16 +111,10 @@ fn run(step: StepArgs) -> Result<String> {
         StepArgs::Collect => return collect::collect(&layout, &layout.plan()?),
         StepArgs::Customize => customize::customize(&layout, &layout.plan()?),
         StepArgs::Pack(pack) => pack.run(&layout),
-        StepArgs::CheckArchitecture(wanted) => wanted.check(&layout),
-        StepArgs::Run(run) => run.run(&layout),
+        StepArgs::CheckArchitecture(expected) => expected.check(&layout),
+        StepArgs::Run(run) => run.run(&layout, &mut io::stdout()),
     };
     done.map(|()| String::new())
-}
-
-/// Returns the termination message about an error, truncated if it is too long. The status of
-/// the `OSArtifact` shows it.
-fn termination_message(error: &anyhow::Error) -> String {
-    cut_text(&error.to_string(), MAX_ERROR_BYTES)
 }
 
 #[cfg(test)]

@@ -75,14 +75,12 @@ fn resources_for(
         .find_map(|row| serde_json::from_value(fields.get(row.kind)?.clone()).ok())
 }
 
-/// The status of the Pod, and then of the artifact, shows the end of a failed tool's output. But
-/// buildah quotes the instruction that failed, and this may contain values of a Secret.
+/// The worker writes the termination message. If it was killed, the end of the log replaces it.
 fn message_policy(plan: &Plan, step: StepName) -> &'static str {
-    let dockerfile = plan.dockerfile.as_ref();
-    let has_secrets = dockerfile.is_some_and(|own| own.template_values_from.is_some());
-    match step {
-        StepName::BuildImage | StepName::ConvertImage if has_secrets => "File",
-        _ => "FallbackToLogsOnError",
+    if plan.may_quote_secrets(step) {
+        "File"
+    } else {
+        "FallbackToLogsOnError"
     }
 }
 

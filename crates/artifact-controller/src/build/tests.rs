@@ -297,3 +297,25 @@ fn hostile_strings_reach_only_the_fields_that_they_are_meant_for() {
     "#);
     insta::assert_snapshot!(places(&job(artifact, &settings()), &FREE_FORM), @".spec.template.spec.containers[0].command[0] is exporter");
 }
+
+#[test]
+fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
+    let spec = "{image: {ociSpec: {ref: {name: d}}, storageVolume: s},
+        artifacts: {iso: true, netboot: true, cloudImage: true, rootfsVolume: r}}";
+    let artifact = artifact("my", spec);
+    let pod = pod(&artifact);
+    let outputs = plan(&artifact, &settings()).unwrap().output_files();
+    let outputs = outputs.iter().flat_map(|file| file.output.from);
+    let large: Vec<&str> = outputs.copied().chain([crate::paths::TMP]).collect();
+    let containers = containers(&pod);
+    for container in &containers[1..] {
+        for path in &large {
+            let mounts = container.volume_mounts.iter().flatten();
+            let mounts = mounts.filter(|mount| path.starts_with(&mount.mount_path));
+            let innermost = mounts.max_by_key(|mount| mount.mount_path.len()).unwrap();
+            assert_eq!(innermost.name, "r", "{path} in {}", container.name);
+        }
+    }
+    let resources = containers.last().unwrap().resources.clone().unwrap();
+    assert_eq!(resources.requests.unwrap()["ephemeral-storage"].0, "100Mi");
+}

@@ -143,6 +143,11 @@ pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
     {
         mounts.push(subdirectory(name, "rootfs", paths::ROOT));
     }
+    if let Some(name) = plan.scratch_volume()
+        && step != StepName::Prepare
+    {
+        mounts.push(subdirectory(name, "kairos-scratch", paths::SCRATCH));
+    }
     let files = &plan.files;
     let dockerfile = plan.dockerfile.as_ref();
     match step {

@@ -12,19 +12,3 @@ pub(crate) fn pack(directory: &str) -> Argv {
         .flag("--file", "-")
         .positional(&["."])
 }
-
-/// Unpacks an archive from the standard input over a directory. Directories that exist keep their
-/// owners and permissions, also if they are behind a link.
-pub(crate) fn unpack(directory: &str) -> Argv {
-    CommandLine::new(&[
-        "tar",
-        "--extract",
-        "--numeric-owner",
-        "--preserve-permissions",
-    ])
-    .switch_if("--no-overwrite-dir", true)
-    .switch_if("--keep-directory-symlink", true)
-    .flag("--directory", directory)
-    .flag("--file", "-")
-    .positional(&[])
-}

@@ -118,7 +118,6 @@ fn the_tools_accept_the_commands_of_the_worker() {
         buildah::pull("docker-archive:/artifacts/my.tar", &Pull::default()),
         buildah::tag("0123456789ab", "localhost/my"),
         tar::pack("/rootfs"),
-        tar::unpack("/rootfs"),
     ] {
         check(&call).unwrap_or_else(|error| panic!("{call:?}: {error}"));
     }

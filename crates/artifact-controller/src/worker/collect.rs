@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::disk;
 use super::encode::copy_file;
-use super::fs::{Layout, create_directory, entries, file, remove, write};
+use super::fs::{Layout, clear_directory, create_directory, entries, file, remove, write};
 use super::report::{BuildReport, FileDigest, hex};
 use super::run::SOURCES;
 use crate::formats::{Encoding, OutputFile};
@@ -86,6 +86,11 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         .find_map(|source| disk::min_gibibytes(source));
     let pushed = std::fs::read_to_string(layout.path(paths::PUSHED_DIGEST)).ok();
     report.pushed = pushed.map(|digest| digest.trim().to_owned());
+    // Frees the user's volume. The next build empties it anyway, so an error does not fail this
+    // one.
+    if let Err(error) = clear_directory(&layout.path(paths::SCRATCH)) {
+        eprintln!("{error}");
+    }
     Ok(report.message())
 }
 

@@ -1,28 +1,30 @@
-//! Copies the user's files and release texts over the root file system.
+//! Copies the overlay and the release file changes onto the root file system.
 
-use std::io;
 use std::path::Path;
 
 use anyhow::Result;
 
-use super::fs::{Layout, file};
+use super::fs::{Layout, file, volume_content};
 use super::root::Root;
-use super::run::{command, read_output};
 use crate::paths;
 use crate::plan::Plan;
-use crate::tools::tar;
 
-/// Copies the files first, so that the texts in the spec take precedence.
+/// Copies the overlay first, so that `osRelease` and `kairosRelease` take precedence.
 pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
-    if plan.files.overlay_rootfs_volume.is_some() {
-        copy_files(&layout.path(paths::ROOT_OVERLAY_VOLUME), &path)?;
-    }
     let root = file("open", &path, Root::open(&path))?;
-    let (os, kairos) = (&plan.files.os_release, &plan.files.kairos_release);
+    if plan.files.overlay_rootfs_volume.is_some() {
+        let overlay = volume_content(&layout.path(paths::ROOT_OVERLAY_VOLUME));
+        copy_overlay(&overlay, &root, Path::new(""))?;
+    }
+    let files = &plan.files;
     for (name, key, text) in [
-        ("etc/os-release", "IMAGE_ID", os),
-        ("etc/kairos-release", "KAIROS_VERSION", kairos),
+        ("etc/os-release", "IMAGE_ID", &files.os_release),
+        (
+            "etc/kairos-release",
+            "KAIROS_VERSION",
+            &files.kairos_release,
+        ),
     ] {
         let wanted = match text {
             None => continue,
@@ -37,21 +39,23 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Copies the files of a volume over the root file system, with owners and permissions.
-fn copy_files(volume: &Path, root: &Path) -> Result<()> {
-    // In a ConfigMap or Secret, the kubelet has the files here, and links to them above.
-    let data = volume.join("..data");
-    let source = if data.exists() { &data } else { volume };
-    let pack = tar::pack(&source.to_string_lossy());
-    let unpack = tar::unpack(&root.to_string_lossy());
-    let unpacking = |files| {
-        let status = command(&unpack).stdin(files).status()?;
-        let failed = || io::Error::other(format!("tar ended with {status}"));
-        status.success().then_some(()).ok_or_else(failed)
-    };
-    let (unpacked, packed) = read_output(&pack, unpacking)?;
-    file("copy files to", root, unpacked)?;
-    packed
+/// Copies everything in `source` to `target`, a directory of the root file system.
+fn copy_overlay(source: &Path, root: &Root, target: &Path) -> Result<()> {
+    for entry in file("read", source, std::fs::read_dir(source))? {
+        let entry = file("read", source, entry)?;
+        let from = entry.path();
+        let to = target.join(entry.file_name());
+        // Every ext4 volume has this directory.
+        if to == Path::new("lost+found") {
+            continue;
+        }
+        let metadata = file("read", &from, from.symlink_metadata())?;
+        file("copy the overlay's", &to, root.copy(&from, &metadata, &to))?;
+        if metadata.is_dir() {
+            copy_overlay(&from, root, &to)?;
+        }
+    }
+    Ok(())
 }
 
 /// Sets the keys of `wanted` in `before`, and keeps the other keys: AuroraBoot needs some of them.

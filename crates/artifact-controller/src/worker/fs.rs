@@ -1,11 +1,13 @@
 //! File operations whose errors name the path, and the location of the build's files.
 
+use std::collections::BTreeMap;
 use std::fs::{DirEntry, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
+use serde::de::DeserializeOwned;
 
 use crate::paths;
 use crate::plan::Plan;
@@ -23,13 +25,39 @@ impl Layout {
         self.0.join(path.trim_start_matches('/'))
     }
 
-    /// Reads the plan that the first step has saved.
+    /// Reads the plan, which the first step has saved.
     pub(super) fn plan(&self) -> Result<Plan> {
-        let path = self.path(paths::PLAN);
-        let text = file("read", &path, std::fs::read(&path))?;
-        let plan = serde_json::from_slice(&text).map_err(io::Error::from);
-        file("read", &path, plan)
+        self.read_json(paths::PLAN)
     }
+
+    /// Reads the values from a Secret that the Dockerfile contains, by name.
+    pub(super) fn secret_values(&self) -> Result<BTreeMap<String, String>> {
+        self.read_json(paths::SECRET_VALUES)
+    }
+
+    fn read_json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+        let path = self.path(path);
+        let text = file("read", &path, std::fs::read(&path))?;
+        let parsed = serde_json::from_slice(&text).map_err(io::Error::from);
+        file("read", &path, parsed)
+    }
+}
+
+/// Returns the directory with the files of a mounted volume. In a ConfigMap, Secret or projected
+/// volume, the kubelet keeps them behind the symlink `..data`, and only symlinks at the top.
+pub(super) fn volume_content(volume: &Path) -> PathBuf {
+    let data = volume.join("..data").canonicalize();
+    data.unwrap_or_else(|_| volume.to_owned())
+}
+
+/// Empties the directory, which may be a mount point, or creates it as this user. It may become the
+/// root directory of an image, and systemd does not work in one that root does not own.
+pub(super) fn clear_directory(directory: &Path) -> Result<()> {
+    create_directory(directory)?;
+    for (_, path) in entries(directory)? {
+        remove(&path)?;
+    }
+    set_mode(directory, 0o755)
 }
 
 /// Adds the attempted action and the path to an I/O error.

@@ -3,16 +3,17 @@
 use std::fs::File;
 use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
+use std::process::Stdio;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::architecture;
 use super::fs::{Layout, file};
+use super::process::{command, not_started};
 use super::report::hex;
-use super::run::read_output;
 use crate::paths;
 use crate::tools::tar::pack;
 
@@ -49,10 +50,15 @@ impl Pack {
     /// Creates [`paths::PACKED_ARCHIVE`] from [`paths::ROOT`].
     pub(super) fn run(self, layout: &Layout) -> Result<()> {
         let target = layout.path(paths::PACKED_ARCHIVE);
-        let call = pack(&layout.path(paths::ROOT).to_string_lossy());
-        let (written, exited) = read_output(&call, |layer| self.write(layer, &target))?;
+        let argv = pack(&layout.path(paths::ROOT).to_string_lossy());
+        let spawned = command(&argv).stdout(Stdio::piped()).spawn();
+        let mut tar = spawned.map_err(|error| not_started(&argv, &error))?;
+        let layer = tar.stdout.take();
+        let written = layer.map_or(Ok(()), |layer| self.write(layer, &target));
+        let status = tar.wait()?;
         file("write", &target, written)?;
-        exited
+        ensure!(status.success(), "tar ended with {status}");
+        Ok(())
     }
 
     /// Writes the archive. The size of the layer is known at its end, so its header comes last.
@@ -108,7 +114,7 @@ mod tests {
     fn an_image_names_its_layer_by_its_checksum() {
         let directory = tempfile::tempdir().unwrap();
         let layout = Layout::under(directory.path());
-        std::fs::create_dir_all(layout.path("/build/images")).unwrap();
+        std::fs::create_dir_all(layout.path("/build/scratch/images")).unwrap();
         std::fs::create_dir_all(layout.path("/build/rootfs")).unwrap();
         std::fs::write(layout.path("/build/rootfs/motd"), "hello").unwrap();
         let pack = Pack {

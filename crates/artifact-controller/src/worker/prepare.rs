@@ -7,24 +7,13 @@ use anyhow::{Result, anyhow, bail, ensure};
 use operator_runtime::names::short_hash;
 
 use super::fs::{Layout, create_directory, entries, file, set_mode, write};
+use super::redact::Redactor;
 use super::{architecture, auth};
 use crate::formats::Format;
 use crate::plan::{Plan, Source};
 use crate::steps::LOCAL_TAG;
 use crate::{generated, paths, template};
 
-/// Directories that tools expect. The root file system is not in this list, because root must own
-/// it.
-const DIRECTORIES: [&str; 8] = [
-    paths::BIN,
-    paths::EMPTY_CONTEXT,
-    paths::IMAGES,
-    paths::ISO,
-    paths::NETBOOT,
-    paths::DISK,
-    paths::UKI,
-    paths::TMP,
-];
 /// Replaces mksquashfs for AuroraBoot, which does not choose a compression. The default, gzip -9,
 /// takes most of the time of an ISO. Every kernel and boot loader reads gzip.
 const MKSQUASHFS: &str = r#"#!/bin/sh
@@ -44,7 +33,7 @@ const KEYS: [&str; 6] = [
 
 /// Writes all files. Returns warnings for the user.
 pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
-    for directory in DIRECTORIES {
+    for directory in [paths::BIN, paths::EMPTY_CONTEXT] {
         create_directory(&layout.path(directory))?;
     }
     // The tools' images do not contain the worker.
@@ -107,10 +96,10 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
 /// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The
 /// previous build's image is reused if its hash is the same.
 fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
-    let rendered = match plan.dockerfile {
-        Some(_) => Some(render(layout, plan)?),
-        None => None,
-    };
+    let rendered = plan.dockerfile.as_ref().map(|_| render(layout, plan));
+    let (rendered, secrets) = rendered.transpose()?.unzip();
+    let secrets = serde_json::to_vec(&secrets.unwrap_or_default())?;
+    write(&layout.path(paths::SECRET_VALUES), secrets)?;
     let (base, instructions) = match &plan.source {
         Source::Image(image) => (image.as_str(), None),
         Source::Base(image) => (image.as_str(), rendered.as_deref()),
@@ -138,22 +127,33 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
     )
 }
 
-/// Renders the user's Dockerfile.
-fn render(layout: &Layout, plan: &Plan) -> Result<String> {
+/// Renders the user's Dockerfile. Returns it with the values from a Secret that it contains.
+fn render(layout: &Layout, plan: &Plan) -> Result<(String, BTreeMap<String, String>)> {
     let path = layout.path(paths::DOCKERFILE_SECRET).join("Dockerfile");
     let source = file("read", &path, std::fs::read_to_string(&path))?;
     let dockerfile = plan.dockerfile.clone().unwrap_or_default();
-    let hidden = match dockerfile.template_values_from {
+    let mut secrets = match dockerfile.template_values_from {
         Some(_) => secret_values(&layout.path(paths::VALUES_SECRET))?,
         None => BTreeMap::new(),
     };
-    let mut all = hidden.clone();
-    all.extend(dockerfile.template_values.unwrap_or_default());
-    template::render(&source, &all).map_err(|error| {
+    let mut values = secrets.clone();
+    values.extend(dockerfile.template_values.unwrap_or_default());
+    let rendered = template::render(&source, &values).map_err(|error| {
+        let mut redactor = Redactor::default();
+        for (name, value) in &secrets {
+            redactor.add_value(name, value);
+        }
         let secret = dockerfile.reference.unwrap_or_default().name;
-        let error = hide(&error.to_string(), &hidden);
+        let error = redactor.redact(&error.to_string());
         anyhow!("failed to render the Dockerfile of the Secret {secret:?}: {error}")
-    })
+    })?;
+    // Later steps run the image's binaries, so they get no value that the Dockerfile does not have.
+    secrets.retain(|name, value| {
+        let mut redactor = Redactor::default();
+        redactor.add_value(name, value);
+        redactor.redact(&rendered) != rendered
+    });
+    Ok((rendered, secrets))
 }
 
 /// Reads one value per file of a mounted Secret, without the symlinks that the kubelet adds.
@@ -166,18 +166,6 @@ fn secret_values(directory: &Path) -> Result<BTreeMap<String, String>> {
         }
     }
     Ok(values)
-}
-
-/// Replaces values in a message by their names: template errors quote values, and these are secret.
-/// Values of one or two characters stay, because they would match everywhere.
-fn hide(message: &str, values: &BTreeMap<String, String>) -> String {
-    let mut by_length: Vec<_> = values.iter().filter(|(_, value)| value.len() > 2).collect();
-    by_length.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
-    by_length
-        .into_iter()
-        .fold(message.to_owned(), |hidden, (key, value)| {
-            hidden.replace(value, &format!("[the value of {key}]"))
-        })
 }
 
 /// Reports whether a line begins with `FROM`, unless it continues the line before.

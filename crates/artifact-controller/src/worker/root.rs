@@ -1,16 +1,21 @@
-//! Accesses files of a root file system from somebody else's image. Links are followed below that
-//! root, so they never lead outside.
+//! Reads and writes the root file system of an untrusted image. The kernel resolves every path as
+//! if that root were `/`, so the image's symlinks never lead out of it.
 
-use std::fs::File;
+use std::ffi::OsStr;
+use std::fs::{File, Metadata};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use node_agent::host::open_in_root;
-use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::fs::{
+    AtFlags, CWD, FileType, Gid, Mode, OFlags, Uid, chmodat, chownat, mkdirat, mknodat, openat,
+    symlinkat, unlinkat,
+};
 use rustix::io::Errno;
 
-/// Limit of bytes to read: release files, and headers of programs.
+/// Maximum number of bytes to read: release files and ELF headers are small.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// An open root directory.
@@ -31,19 +36,66 @@ impl Root {
         };
         let file = File::from(opened);
         if !file.metadata()?.is_file() {
-            return Err(io::Error::other("not an ordinary file"));
+            return Err(io::Error::other("not a regular file"));
         }
         let mut bytes = Vec::new();
         file.take(MAX_BYTES).read_to_end(&mut bytes)?;
         Ok(Some(bytes))
     }
 
-    /// Writes a file. Follows links inside the root.
+    /// Writes a file. Follows symlinks inside the root.
     pub(super) fn write(&self, path: &str, text: &str) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::NONBLOCK;
         let mode = Mode::from_raw_mode(0o644);
         let opened = open_in_root(&self.0, Path::new(path), flags, mode)?;
         File::from(opened).write_all(text.as_bytes())
+    }
+
+    /// Copies `source` to `target` with its owner and mode; a directory without its content. An
+    /// existing directory is kept as it is, also one behind a symlink. Anything else is replaced.
+    pub(super) fn copy(&self, source: &Path, metadata: &Metadata, target: &Path) -> io::Result<()> {
+        if metadata.is_dir() && self.open_directory(target).is_ok() {
+            return Ok(());
+        }
+        let parent = self.open_directory(target.parent().unwrap_or(Path::new("")))?;
+        let name = target.file_name().unwrap_or_default();
+        unlink(&parent, name)?;
+        let private = Mode::from_raw_mode(0o700);
+        let kind = FileType::from_raw_mode(metadata.mode());
+        match kind {
+            FileType::Directory => mkdirat(&parent, name, private)?,
+            FileType::Symlink => symlinkat(source.read_link()?, &parent, name)?,
+            FileType::RegularFile => {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+                let mut file = File::from(openat(&parent, name, flags, private)?);
+                io::copy(&mut File::open(source)?, &mut file)?;
+                file.set_modified(metadata.modified()?)?;
+            }
+            _ => mknodat(&parent, name, kind, private, metadata.rdev())?,
+        }
+        let user = Some(Uid::from_raw(metadata.uid()));
+        let group = Some(Gid::from_raw(metadata.gid()));
+        chownat(&parent, name, user, group, AtFlags::SYMLINK_NOFOLLOW)?;
+        if kind != FileType::Symlink {
+            // After the change of owner, which clears the setuid and setgid bits.
+            let mode = Mode::from_raw_mode(metadata.mode());
+            chmodat(&parent, name, mode, AtFlags::empty())?;
+        }
+        Ok(())
+    }
+
+    fn open_directory(&self, path: &Path) -> Result<OwnedFd, Errno> {
+        let flags = OFlags::PATH | OFlags::DIRECTORY;
+        open_in_root(&self.0, &Path::new(".").join(path), flags, Mode::empty())
+    }
+}
+
+/// Removes a file, a symlink or an empty directory, if it exists.
+fn unlink(parent: &OwnedFd, name: &OsStr) -> Result<(), Errno> {
+    match unlinkat(parent, name, AtFlags::empty()) {
+        Err(Errno::NOENT) => Ok(()),
+        Err(Errno::ISDIR) => unlinkat(parent, name, AtFlags::REMOVEDIR),
+        result => result,
     }
 }
 

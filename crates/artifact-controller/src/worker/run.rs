@@ -1,112 +1,146 @@
-//! Runs tools with the argument lists that the controller wrote, without a shell.
+//! The subcommand `run`: runs the tools of one step with the arguments that the controller wrote,
+//! without a shell.
 
-use std::env;
-use std::ffi::{OsStr, OsString};
-use std::io::{self, BufRead as _, BufReader, Read, Write};
-use std::os::unix::process::CommandExt as _;
+use std::ffi::OsString;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdout, Command, ExitStatus, Stdio};
+use std::process::Stdio;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, ensure};
 use clap::Args;
 use rustix::fs::{CWD, FileType, Mode, getxattr, makedev, mknodat};
 
-use super::fs::{Layout, create_directory, entries, file, remove, set_mode};
+use super::fs::{Layout, clear_directory, create_directory, file, volume_content};
+use super::process::{ToolError, check_status, command, run_filtered};
+use super::redact::Redactor;
 use super::root::is_kairos;
 use crate::paths;
 use crate::steps::LOCAL_TAG;
 use crate::tools::buildah;
 use crate::tools::command_line::Pull;
 
-/// Separates one call from the next. No argument can be equal, because no value begins with `-`.
+/// Separates one command from the next. No argument can equal it, because no value starts with `-`.
 pub(crate) const THEN: &str = "--then";
-/// Extended attribute of an archived image: the hash in [`paths::IMAGE_SOURCES`].
+/// Extended attribute of an image archive: the hash in [`paths::IMAGE_SOURCES`].
 pub(super) const SOURCES: &str = "user.kairos.sources";
 /// More loop devices than a node uses at once.
 const MAX_LOOP_DEVICES: u32 = 256;
-/// The kernel's number for loop devices.
+/// The major device number of loop devices.
 const LOOP: u32 = 7;
-/// Length in bytes of the shortest line to hide: that of `#node-config`, the shortest header of a
-/// cloud config. Shorter lines, such as `install:`, can occur in any message.
-const MIN_HIDDEN_BYTES: usize = 12;
+/// Replaces the tool's error with `--withhold-error`.
+const WITHHELD: &str = "the error is only in the log, because it may contain values from a Secret";
 
-/// Programs to run, and the conditions.
+/// The commands to run, and the conditions for running them.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line switches")]
 pub(super) struct Run {
-    /// Do nothing if the root file system is a Kairos system already.
+    /// Do nothing if the root file system is already a Kairos system.
     #[arg(long)]
     unless_kairos: bool,
     /// Do nothing if this file does not exist.
     #[arg(long, value_name = "FILE")]
     if_exists: Option<PathBuf>,
-    /// Empty this directory first.
+    /// Empty this directory first. Can be repeated.
     #[arg(long, value_name = "DIRECTORY")]
-    clear: Option<PathBuf>,
-    /// Create the files of all loop devices first.
+    clear: Vec<PathBuf>,
+    /// Create the device files of all loop devices first.
     #[arg(long)]
     loop_devices: bool,
-    /// Leave out what the last program prints of this file.
+    /// Omit output lines that quote a line of this file.
     #[arg(long, value_name = "FILE")]
     hide: Option<PathBuf>,
-    /// Load the image of an earlier build instead of running the first program, if it was built
-    /// from the same sources.
+    /// Keep the output of a failed command out of the termination message.
+    #[arg(long)]
+    withhold_error: bool,
+    /// Load the previous build's image instead of running the first command, if it was built from
+    /// the same sources.
     #[arg(long)]
     reuse: bool,
-    /// The programs with their arguments, separated by --then.
+    /// The commands with their arguments, separated by --then.
     #[arg(last = true, required = true)]
-    calls: Vec<OsString>,
+    commands: Vec<OsString>,
 }
 
 impl Run {
-    /// Runs the programs. The last one replaces this process, so that it receives the Pod's
-    /// signals, unless its output needs a filter.
-    pub(super) fn run(self, layout: &Layout) -> Result<()> {
-        let root = layout.path(paths::ROOT);
-        if self.unless_kairos && file("read the release files of", &root, is_kairos(&root))? {
-            println!("nothing to do: the image is a Kairos image already");
-            return Ok(());
+    /// Runs the commands until one fails, and writes their redacted output to `log`.
+    pub(super) fn run(self, layout: &Layout, log: &mut impl Write) -> Result<()> {
+        if let Some(reason) = self.reason_to_skip(layout)? {
+            return Ok(writeln!(log, "nothing to do: {reason}")?);
         }
-        if let Some(path) = self.if_exists.as_ref().filter(|path| !path.exists()) {
-            println!("nothing to do: {} does not exist", path.display());
-            return Ok(());
+        for directory in &self.clear {
+            clear_directory(directory)?;
         }
-        if let Some(directory) = &self.clear {
-            clear(directory)?;
+        for directory in paths::SCRATCH_DIRECTORIES {
+            create_directory(&layout.path(directory))?;
         }
         if self.loop_devices {
             create_loop_devices(&layout.path("/dev"));
         }
-        let is_reused = self.reuse && load_earlier_image(layout);
-        let calls = self.calls.split(|word| word == THEN);
-        let calls: Vec<_> = calls.skip(usize::from(is_reused)).collect();
-        let Some((&last, first)) = calls.split_last() else {
-            return Ok(());
-        };
-        for &call in first {
-            succeeded(call, command(call).status())?;
+        let redactor = self.redactor(layout)?;
+        let args = resolve_build_context(layout, &self.commands);
+        let mut commands = args.split(|arg| arg == THEN);
+        if self.reuse {
+            match load_previous_image(layout) {
+                Ok(()) => {
+                    writeln!(log, "reusing the previous build's image: same sources")?;
+                    commands.next();
+                }
+                Err(reason) => writeln!(log, "building the image: {reason}")?,
+            }
         }
-        match &self.hide {
-            Some(secret) => run_hiding(last, secret),
-            // `exec` returns only if the program could not be started.
-            None => Err(not_started(last, &command(last).exec())),
+        let result = commands.try_for_each(|argv| run_filtered(argv, &redactor, log));
+        result.map_err(|mut error| {
+            let failure = error.downcast_mut::<ToolError>();
+            if let Some(failure) = failure.filter(|_| self.withhold_error) {
+                WITHHELD.clone_into(&mut failure.message);
+            }
+            error
+        })
+    }
+
+    fn reason_to_skip(&self, layout: &Layout) -> Result<Option<String>> {
+        let root = layout.path(paths::ROOT);
+        if self.unless_kairos && file("read the release files of", &root, is_kairos(&root))? {
+            return Ok(Some("the image is already a Kairos image".to_owned()));
         }
+        let missing = self.if_exists.as_ref().filter(|path| !path.exists());
+        Ok(missing.map(|path| format!("{} does not exist", path.display())))
+    }
+
+    /// Returns a filter for everything from Secrets that the tools may print: buildah prints each
+    /// instruction, an instruction may print its environment, and AuroraBoot logs the cloud config.
+    fn redactor(&self, layout: &Layout) -> Result<Redactor> {
+        let mut redactor = Redactor::default();
+        for (name, value) in layout.secret_values()? {
+            redactor.add_value(&name, &value);
+        }
+        for variable in layout.plan()?.image.build_env.unwrap_or_default() {
+            let secret = variable.value_from.and_then(|from| from.secret_key_ref);
+            if let Some(value) = secret.and(std::env::var(&variable.name).ok()) {
+                redactor.add_value(&variable.name, &value);
+            }
+        }
+        if let Some(path) = &self.hide {
+            let content = file("read", path, std::fs::read(path))?;
+            redactor.add_file(&String::from_utf8_lossy(&content));
+        }
+        Ok(redactor)
     }
 }
 
-/// Empties the directory, which may be a volume, or creates it as this user. The directory becomes
-/// the root directory of the image, and systemd rejects to work below a root directory that root
-/// does not own.
-fn clear(directory: &Path) -> Result<()> {
-    create_directory(directory)?;
-    for (_, path) in entries(directory)? {
-        remove(&path)?;
-    }
-    set_mode(directory, 0o755)
+/// Returns the arguments with the build context pointing at the volume's content, so that `COPY .`
+/// does not copy the kubelet's directories and symlinks.
+fn resolve_build_context(layout: &Layout, args: &[OsString]) -> Vec<OsString> {
+    let resolve = |arg: &OsString| match arg.to_str() {
+        Some(paths::CONTEXT_VOLUME) => volume_content(&layout.path(paths::CONTEXT_VOLUME)).into(),
+        _ => arg.clone(),
+    };
+    args.iter().map(resolve).collect()
 }
 
-/// Creates the missing files of loop devices. A container has a copy of the node's `/dev` from its
-/// start, so it lacks a device that the kernel adds later. Without the right to, the existing ones
-/// have to do.
+/// Creates the missing device files of loop devices. A container has a copy of the node's `/dev` from its
+/// start, so it lacks a device that the kernel adds later. Errors are ignored, because the
+/// existing devices may be enough.
 fn create_loop_devices(devices: &Path) {
     let mode = Mode::from_raw_mode(0o660);
     for number in 0..MAX_LOOP_DEVICES {
@@ -116,115 +150,22 @@ fn create_loop_devices(devices: &Path) {
     }
 }
 
-/// Loads the image of an earlier build under [`LOCAL_TAG`], and returns true, if its sources are
-/// the same. Any problem only means that the image has to be built.
-fn load_earlier_image(layout: &Layout) -> bool {
-    let load = || {
-        let sources = std::fs::read(layout.path(paths::IMAGE_SOURCES))?;
-        let archive = layout
-            .path(paths::ARTIFACTS)
-            .join(layout.plan()?.image_file());
-        let mut known = vec![0; sources.len()];
-        if getxattr(&archive, SOURCES, &mut known) != Ok(sources.len()) || known != sources {
-            bail!("no earlier image has the same sources");
-        }
-        let source = format!("docker-archive:{}", archive.display());
-        let pull = buildah::pull(&source, &Pull::default());
-        let pulled = command(&pull).stderr(Stdio::inherit()).output()?;
-        succeeded(&pull, Ok(pulled.status))?;
-        let printed = String::from_utf8_lossy(&pulled.stdout);
-        let tag = buildah::tag(printed.lines().last().unwrap_or_default().trim(), LOCAL_TAG);
-        succeeded(&tag, command(&tag).status())
-    };
-    match load() {
-        Ok(()) => println!("the image of the last build is used again: its sources are the same"),
-        Err(error) => {
-            println!("building the image: {error}");
-            return false;
-        }
-    }
-    true
-}
-
-/// Runs a program that quotes a secret file in its output, and leaves out the lines that quote one
-/// of its lines. AuroraBoot writes the cloud config into its log, which more people can read than
-/// Secrets.
-fn run_hiding(call: &[OsString], secret: &Path) -> Result<()> {
-    let bytes = file("read", secret, std::fs::read(secret))?;
-    let content = String::from_utf8_lossy(&bytes);
-    let hide = |output| print_without(&content, output, &mut io::stdout().lock());
-    // Without a reader, the program ends with an error of its own.
-    let (_, ended) = read_output(call, hide)?;
-    ended
-}
-
-pub(super) fn print_without(
-    secret: &str,
-    output: impl Read,
-    target: &mut impl Write,
-) -> io::Result<()> {
-    let lines = secret.lines().map(str::trim);
-    let hidden: Vec<&str> = lines
-        .filter(|line| line.len() >= MIN_HIDDEN_BYTES)
-        .collect();
-    for line in BufReader::new(output).split(b'\n') {
-        let line = line?;
-        let text = String::from_utf8_lossy(&line);
-        if !hidden.iter().any(|hidden| text.contains(hidden)) {
-            target.write_all(&line)?;
-            target.write_all(b"\n")?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns a command for the program with its arguments. Ours are found before others.
-pub(super) fn command<S: AsRef<OsStr>>(call: &[S]) -> Command {
-    let mut words = call.iter();
-    let program = words.next().map_or(OsStr::new(""), AsRef::as_ref);
-    let mut path = OsString::from(paths::BIN);
-    if let Some(others) = env::var_os("PATH") {
-        path.push(":");
-        path.push(others);
-    }
-    let mut command = Command::new(program);
-    command.args(words).env("PATH", path);
-    command
-}
-
-/// Returns an error if the program was not started, or has failed.
-fn succeeded<S: AsRef<OsStr>>(call: &[S], status: io::Result<ExitStatus>) -> Result<()> {
-    let status = status.map_err(|error| not_started(call, &error))?;
-    if !status.success() {
-        bail!("{} ended with {status}", display(call));
-    }
-    Ok(())
-}
-
-/// Runs the program while `read` reads its output. Returns the results of both.
-pub(super) fn read_output<S: AsRef<OsStr>>(
-    call: &[S],
-    read: impl FnOnce(ChildStdout) -> io::Result<()>,
-) -> Result<(io::Result<()>, Result<()>)> {
-    let mut child = command(call)
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(|error| not_started(call, &error))?;
-    let was_read = child.stdout.take().map_or(Ok(()), read);
-    Ok((was_read, succeeded(call, child.wait())))
-}
-
-/// Returns the program and its subcommand, without further arguments.
-fn display<S: AsRef<OsStr>>(call: &[S]) -> String {
-    let words = call.iter().map(|word| word.as_ref().to_string_lossy());
-    let words: Vec<_> = words
-        .take_while(|word| !word.starts_with('-'))
-        .take(2)
-        .collect();
-    words.join(" ")
-}
-
-fn not_started<S: AsRef<OsStr>>(call: &[S], error: &io::Error) -> anyhow::Error {
-    let program = display(call);
-    anyhow!("failed to start {program}: {error}; check that the image of this step has it")
+/// Loads the previous build's image as [`LOCAL_TAG`], if its sources are the same. An error only
+/// means that the image has to be built.
+fn load_previous_image(layout: &Layout) -> Result<()> {
+    let sources = std::fs::read(layout.path(paths::IMAGE_SOURCES))?;
+    let volume = layout.path(paths::ARTIFACTS);
+    let archive = volume.join(layout.plan()?.image_file());
+    let mut previous = vec![0; sources.len()];
+    ensure!(
+        getxattr(&archive, SOURCES, &mut previous) == Ok(sources.len()) && previous == sources,
+        "no previous image has the same sources"
+    );
+    let source = format!("docker-archive:{}", archive.display());
+    let pull = buildah::pull(&source, &Pull::default());
+    let pulled = command(&pull).stderr(Stdio::inherit()).output()?;
+    check_status(&pull, pulled.status, None)?;
+    let printed = String::from_utf8_lossy(&pulled.stdout);
+    let tag = buildah::tag(printed.lines().last().unwrap_or_default().trim(), LOCAL_TAG);
+    check_status(&tag, command(&tag).status()?, None)
 }

@@ -1,6 +1,5 @@
 //! Tests the steps of the worker in temporary directories.
 
-use std::ffi::OsString;
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 
@@ -9,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::collect::collect;
 use super::customize::customize;
-use super::fs::{create_directory, entries};
+use super::fs::{create_directory, entries, set_mode};
 use super::prepare::prepare;
 use super::report::{BuildReport, hex};
 use super::root::{Root, is_kairos};
@@ -30,7 +29,7 @@ impl Sandbox {
         for path in [
             "/registry-auth",
             "/artifacts",
-            "/build/disk",
+            "/build/scratch/disk",
             "/build/rootfs/etc",
         ] {
             create_directory(&sandbox.layout.path(path)).unwrap();
@@ -61,14 +60,28 @@ impl Sandbox {
         names.join(" ")
     }
 
-    fn run(&self, words: &str) -> String {
-        let words = words.split(' ').map(OsString::from);
-        let done = match StepArgs::parse_from([OsString::from("worker")].into_iter().chain(words)) {
-            StepArgs::Run(run) => run.run(&self.layout),
-            StepArgs::CheckArchitecture(wanted) => wanted.check(&self.layout),
+    /// Runs the worker with these arguments. Returns its error, or an empty string.
+    fn run(&self, args: &str) -> String {
+        self.run_logged(&args.split(' ').collect::<Vec<_>>()).0
+    }
+
+    /// Like [`Self::run`], and also returns the log.
+    fn run_logged(&self, args: &[&str]) -> (String, String) {
+        let mut log = Vec::new();
+        let done = match StepArgs::parse_from(["worker"].iter().chain(args)) {
+            StepArgs::Run(run) => run.run(&self.layout, &mut log),
+            StepArgs::CheckArchitecture(expected) => expected.check(&self.layout),
             other => panic!("{other:?}"),
         };
-        done.map_or_else(|error| error.to_string(), |()| String::new())
+        let error = done.map_or_else(|error| error.to_string(), |()| String::new());
+        (error, String::from_utf8(log).unwrap())
+    }
+
+    /// Runs the first step for this spec.
+    fn prepared(self, spec: &str) -> Self {
+        self.write(paths::PLAN, serde_json::to_vec(&plan(spec)).unwrap());
+        prepare(&self.layout, &plan(spec)).unwrap();
+        self
     }
 }
 
@@ -96,10 +109,10 @@ fn the_dockerfile_is_rendered_and_values_of_the_spec_win() {
         "FROM opensuse/leap:15.6\nRUN echo {{ .Base }} 2\n",
         "values are never parsed again"
     );
-    let sources = sandbox.read("/build/images/sources");
+    let sources = sandbox.read("/build/image-sources");
     sandbox.write("/kairos/values/Base", "opensuse/leap:16.0");
     prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap();
-    assert_ne!(sandbox.read("/build/images/sources"), sources);
+    assert_ne!(sandbox.read("/build/image-sources"), sources);
 }
 
 #[test]
@@ -177,7 +190,7 @@ fn the_iso_gets_the_overlay_and_the_grub_config_of_the_spec() {
     assert!(!sandbox.exists("/build/iso-overlay/..data"));
     assert!(
         sandbox
-            .read("/build/netboot/net.ipxe")
+            .read("/build/net.ipxe")
             .contains("http://a/b/my-kernel")
     );
 }
@@ -204,7 +217,7 @@ fn keys_that_are_missing_are_named_and_the_signed_iso_gets_the_cloud_config() {
 #[test]
 fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
     let sandbox = Sandbox::new(&[
-        ("/build/iso/installer.iso", "abc"),
+        ("/build/scratch/iso/installer.iso", "abc"),
         ("/artifacts/my.iso", "old"),
         ("/artifacts/former.iso", "old"),
         ("/artifacts/former.iso.sha256", "old"),
@@ -213,7 +226,7 @@ fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
     ]);
     let mut disk = vec![0; 32 << 20];
     disk[5 << 20] = 1;
-    sandbox.write("/build/disk/kairos-x.raw", &disk);
+    sandbox.write("/build/scratch/disk/kairos-x.raw", &disk);
     let mut plan = plan("{imageName: a, iso: true, cloudImage: true}");
     plan.previous_files = ["my.iso", "former.iso", "my-uki", "gone.raw"]
         .map(str::to_owned)
@@ -241,13 +254,20 @@ fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
 #[test]
 fn a_missing_empty_or_ambiguous_output_is_an_error_and_touches_nothing() {
     let plan = plan("{imageName: a, iso: true, cloudImage: true}");
-    let (iso, disk) = ("/build/iso/installer.iso", "/build/disk/kairos-x.raw");
+    let (iso, disk) = (
+        "/build/scratch/iso/installer.iso",
+        "/build/scratch/disk/kairos-x.raw",
+    );
     for (files, expected) in [
         (&[(disk, "raw")][..], "my.iso was not built"),
         (&[(iso, ""), (disk, "raw")], "my.iso is empty"),
         (&[(iso, "abc")], "my.raw was not built"),
         (
-            &[(iso, "abc"), (disk, "a"), ("/build/disk/kairos-y.raw", "b")],
+            &[
+                (iso, "abc"),
+                (disk, "a"),
+                ("/build/scratch/disk/kairos-y.raw", "b"),
+            ],
             "2 files could be my.raw",
         ),
     ] {
@@ -265,11 +285,11 @@ fn a_missing_empty_or_ambiguous_output_is_an_error_and_touches_nothing() {
 #[test]
 fn a_directory_as_output_has_the_checksum_of_its_list_of_files() {
     let sandbox = Sandbox::new(&[
-        ("/build/uki/efi/EFI/BOOT/a.efi", "a"),
-        ("/build/uki/efi/loader/b.conf", "bc"),
-        ("/build/uki/efi/EFI-x", "d"),
+        ("/build/scratch/uki/efi/EFI/BOOT/a.efi", "a"),
+        ("/build/scratch/uki/efi/loader/b.conf", "bc"),
+        ("/build/scratch/uki/efi/EFI-x", "d"),
         ("/artifacts/my-uki/old", "old"),
-        ("/build/images/packed.tar", "image"),
+        ("/build/scratch/images/packed.tar", "image"),
     ]);
     let plan = plan("{image: {ref: a}, artifacts: {uki: {efi: true, keysVolume: k}}}");
     let report = BuildReport::parse(&collect(&sandbox.layout, &plan).unwrap()).unwrap();
@@ -372,7 +392,7 @@ fn the_architecture_is_that_of_the_binaries_whatever_the_release_file_says() {
 
 #[test]
 fn commands_run_only_if_the_conditions_are_met() {
-    let sandbox = Sandbox::new(&[("/old/file", "old")]);
+    let sandbox = Sandbox::new(&[("/old/file", "old")]).prepared("imageName: a");
     let (old, new) = (sandbox.layout.path("/old"), sandbox.layout.path("/new"));
     let (old, new) = (old.display(), new.display());
     assert_eq!(sandbox.run(&format!("run --if-exists {new} -- false")), "");
@@ -395,15 +415,6 @@ fn commands_run_only_if_the_conditions_are_met() {
 }
 
 #[test]
-fn lines_that_quote_the_cloud_config_are_left_out() {
-    let secret = "install:\npassword: correct-horse\n";
-    let output = "begin install:\nmsg=\"password: correct-horse\"\nend";
-    let mut printed = Vec::new();
-    run::print_without(secret, output.as_bytes(), &mut printed).unwrap();
-    assert_eq!(printed, b"begin install:\nend\n");
-}
-
-#[test]
 fn links_of_an_image_are_followed_below_its_own_root() {
     let sandbox = Sandbox::new(&[("/outside", "outside"), ("/build/rootfs/usr/lib/x", "")]);
     let path = sandbox.layout.path("/build/rootfs");
@@ -421,4 +432,132 @@ fn links_of_an_image_are_followed_below_its_own_root() {
     assert!(path.join("usr/lib/os-release").is_file());
     assert!(is_kairos(&path).unwrap());
     drop(sandbox.directory);
+}
+
+#[test]
+fn an_overlay_cannot_follow_a_symlink_of_the_image_out_of_the_root_file_system() {
+    let sandbox = Sandbox::new(&[
+        ("/outside/kept", ""),
+        ("/kairos/overlay-rootfs/var/run/absolute", "a"),
+        ("/kairos/overlay-rootfs/up/relative", "b"),
+        ("/kairos/overlay-rootfs/etc/motd", "c"),
+    ]);
+    let root = sandbox.layout.path("/build/rootfs");
+    let outside = sandbox.layout.path("/outside");
+    // The image has a directory of the same name, as it has /run for /var/run -> /run.
+    let inside = root.join(outside.strip_prefix("/").unwrap());
+    create_directory(&inside).unwrap();
+    create_directory(&root.join("var")).unwrap();
+    symlink(&outside, root.join("var/run")).unwrap();
+    symlink("../..", root.join("up")).unwrap();
+    symlink(outside.join("kept"), root.join("etc/motd")).unwrap();
+
+    let plan = plan("{imageName: a, volumeBindings: {overlayRootfs: o}}");
+    customize(&sandbox.layout, &plan).unwrap();
+
+    assert!(!sandbox.exists("/outside/absolute") && !sandbox.exists("/relative"));
+    assert_eq!(sandbox.read("/outside/kept"), "");
+    assert!(inside.join("absolute").is_file());
+    assert_eq!(sandbox.read("/build/rootfs/relative"), "b");
+    assert_eq!(sandbox.read("/build/rootfs/etc/motd"), "c");
+}
+
+#[test]
+fn an_overlay_keeps_modes_and_times_and_leaves_existing_directories_unchanged() {
+    let sandbox = Sandbox::new(&[
+        ("/kairos/overlay-rootfs/..2026/etc/new/file", "a"),
+        ("/kairos/overlay-rootfs/..2026/lost+found/file", "b"),
+    ]);
+    let volume = sandbox.layout.path("/kairos/overlay-rootfs");
+    symlink("..2026", volume.join("..data")).unwrap();
+    set_mode(&volume.join("..data/etc"), 0o777).unwrap();
+    set_mode(&volume.join("..data/etc/new"), 0o750).unwrap();
+    let file = std::fs::File::open(volume.join("..data/etc/new/file")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    set_mode(&sandbox.layout.path("/build/rootfs/etc"), 0o755).unwrap();
+
+    let plan = plan("{imageName: a, volumeBindings: {overlayRootfs: o}}");
+    customize(&sandbox.layout, &plan).unwrap();
+
+    let metadata = |path: &str| sandbox.layout.path(path).metadata().unwrap();
+    assert_eq!(metadata("/build/rootfs/etc").mode() & 0o7777, 0o755);
+    assert_eq!(metadata("/build/rootfs/etc/new").mode() & 0o7777, 0o750);
+    assert_eq!(metadata("/build/rootfs/etc/new/file").mtime(), 0);
+    assert!(!sandbox.exists("/build/rootfs/lost+found") && !sandbox.exists("/build/rootfs/..data"));
+}
+
+#[test]
+fn values_from_a_secret_are_redacted_on_both_streams_of_every_command() {
+    let dockerfile = "RUN login {{ .Password }} https://u:{{ urlquery .Token }}@host\n";
+    let sandbox = Sandbox::new(&[
+        ("/kairos/dockerfile/Dockerfile", dockerfile),
+        ("/kairos/values/Password", "correct horse"),
+        ("/kairos/values/Token", "battery/staple"),
+        ("/kairos/values/Unused", "never rendered"),
+    ])
+    .prepared(TEMPLATE);
+    assert!(!sandbox.read(paths::SECRET_VALUES).contains("never"));
+    let path = sandbox.layout.path(paths::DOCKERFILE).display().to_string();
+    let script = format!("cat {path} >&2; exit 3");
+    let commands = ["--", "cat", &path, THEN, "sh", "-c", &script];
+
+    let (error, log) = sandbox.run_logged(&[&["run"], &commands[..]].concat());
+    let line = "RUN login [the value of Password] https://u:[the value of Token]@host";
+    assert_eq!(log, format!("{line}\n{line}\n"));
+    assert_eq!(error, line);
+
+    let (error, _) = sandbox.run_logged(&[&["run", "--withhold-error"], &commands[..]].concat());
+    assert!(error.starts_with("the error is only in the log"), "{error}");
+}
+
+#[test]
+fn the_cloud_config_and_secret_variables_are_kept_out_of_stderr_too() {
+    // cargo sets this variable for tests, as the kubelet does for a container.
+    let spec = "{image: {ref: a, buildEnv: [{name: CARGO_PKG_NAME,
+        valueFrom: {secretKeyRef: {name: s, key: k}}}]}, artifacts: {iso: true}}";
+    let sandbox = Sandbox::new(&[("/config", "passwd: correct-horse\n")]).prepared(spec);
+    let path = sandbox.layout.path("/config").display().to_string();
+    let script = format!("cat {path} >&2; echo $CARGO_PKG_NAME >&2");
+    let args = [
+        "run", "--hide", &path, "--", "sh", "-c", &script, THEN, "true",
+    ];
+    let (_, log) = sandbox.run_logged(&args);
+    assert_eq!(log, "[the value of CARGO_PKG_NAME]\n");
+}
+
+#[test]
+fn the_error_of_a_step_is_the_last_error_of_its_tool_unless_that_was_killed() {
+    let sandbox = Sandbox::new(&[]).prepared("imageName: a");
+    for (script, expected) in [
+        ("echo step 1; echo no such tag >&2; exit 125", "no such tag"),
+        (
+            "echo step 1; kill -9 $$",
+            "sh ended with signal: 9 (SIGKILL)",
+        ),
+        ("head -c 3000000 /dev/zero; echo; echo full; false", "full"),
+    ] {
+        let (error, log) = sandbox.run_logged(&["run", "--", "sh", "-c", script]);
+        assert_eq!(error, expected);
+        assert!(log.len() < 100, "{}", log.len());
+    }
+}
+
+#[test]
+fn a_config_map_as_the_build_context_contains_only_its_files() {
+    let sandbox = Sandbox::new(&[("/kairos/context/..2026/motd", "")]).prepared("imageName: a");
+    let volume = sandbox.layout.path(paths::CONTEXT_VOLUME);
+    symlink("..2026", volume.join("..data")).unwrap();
+    symlink("..data/motd", volume.join("motd")).unwrap();
+    let (_, log) = sandbox.run_logged(&["run", "--", "ls", "-AF", paths::CONTEXT_VOLUME]);
+    assert_eq!(log, "motd\n");
+}
+
+#[test]
+fn a_step_ends_with_its_tool_even_if_a_daemon_keeps_the_output_open() {
+    let sandbox = Sandbox::new(&[("/running", "")]).prepared("imageName: a");
+    // The daemon ends when the test removes its directory.
+    let running = sandbox.layout.path("/running").display().to_string();
+    let script = format!("while test -e {running}; do sleep 1; done & echo started");
+    let (error, log) = sandbox.run_logged(&["run", "--", "sh", "-c", &script]);
+    assert_eq!((&*error, &*log), ("", "started\n"));
 }

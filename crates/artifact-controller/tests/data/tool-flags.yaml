@@ -173,11 +173,7 @@ tar:
   flags_end_at_first_positional: false
   global:
     --create: bool
-    --extract: bool
     --numeric-owner: bool
-    --preserve-permissions: bool
-    --no-overwrite-dir: bool
-    --keep-directory-symlink: bool
     --exclude: text
     --xattrs: bool
     --xattrs-include: text

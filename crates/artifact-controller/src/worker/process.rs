@@ -1,0 +1,164 @@
+//! Starts the external tools, and filters their output on its way to the log.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, BufRead, BufReader, PipeReader, Read, Write};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{Child, Command, ExitStatus};
+
+use anyhow::{Result, anyhow};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::redact::Redactor;
+use crate::last_error::last_error;
+use crate::paths;
+
+/// A longer line is dropped. It cannot be forwarded in parts, which might split a secret.
+const MAX_LINE_BYTES: u64 = 1 << 20;
+/// A shell reports a process that a signal has killed as this plus the signal's number.
+const SIGNAL_EXIT_BASE: i32 = 128;
+/// How long to wait for output before checking whether the tool has exited.
+const POLL_INTERVAL: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 200_000_000,
+};
+
+/// A tool has failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct ToolError {
+    /// The tool's last error, or how it exited.
+    pub(super) message: String,
+    /// The exit code for the container.
+    pub(super) exit_code: u8,
+}
+
+/// Runs a tool, and writes its stdout and stderr to `log`, redacted. If it fails, the error is a
+/// [`ToolError`] with its last error.
+pub(super) fn run_filtered<S: AsRef<OsStr>>(
+    argv: &[S],
+    redactor: &Redactor,
+    log: &mut impl Write,
+) -> Result<()> {
+    // One pipe for both streams keeps their lines in order.
+    let (pipe, writer) = io::pipe()?;
+    let spawned = command(argv)
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .spawn();
+    let mut child = spawned.map_err(|error| not_started(argv, &error))?;
+    let forwarded = forward(
+        ToolOutput {
+            pipe,
+            tool: &mut child,
+        },
+        redactor,
+        log,
+    );
+    let status = child.wait()?;
+    check_status(argv, status, forwarded?)
+}
+
+/// The output of a tool. It ends when the tool has exited, even if a daemon that a Dockerfile has
+/// started keeps the pipe open.
+struct ToolOutput<'a> {
+    pipe: PipeReader,
+    tool: &'a mut Child,
+}
+
+impl Read for ToolOutput<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let has_exited = self.tool.try_wait()?.is_some();
+            let timeout = if has_exited {
+                Timespec::default()
+            } else {
+                POLL_INTERVAL
+            };
+            let mut pipe = [PollFd::new(&self.pipe, PollFlags::IN)];
+            if poll(&mut pipe, Some(&timeout))? > 0 {
+                return self.pipe.read(buffer);
+            }
+            if has_exited {
+                return Ok(0);
+            }
+        }
+    }
+}
+
+/// Copies the output to the log line by line. Returns the last error in it.
+fn forward(
+    output: impl Read,
+    redactor: &Redactor,
+    log: &mut impl Write,
+) -> io::Result<Option<String>> {
+    let mut output = BufReader::new(output);
+    let mut error = None;
+    while let Some(line) = read_line(&mut output)? {
+        if let Some(line) = redactor.filter_line(&line) {
+            writeln!(log, "{line}")?;
+            error = last_error(&line).or(error);
+        }
+    }
+    Ok(error)
+}
+
+/// Returns the next line without its newline, or `None` at the end of the output.
+fn read_line(output: &mut impl BufRead) -> io::Result<Option<String>> {
+    let mut line = Vec::new();
+    let mut limited = output.take(MAX_LINE_BYTES);
+    if limited.read_until(b'\n', &mut line)? == 0 {
+        return Ok(None);
+    }
+    if line.pop_if(|last| *last == b'\n').is_none() && limited.limit() == 0 {
+        output.skip_until(b'\n')?;
+        return Ok(Some("[a line of more than 1 MiB was omitted]".to_owned()));
+    }
+    Ok(Some(String::from_utf8_lossy(&line).into_owned()))
+}
+
+/// Returns the command for a tool. Our own executables come first in its `PATH`.
+pub(super) fn command<S: AsRef<OsStr>>(argv: &[S]) -> Command {
+    let mut argv = argv.iter();
+    let program = argv.next().map_or(OsStr::new(""), AsRef::as_ref);
+    let mut path = OsString::from(paths::BIN);
+    if let Some(others) = env::var_os("PATH") {
+        path.push(":");
+        path.push(others);
+    }
+    let mut command = Command::new(program);
+    command.args(argv).env("PATH", path);
+    command
+}
+
+/// Returns a [`ToolError`] unless the tool has succeeded.
+pub(super) fn check_status<S: AsRef<OsStr>>(
+    argv: &[S],
+    status: ExitStatus,
+    last_error: Option<String>,
+) -> Result<()> {
+    if status.success() {
+        return Ok(());
+    }
+    // The last output of a tool that was killed is not the cause.
+    let last_error = last_error.filter(|_| status.signal().is_none());
+    let signal_code = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
+    let code = status.code().or(signal_code);
+    Err(anyhow!(ToolError {
+        message: last_error.unwrap_or_else(|| format!("{} ended with {status}", name(argv))),
+        exit_code: code.and_then(|code| code.try_into().ok()).unwrap_or(1),
+    }))
+}
+
+/// Returns the error for a tool that could not be started.
+pub(super) fn not_started<S: AsRef<OsStr>>(argv: &[S], error: &io::Error) -> anyhow::Error {
+    let tool = name(argv);
+    anyhow!("failed to start {tool}: {error}; check that the image of this step contains it")
+}
+
+/// Returns the tool and its subcommand, without further arguments.
+fn name<S: AsRef<OsStr>>(argv: &[S]) -> String {
+    let argv = argv.iter().map(|arg| arg.as_ref().to_string_lossy());
+    let leading = argv.take_while(|arg| !arg.starts_with('-'));
+    leading.take(2).collect::<Vec<_>>().join(" ")
+}
