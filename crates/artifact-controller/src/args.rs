@@ -55,11 +55,6 @@ pub struct ControllerArgs {
     /// Flags that configure the Pods and Jobs of a build.
     #[command(flatten)]
     pub settings: Settings,
-
-    /// Seconds that a build or an exporter may wait for an image, a volume or a node before it
-    /// fails. It does not fail while an image is being pulled.
-    #[arg(long, env = "PROGRESS_DEADLINE_SECONDS", default_value_t = 1800, value_parser = clap::value_parser!(i64).range(1..=604_800))]
-    pub progress_deadline_seconds: i64,
 }
 
 /// A type alias, because clap reads a `Vec` as several values.
@@ -97,7 +92,12 @@ pub struct Settings {
     pub kairos_init_image: String,
 
     /// Version of converted images whose OSArtifact names no version; a semantic version.
-    #[arg(long = "default-kairos-version", env = "DEFAULT_KAIROS_VERSION", default_value = "v4.4.0", value_parser = version)]
+    #[arg(
+        long = "default-kairos-version",
+        env = "DEFAULT_KAIROS_VERSION",
+        default_value = "v4.4.0",
+        value_parser = version
+    )]
     pub default_version: String,
 
     /// Also pull from and push to registries without TLS or with certificates that cannot be
@@ -116,7 +116,11 @@ pub struct Settings {
 
     /// Name of a Secret with the keys that sign images for Trusted Boot, in the namespace of the
     /// OSArtifact. Used by OSArtifacts that name no keys.
-    #[arg(long = "signing-keys-secret", env = "SIGNING_KEYS_SECRET", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(
+        long = "signing-keys-secret",
+        env = "SIGNING_KEYS_SECRET",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
     pub keys_secret: Option<String>,
 
     /// Priority class of builder Pods. It must exist.
@@ -135,7 +139,11 @@ pub struct Settings {
 
     /// Tolerations of builder Pods and exporters: a JSON list as in spec.tolerations of a
     /// Pod.
-    #[arg(long = "builder-tolerations", env = "BUILDER_TOLERATIONS", value_parser = json::<Tolerations>)]
+    #[arg(
+        long = "builder-tolerations",
+        env = "BUILDER_TOLERATIONS",
+        value_parser = json::<Tolerations>
+    )]
     pub tolerations: Option<Tolerations>,
 
     /// Affinity of builder Pods: a JSON object as in spec.affinity of a Pod. It replaces that of an
@@ -145,8 +153,22 @@ pub struct Settings {
 
     /// Requests and limits of each container that runs a tool: a JSON object as in resources of a
     /// container.
-    #[arg(long = "builder-resources", env = "BUILDER_RESOURCES", value_parser = json::<ResourceRequirements>)]
+    #[arg(
+        long = "builder-resources",
+        env = "BUILDER_RESOURCES",
+        value_parser = json::<ResourceRequirements>
+    )]
     pub resources: Option<ResourceRequirements>,
+
+    /// Seconds that a build or an exporter may wait for an image, a volume or a node before it
+    /// fails. It does not fail while an image is being pulled.
+    #[arg(
+        long,
+        env = "PROGRESS_DEADLINE_SECONDS",
+        default_value_t = 1800,
+        value_parser = clap::value_parser!(i64).range(1..=604_800)
+    )]
+    pub progress_deadline_seconds: i64,
 }
 
 fn version(text: &str) -> Result<String, &'static str> {

@@ -10,7 +10,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::str::FromStr as _;
 
-use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETAIN, VALUE_TRUE};
+use api_types::names::{ANNOTATION_RETAIN, ANNOTATION_VOLUME_HASH, VALUE_TRUE};
 use api_types::osartifact::{OSArtifact, claim_name};
 use k8s_openapi::api::core::v1::{
     Container, LocalObjectReference, NodeSelectorTerm, PersistentVolumeClaim, Pod, PodSpec,
@@ -50,19 +50,20 @@ const MEBIBYTES_FOR_SMALL_FILES: usize = 100;
 /// Node label with the architecture.
 const ARCH: &str = "kubernetes.io/arch";
 
-/// Returns the name of the builder Pod. It follows from what the user wants to have built and the
-/// value of the annotation for a retry, so a build cannot have two Pods.
-pub(crate) fn builder_name(artifact: &OSArtifact, retry: Option<&str>) -> String {
+/// Returns the name of the builder Pod. It is a hash of everything that the user has asked for, so
+/// one build cannot have two Pods, and another name means another build.
+pub(crate) fn builder_name(artifact: &OSArtifact, plan: &Plan, retry: Option<&str>) -> String {
     // The spec was parsed from JSON.
     let mut spec = serde_json::to_value(&artifact.spec).unwrap_or_default();
     for field in FIELDS_THAT_CHANGE_NO_FILE {
         spec.as_object_mut().map(|spec| spec.remove(field));
     }
-    let rebuild = artifact.annotations().get(ANNOTATION_REBUILD);
+    let disk_settings = plan.builds_disk().then(|| plan.disk_settings.join(" "));
     let hash = short_hash(&[
         &artifact.uid().unwrap_or_default(),
         &spec.to_string(),
-        rebuild.map(String::as_str).unwrap_or_default(),
+        &disk_settings.unwrap_or_default(),
+        plan.rebuild.as_deref().unwrap_or_default(),
         retry.unwrap_or_default(),
     ]);
     format!(
@@ -82,11 +83,19 @@ pub(crate) fn claim(artifact: &OSArtifact) -> PersistentVolumeClaim {
     requests
         .entry("storage".to_owned())
         .or_insert_with(|| Quantity("10Gi".to_owned()));
+    let mut metadata = metadata(artifact, claim_name(&artifact.name_any()));
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(ANNOTATION_VOLUME_HASH.to_owned(), volume_hash(artifact));
     PersistentVolumeClaim {
-        metadata: metadata(artifact, claim_name(&artifact.name_any())),
+        metadata,
         spec: Some(spec),
         status: None,
     }
+}
+
+/// Returns the hash of `spec.volume`.
+pub(crate) fn volume_hash(artifact: &OSArtifact) -> String {
+    short_hash(&[&serde_json::json!(artifact.spec.volume).to_string()])
 }
 
 /// Reports whether the claim must outlive the OSArtifact.

@@ -1,4 +1,4 @@
-//! Starts the watches, and a look at an artifact when something has changed.
+//! Sets up the watches that trigger reconciles.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, future};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::SignedDuration;
 use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, WatchStreamExt as _, watcher};
@@ -17,15 +16,16 @@ use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
 
 use crate::args::ControllerArgs;
+use crate::context::Context;
 use crate::metrics::{Metrics, PhaseCollector, WatchedArtifact};
-use crate::reconcile::{Context, reconcile};
+use crate::reconcile::reconcile;
 
 /// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
 /// replica leads.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     let client = runtime.requests.clients.without_retry.clone();
     let metrics = runtime.metrics.register("artifact", Metrics::register);
-    // The controller begins to watch when it runs. Its store shows all artifacts to the metrics.
+    // The watch starts when the controller runs. Its store supplies the gauge of phases.
     let controller: Controller<WatchedArtifact> = args.namespaces.controller(&client);
     let collector = Box::new(PhaseCollector(controller.store()));
     runtime.metrics.register("artifact", |registry| {
@@ -34,7 +34,6 @@ pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     runtime.requests.leadership.acquired().await;
     let context = Arc::new(Context {
         requests: runtime.requests.clone(),
-        progress_deadline: SignedDuration::from_secs(args.progress_deadline_seconds),
         settings: args.settings,
         metrics,
     });
@@ -55,7 +54,7 @@ pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the artifacts whose objects of this kind change.
+/// Returns a trigger for the OSArtifact of each object of this kind that changes.
 fn changes<K>(
     namespaces: &Namespaces,
     client: &Client,

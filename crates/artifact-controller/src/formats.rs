@@ -146,9 +146,9 @@ impl Format {
     }
 
     /// Returns the formats that a spec requests. The plan adds the image, depending on its source.
-    pub(crate) fn wanted(files: &ArtifactsSpec) -> Vec<Self> {
+    pub(crate) fn requested(files: &ArtifactsSpec) -> Vec<Self> {
         let uki = files.uki.clone().unwrap_or_default();
-        let is_wanted = |format: &Self| match format {
+        let is_requested = |format: &Self| match format {
             Self::Image => false,
             Self::Iso => files.iso,
             Self::Netboot => files.netboot,
@@ -161,7 +161,7 @@ impl Format {
             Self::UkiContainer => uki.container,
             Self::UkiEfi => uki.efi,
         };
-        Self::iter().filter(is_wanted).collect()
+        Self::iter().filter(is_requested).collect()
     }
 }
 

@@ -50,9 +50,9 @@ pub(crate) fn convert_dockerfile(
 /// root file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`.
 pub(crate) fn ipxe(url: &str, name: &str) -> String {
     format!(
-        "#!ipxe\nkernel {url}/{name}-kernel initrd={name}-initrd rd.live.overlay.overlayfs rd.neednet=1 ip=dhcp \
-         rd.cos.disable root=live:{url}/{name}.squashfs netboot install-mode console=tty1 console=ttyS0\n\
-         initrd {url}/{name}-initrd\nboot\n"
+        "#!ipxe\nkernel {url}/{name}-kernel initrd={name}-initrd rd.live.overlay.overlayfs \
+         rd.neednet=1 ip=dhcp rd.cos.disable root=live:{url}/{name}.squashfs netboot install-mode \
+         console=tty1 console=ttyS0\ninitrd {url}/{name}-initrd\nboot\n"
     )
 }
 

@@ -2,8 +2,8 @@
 
 use console::strip_ansi_codes;
 
-/// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an equal
-/// share of 12 KiB, which is about 900 bytes for the largest build.
+/// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
+/// equal share of 12 KiB, which is about 900 bytes for the largest build.
 const MAX_BYTES: usize = 600;
 const ELLIPSIS: &str = " … ";
 

@@ -20,7 +20,7 @@ use crate::status::reason;
 
 /// Upper bounds of the buckets for reconciles, in seconds.
 const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
-/// Label value for everything unknown.
+/// Label value for all other reasons.
 const OTHER: &str = "other";
 /// Reasons by which failures are counted.
 const FAILURE_REASONS: [&str; 5] = [
@@ -76,7 +76,7 @@ impl Metrics {
 }
 
 /// The watched part of an OSArtifact. Every stored object has it, so an object with an unreadable
-/// spec does not block the others. A look reads the whole object.
+/// spec does not block the others. A reconcile reads the whole object.
 #[derive(Resource, Clone, Debug, Default, Deserialize)]
 #[resource(inherit = OSArtifact)]
 #[serde(default)]

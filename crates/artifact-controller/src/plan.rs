@@ -74,7 +74,7 @@ pub(crate) struct Plan {
     pub(crate) files: ArtifactsSpec,
     /// Settings of AuroraBoot for raw disks, such as `size=16384`.
     pub(crate) disk_settings: Vec<String>,
-    /// The value of the rebuild annotation.
+    /// The value of the rebuild annotation, or its last value if it was removed.
     pub(crate) rebuild: Option<String>,
     /// Files of the previous build, which are removed unless this build has them too.
     pub(crate) previous_files: Vec<String>,
@@ -104,6 +104,11 @@ impl Plan {
     /// Reports whether any output is made from the root file system.
     pub(crate) fn needs_root(&self) -> bool {
         self.packs() || !output_steps(&self.formats).is_empty()
+    }
+
+    /// Reports whether any output is a disk image.
+    pub(crate) fn builds_disk(&self) -> bool {
+        output_steps(&self.formats).contains(&StepName::BuildCloudImage)
     }
 
     /// Reports whether images are signed.
@@ -181,13 +186,14 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
     if output_volume.is_some_and(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
     {
         return invalid(
-            "the volume in artifacts.volume is deleted with the builder Pod; use another one, such as a persistentVolumeClaim",
+            "the volume in artifacts.volume is deleted with the builder Pod; use another one, \
+             such as a persistentVolumeClaim",
         );
     }
 
     let (source, dockerfile) = source(&mut image)?;
     let builds_image = !matches!(source, Source::Image(_));
-    let mut formats = Format::wanted(&files);
+    let mut formats = Format::requested(&files);
     if is_nested && !builds_image && formats.is_empty() {
         return invalid(NO_FORMAT);
     }
@@ -210,9 +216,9 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         let uki = files.uki.get_or_insert_default();
         if uki.keys_volume.is_none() && settings.keys_secret.is_none() {
             return invalid(
-                "there are no keys to sign images with; set artifacts.uki.keysVolume to a volume with PK.auth, KEK.auth, \
-                 db.auth, db.key, db.pem and tpm2-pcr-private.pem, or the chart's value artifact.signingKeysSecret to a \
-                 Secret with them",
+                "there are no keys to sign images with; set artifacts.uki.keysVolume to a volume \
+                 with PK.auth, KEK.auth, db.auth, db.key, db.pem and tpm2-pcr-private.pem, or the \
+                 chart's value artifact.signingKeysSecret to a Secret with them",
             );
         }
         uki.keys_volume
@@ -242,6 +248,11 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
     if image.push && image.build_image.is_none() {
         return invalid("the image to push has no name; set image.buildImage");
     }
+    let rebuild = artifact.annotations().get(ANNOTATION_REBUILD);
+    let last_rebuild = artifact
+        .status
+        .as_ref()
+        .and_then(|status| status.rebuild.as_ref());
     let status = artifact.status.iter();
     let plan = Plan {
         artifact: artifact.name_any(),
@@ -256,7 +267,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         disk_settings: disk_settings(artifact, files.disk_size.as_deref())?,
         image,
         files,
-        rebuild: artifact.annotations().get(ANNOTATION_REBUILD).cloned(),
+        rebuild: rebuild.or(last_rebuild).cloned(),
         previous_files: status
             .flat_map(|status| &status.artifacts)
             .map(|file| file.file.trim_end_matches('/').to_owned())
@@ -336,7 +347,8 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
     if let Some(existing) = image.reference.take() {
         if image.build_image.is_some() {
             return invalid(
-                "image.buildImage names an image to build, but image.ref is an existing image; remove one of them",
+                "image.buildImage names an image to build, but image.ref is an existing image; \
+                 remove one of them",
             );
         }
         let existing = reference("image.ref", &existing)?;
@@ -358,7 +370,8 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
     };
     let Some(base) = &options.base_image else {
         return invalid(
-            "image.buildOptions.baseImage is missing; set it to the image to convert, for example \"debian:13\"",
+            "image.buildOptions.baseImage is missing; set it to the image to convert, for \
+             example \"debian:13\"",
         );
     };
     let base = reference("image.buildOptions.baseImage", base)?;
@@ -371,7 +384,8 @@ fn reference(field: &str, text: &str) -> Result<String, InvalidSpec> {
         return Ok(text.to_owned());
     }
     invalid(format!(
-        "{field} {text:?} is not an image reference; write, for example, registry.example.com/team/image:v1"
+        "{field} {text:?} is not an image reference; write, for example, \
+         registry.example.com/team/image:v1"
     ))
 }
 
@@ -395,8 +409,8 @@ fn archive_name(name: String) -> Result<String, InvalidSpec> {
     let is_valid = !name.contains('@') && !before_tag.any(|letter| letter.is_ascii_uppercase());
     if !is_reference(&name) || !is_valid {
         return invalid(format!(
-            "{name:?} cannot be the name of a built image; write, for example, registry.example.com/team/image:v1, with \
-             lower-case letters before the tag"
+            "{name:?} cannot be the name of a built image; write, for example, \
+             registry.example.com/team/image:v1, with lower-case letters before the tag"
         ));
     }
     let has_tag = name.rfind(':') > name.rfind('/');
@@ -424,7 +438,8 @@ fn conversion(
     let mut options = options.unwrap_or_default();
     if is_given && options.version.trim().is_empty() {
         return invalid(
-            "image.buildOptions.version is missing; set a version such as \"v3.6.0\", or \"latest\" for the default version",
+            "image.buildOptions.version is missing; set a version such as \"v3.6.0\", or \
+             \"latest\" for the default version",
         );
     }
     if !is_given || options.version == LATEST {
@@ -453,7 +468,8 @@ fn conversion(
     }
     if options.kubernetes_version.is_some() && options.kubernetes_distro.is_none() {
         return invalid(
-            "image.buildOptions.kubernetesVersion has no distribution; set kubernetesDistro to k3s or k0s",
+            "image.buildOptions.kubernetesVersion has no distribution; set kubernetesDistro to \
+             k3s or k0s",
         );
     }
     if options.model.as_ref().is_some_and(|model| model != GENERIC) {
@@ -474,8 +490,9 @@ fn conversion(
         .is_some_and(|uki| uki.iso || uki.container || uki.efi);
     if is_mixed && (options.trusted_boot || is_given && has_signed) {
         return invalid(
-            "a system for Trusted Boot boots only from signed images, and no other system does; keep either artifacts.uki \
-             or the other formats, and build those in an OSArtifact of their own",
+            "a system for Trusted Boot boots only from signed images, and no other system does; \
+             keep either artifacts.uki or the other formats, and build those in an OSArtifact of \
+             their own",
         );
     }
     options.trusted_boot |= only_signed;
@@ -493,7 +510,8 @@ fn validate_strings(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
             && !is_word(text.trim())
         {
             return invalid(format!(
-                "{field} is neither lines of KEY=value nor one word; write lines, or one word of letters, digits and . _ + -"
+                "{field} is neither lines of KEY=value nor one word; write lines, or one word of \
+                 letters, digits and . _ + -"
             ));
         }
     }
@@ -508,8 +526,8 @@ fn validate_strings(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
         && !(schemes.iter().any(|scheme| url.starts_with(scheme)) && url.chars().all(plain))
     {
         return invalid(format!(
-            "netbootURL {url:?} is not a URL for network boot; write one that begins with http://, https:// or tftp://, and \
-             encode special characters"
+            "netbootURL {url:?} is not a URL for network boot; write one that begins with \
+             http://, https:// or tftp://, and encode special characters"
         ));
     }
     Ok(())
@@ -522,8 +540,8 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
     if let Some(size) = size {
         let Some(mebibytes) = mebibytes(size) else {
             return invalid(format!(
-                "diskSize {size:?} is not a size from 1Mi to 64Ti; write a whole number with M, G, T, Mi, Gi or Ti, for \
-                 example \"16Gi\""
+                "diskSize {size:?} is not a size from 1Mi to 64Ti; write a whole number with M, \
+                 G, T, Mi, Gi or Ti, for example \"16Gi\""
             ));
         };
         settings.push(format!("size={mebibytes}"));
@@ -539,8 +557,9 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
             }
             _ => {
                 return invalid(format!(
-                    "the annotation {key}: {value:?} is unknown; write boot_active or no_recovery with \"true\" or \"false\", \
-                     or state_slots with \"1\", \"2\" or \"3\""
+                    "the annotation {key}: {value:?} is unknown; write boot_active or \
+                     no_recovery with \"true\" or \"false\", or state_slots with \"1\", \"2\" or \
+                     \"3\""
                 ));
             }
         }

@@ -25,7 +25,8 @@ fn read_values(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let values: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str(&text).with_context(|| {
             format!(
-                "failed to read values from {file}: write a map of strings, such as `Version: \"1.0\"`"
+                "failed to read values from {file}: write a map of strings, such as `Version: \
+                 \"1.0\"`"
             )
         })?;
     let mut strings = BTreeMap::new();

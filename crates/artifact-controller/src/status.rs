@@ -1,65 +1,99 @@
-//! Writes phase, message and conditions into the status, and finds the change that deserves an
-//! Event. Pure.
-
-pub(crate) mod pod;
+//! Writes and reads the phase, conditions, warnings and messages of a status. Pure.
 
 use api_types::conditions::{reasons, types};
-use api_types::osartifact::{ArtifactFile, ArtifactPhase, OSArtifactStatus};
+use api_types::osartifact::{
+    ArtifactPhase, BuildWarning, OSArtifact, OSArtifactStatus, WarningReason,
+};
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use operator_runtime::conditions;
-use operator_runtime::names::{cut_text, short_hash};
-use operator_runtime::report::Report;
+use operator_runtime::names::cut_text;
 
-/// Limit of the API server for the message of a condition, in bytes.
-const MAX_CONDITION_BYTES: usize = 4096;
+/// Maximum length of `status.message`.
+const MAX_MESSAGE_BYTES: usize = 4096;
+/// Maximum length of the part of it that the condition Ready repeats.
+const MAX_SUMMARY_BYTES: usize = 160;
 
 /// Sets the phase with its reason and message, and the conditions that follow from it. Built stays
-/// True until another build begins.
-pub(crate) fn set(
+/// True until another build starts.
+pub(crate) fn set_phase(
     status: &mut OSArtifactStatus,
     phase: ArtifactPhase,
     reason: &str,
     message: &str,
     now: Timestamp,
 ) {
-    let message = cut_text(message, MAX_CONDITION_BYTES);
+    // A line break would break the layout of `kubectl get` and `kubectl describe`.
+    let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     let is_ready = phase == ArtifactPhase::Ready;
-    let begins = matches!(phase, ArtifactPhase::Pending | ArtifactPhase::Building);
-    let is_built = is_ready || is_built(status) && !begins;
-    let generation = status.observed_generation;
-    for (name, is) in [
-        (types::BUILT, is_built),
-        (types::EXPORTED, is_ready),
-        (types::READY, is_ready),
+    let is_finished = is_ready || phase == ArtifactPhase::Error;
+    let is_building = matches!(phase, ArtifactPhase::Pending | ArtifactPhase::Building);
+    let is_built = is_ready || is_built(status) && !is_building;
+    let built_reason = if is_built { reasons::COMPLETED } else { reason };
+    // Only Ready has a message, so that `kubectl describe` does not repeat it for each condition.
+    for (type_, holds, reason, message) in [
+        (types::BUILT, is_built, built_reason, ""),
+        (types::EXPORTED, is_ready, reason, ""),
+        (types::READY, is_ready, reason, &*summary(&message)),
+        (types::FINISHED, is_finished, reason, ""),
     ] {
-        // The message of Built has notes about the files.
-        if !(name == types::BUILT && is && conditions::is_true(&status.conditions, name)) {
-            let known = &mut status.conditions;
-            conditions::set(known, name, is, reason, &message, generation, now);
-        }
+        let generation = status.observed_generation;
+        let all = &mut status.conditions;
+        conditions::set(all, type_, holds, reason, message, generation, now);
     }
     status.phase = Some(phase);
-    status.message = Some(message).filter(|message| !message.is_empty());
+    status.message = Some(cut_text(&message, MAX_MESSAGE_BYTES));
 }
 
-/// Records that the files exist, with notes about them.
-pub(crate) fn set_built(status: &mut OSArtifactStatus, notes: &str, now: Timestamp) {
-    let notes = cut_text(notes, MAX_CONDITION_BYTES);
-    let (generation, reason) = (status.observed_generation, reasons::COMPLETED);
-    let (known, name) = (&mut status.conditions, types::BUILT);
-    conditions::set(known, name, true, reason, &notes, generation, now);
-    set(status, ArtifactPhase::Exporting, reasons::RUNNING, "", now);
+/// Returns the beginning of a message, which has the cause, without the commands that follow it.
+fn summary(message: &str) -> String {
+    let cause = message.split("; ").next().unwrap_or_default();
+    let summary = cut_text(cause, MAX_SUMMARY_BYTES);
+    if summary == message {
+        return summary;
+    }
+    format!("{summary} (see status.message)")
 }
 
-/// Returns the notes about the files.
-pub(crate) fn notes(status: &OSArtifactStatus) -> String {
-    let built = conditions::find(&status.conditions, types::BUILT);
-    built.map(|built| built.message.clone()).unwrap_or_default()
+/// Records that the files exist. The phase then depends on the exporters.
+pub(crate) fn set_built(status: &mut OSArtifactStatus, now: Timestamp) {
+    let generation = status.observed_generation;
+    let all = &mut status.conditions;
+    conditions::set(
+        all,
+        types::BUILT,
+        true,
+        reasons::COMPLETED,
+        "",
+        generation,
+        now,
+    );
 }
 
-/// Reports whether the files exist.
+/// Replaces the warnings that have this reason.
+pub(crate) fn set_warnings(
+    status: &mut OSArtifactStatus,
+    reason: WarningReason,
+    messages: impl IntoIterator<Item = impl Into<String>>,
+) {
+    status.warnings.retain(|warning| warning.reason != reason);
+    status
+        .warnings
+        .extend(messages.into_iter().map(|message| BuildWarning {
+            reason,
+            message: message.into(),
+        }));
+    status.warnings.sort_by_key(|warning| warning.reason as u8);
+}
+
+/// Reports whether the current build has produced its files.
 pub(crate) fn is_built(status: &OSArtifactStatus) -> bool {
     conditions::is_true(&status.conditions, types::BUILT)
+}
+
+/// Reports whether the files of a finished build were deleted with the controller's claim.
+pub(crate) fn are_files_lost(artifact: &OSArtifact, status: &OSArtifactStatus) -> bool {
+    artifact.spec.own_volume().is_none() && status.claim_name.is_none()
 }
 
 /// Returns the reason of the condition Ready.
@@ -68,41 +102,60 @@ pub(crate) fn reason(status: &OSArtifactStatus) -> &str {
     ready.map_or(reasons::PENDING, |ready| &ready.reason)
 }
 
-/// Returns the Event for the change from status `before` to `after`, if it deserves one.
-pub(crate) fn report(before: &OSArtifactStatus, after: &OSArtifactStatus) -> Option<Report> {
-    let message = after.message.clone().unwrap_or_default();
-    let build = after.builder_pod.clone().unwrap_or_default();
-    let (was, now) = (reason(before), reason(after));
-    if reasons::is_problem(now) {
-        let is_new = before.phase != after.phase || was != now || before.message != after.message;
-        // Another cause with the same reason gets an Event of its own.
-        let key = format!("{build}-{}", short_hash(&[&message]));
-        let report = Report::new(now, true, message);
-        return is_new.then_some(Report { key, ..report });
-    }
-    if before.phase == after.phase && !reasons::is_problem(was) {
-        return None;
-    }
-    let runs: Vec<&str> = after.exporters.iter().map(|run| &*run.hash).collect();
-    let (reason, key, note) = match after.phase? {
-        ArtifactPhase::Building => {
-            let note = format!("the Pod {build} builds the files");
-            ("BuildStarted", build, note)
-        }
-        ArtifactPhase::Exporting if runs.is_empty() => {
-            let sized = |file: &ArtifactFile| format!("{} ({} bytes)", file.file, file.bytes);
-            let files: Vec<String> = after.artifacts.iter().map(sized).collect();
-            let note = format!("built {}", files.join(", "));
-            ("BuildCompleted", build, note)
-        }
-        ArtifactPhase::Ready => {
-            let note = "every exporter has succeeded".to_owned();
-            ("ExportCompleted", short_hash(&runs), note)
-        }
-        _ => return None,
+/// Returns the message of phase Ready: which files there are, where, and how to get them.
+pub(crate) fn ready_message(artifact: &OSArtifact, status: &OSArtifactStatus) -> String {
+    let location = match (&status.claim_name, artifact.spec.own_volume()) {
+        (Some(claim), _) => format!("claim {claim}"),
+        (None, volume) => format!("volume {}", volume.map_or("", |volume| &volume.name)),
     };
-    Some(Report {
-        key,
-        ..Report::new(reason, false, note)
-    })
+    let verb = match status.artifacts.len() {
+        0 => return format!("built by the Go operator; the files are in {location}"),
+        1 => "is",
+        _ => "are",
+    };
+    let warnings = match status.warnings.len() {
+        0 => String::new(),
+        1 => "; 1 warning in status.warnings".to_owned(),
+        count => format!("; {count} warnings in status.warnings"),
+    };
+    format!(
+        "{} {verb} in {location}{warnings}; to download, run kubectl kairos download {} -n {}",
+        list_files(status),
+        artifact.name_any(),
+        artifact.namespace().unwrap_or_default()
+    )
+}
+
+/// Returns the built files with their sizes, such as `demo.iso (1.5 GiB), demo.raw (32.0 GiB)`.
+pub(crate) fn list_files(status: &OSArtifactStatus) -> String {
+    let files = status.artifacts.iter();
+    let files = files.map(|file| format!("{} ({})", file.file, format_size(file.bytes)));
+    files.collect::<Vec<_>>().join(", ")
+}
+
+fn format_size(bytes: i64) -> String {
+    for (unit, shift) in [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)] {
+        if bytes >> shift > 0 {
+            let tenths = (i128::from(bytes) * 10 + (1 << (shift - 1))) >> shift;
+            return format!("{}.{} {unit}", tenths / 10, tenths % 10);
+        }
+    }
+    format!("{bytes} bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_rounded_to_a_tenth_of_a_binary_unit() {
+        for (bytes, expected) in [
+            (1023, "1023 bytes"),
+            (1024, "1.0 KiB"),
+            ((3 << 29) - 1, "1.5 GiB"),
+            (64 << 40, "64.0 TiB"),
+        ] {
+            assert_eq!(format_size(bytes), expected);
+        }
+    }
 }

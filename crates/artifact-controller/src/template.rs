@@ -237,7 +237,8 @@ mod tests {
         ),
         ("{{ range 0 }}a{{ else }}none{{ end }}", "none"),
         (
-            "{{ range 5 }}{{ if eq . 1 }}{{ continue }}{{ end }}{{ if eq . 3 }}{{ break }}{{ end }}{{ . }}{{ end }}",
+            "{{ range 5 }}{{ if eq . 1 }}{{ continue }}{{ end }}{{ if eq . 3 }}{{ break }}{{ end \
+             }}{{ . }}{{ end }}",
             "02",
         ),
         // Variables.

@@ -15,8 +15,9 @@ use serde_json::{Value, json};
 use simulation::{ApiServer, Call, Objects, Reply};
 
 use crate::args::{Args, Settings};
+use crate::context::Context;
 use crate::metrics::Metrics;
-use crate::reconcile::{Context, reconcile};
+use crate::reconcile::reconcile;
 
 /// The path of the artifact `shop/my`.
 const ARTIFACT: &str = "/apis/build.kairos.io/v1alpha2/namespaces/shop/osartifacts/my";
@@ -29,7 +30,10 @@ pub(crate) fn artifact(name: &str, spec: &str) -> OSArtifact {
     let spec: Value = serde_saphyr::from_str(spec).unwrap();
     serde_json::from_value(json!({
         "apiVersion": "build.kairos.io/v1alpha2", "kind": "OSArtifact",
-        "metadata": {"name": name, "namespace": "shop", "uid": "uid-1", "resourceVersion": "1", "generation": 1},
+        "metadata": {
+            "name": name, "namespace": "shop", "uid": "uid-1",
+            "resourceVersion": "1", "generation": 1,
+        },
         "spec": spec,
     }))
     .unwrap()
@@ -40,8 +44,8 @@ pub(crate) fn settings() -> Settings {
     let images = ["worker", "auroraboot", "buildah", "kairos-init"];
     let images = images.map(|name| format!("--{name}-image={name}-image"));
     let program = ["artifact-controller", "--default-kairos-version=v9.9.9"];
-    let words = program.map(str::to_owned).into_iter().chain(images);
-    Args::parse_from(words).controller.settings
+    let args = program.map(str::to_owned).into_iter().chain(images);
+    Args::parse_from(args).controller.settings
 }
 
 /// Returns the status of a builder Pod as the kubelet writes it: `done` containers have succeeded,
@@ -52,7 +56,8 @@ pub(crate) fn pod_status(pod: &Value, phase: &str, done: usize, current: &Value)
         let names = containers.map(|container| container["name"].as_str().unwrap().to_owned());
         names.collect::<Vec<_>>()
     };
-    let (first, main) = (names("initContainers"), names("containers"));
+    let first = names("initContainers");
+    let main = names("containers");
     let status = |(index, name): (usize, &String)| {
         let message = if name == "collect" { REPORT } else { "" };
         let ended =
@@ -62,10 +67,14 @@ pub(crate) fn pod_status(pod: &Value, phase: &str, done: usize, current: &Value)
             Ordering::Equal => current.clone(),
             Ordering::Greater => json!({"waiting": {"reason": "PodInitializing"}}),
         };
-        json!({"name": name, "image": "i", "imageID": "", "ready": false, "restartCount": 0, "state": state})
+        json!({
+            "name": name, "image": "i", "imageID": "", "ready": false, "restartCount": 0,
+            "state": state,
+        })
     };
     let all: Vec<Value> = first.iter().chain(&main).enumerate().map(status).collect();
-    json!({"phase": phase, "initContainerStatuses": all[..first.len()], "containerStatuses": all[first.len()..]})
+    let (init, main) = all.split_at(first.len());
+    json!({"phase": phase, "initContainerStatuses": init, "containerStatuses": main})
 }
 
 /// Returns the time in this number of seconds.
@@ -73,10 +82,10 @@ pub(crate) fn at(seconds: i64) -> String {
     (Timestamp::now() + SignedDuration::from_secs(seconds)).to_string()
 }
 
-/// A cluster with the artifact `shop/my`. Its claims are bound.
+/// A cluster with the artifact `shop/my`.
 pub(crate) struct World {
     pub(crate) objects: Arc<Mutex<Objects>>,
-    /// Events, which are not stored with the objects.
+    /// The Events that every list of Events returns.
     pub(crate) events: Arc<Mutex<Vec<Value>>>,
     _server: ApiServer,
     pub(crate) context: Context,
@@ -85,11 +94,11 @@ pub(crate) struct World {
 impl World {
     /// Returns a cluster whose artifact has this spec.
     pub(crate) fn new(spec: &str) -> Self {
-        Self::refusing(spec, |_| None)
+        Self::intercepting(spec, |_| None)
     }
 
-    /// Returns a cluster that answers some requests in another way.
-    pub(crate) fn refusing(
+    /// Returns a cluster in which `answer` can override the reply to a request.
+    pub(crate) fn intercepting(
         spec: &str,
         answer: impl Fn(&Call) -> Option<Reply> + Send + 'static,
     ) -> Self {
@@ -106,7 +115,6 @@ impl World {
         let context = Context {
             requests: Requests::without_competitors(client.clone(), timeout),
             settings: settings(),
-            progress_deadline: SignedDuration::from_mins(30),
             metrics: Metrics::register(&mut Registry::default()),
         };
         Self {
@@ -117,8 +125,8 @@ impl World {
         }
     }
 
-    /// Looks at the artifact once. Returns its status and when the next look is due.
-    pub(crate) async fn look(&self) -> (OSArtifactStatus, Next) {
+    /// Reconciles the artifact once. Returns its status and the requeue.
+    pub(crate) async fn reconcile(&self) -> (OSArtifactStatus, Next) {
         let object = self.object(ARTIFACT).unwrap();
         let watched = serde_json::from_value(object).unwrap();
         let next = Box::pin(reconcile(&watched, &self.context)).await.unwrap();
@@ -126,17 +134,17 @@ impl World {
         (serde_json::from_value(status).unwrap_or_default(), next)
     }
 
-    /// Looks at the artifact until its status does not change any more.
+    /// Reconciles the artifact until its status stops changing.
     pub(crate) async fn settle(&self) -> OSArtifactStatus {
         let mut before = None;
         for _ in 0..10 {
-            let (status, _) = self.look().await;
+            let (status, _) = self.reconcile().await;
             if before.as_ref() == Some(&status) {
                 return status;
             }
             before = Some(status);
         }
-        panic!("the status changes with each look: {before:#?}");
+        panic!("the status changes with each reconcile: {before:#?}");
     }
 
     pub(crate) fn object(&self, path: &str) -> Option<Value> {
@@ -155,11 +163,42 @@ impl World {
         }
     }
 
-    /// Sets a value of the annotation for a retry.
+    /// Sets the retry annotation.
     pub(crate) fn retry(&self, value: &str) {
-        self.edit(|artifact| {
-            artifact["metadata"]["annotations"] = json!({"build.kairos.io/retry": value});
-        });
+        self.annotate("build.kairos.io/retry", Some(value));
+    }
+
+    /// Sets or removes an annotation of the artifact.
+    pub(crate) fn annotate(&self, key: &str, value: Option<&str>) {
+        let patch = json!({"metadata": {"annotations": {key: value}}});
+        self.edit(|artifact| simulation::merge(artifact, &patch));
+    }
+
+    /// Stores or changes the object with this path, as another client would.
+    pub(crate) fn change(&self, path: &str, change: impl FnOnce(&mut Value)) {
+        let mut objects = self.objects.lock().unwrap();
+        change(objects.objects.entry(path.to_owned()).or_default());
+    }
+
+    pub(crate) fn remove(&self, path: &str) {
+        self.objects.lock().unwrap().objects.remove(path);
+    }
+
+    /// Returns the Events that the controller has published, in order, as `TYPE REASON`.
+    pub(crate) fn published(&self) -> Vec<String> {
+        let objects = self.objects.lock().unwrap();
+        let stored = objects.objects.iter();
+        let mut events: Vec<_> = stored
+            .filter(|(path, _)| path.contains("/events/"))
+            .collect();
+        let text = |value: &Value| value.as_str().unwrap().to_owned();
+        let version = |event: &Value| text(&event["metadata"]["resourceVersion"]).parse::<u64>();
+        events.sort_by_key(|(_, event)| version(event).unwrap());
+        let describe = |event: &Value| text(&event["type"]) + " " + &text(&event["reason"]);
+        events
+            .into_iter()
+            .map(|(_, event)| describe(event))
+            .collect()
     }
 
     /// Returns the paths of all Pods.
@@ -189,9 +228,9 @@ fn serve(objects: &mut Objects, events: &[Value], call: &Call) -> Reply {
         return Reply::Json(200, json!({"metadata": {}, "items": events}));
     }
     if call.method == "GET" && ["pods", "jobs"].contains(&kind) {
-        let folder = format!("{}/", call.path);
+        let prefix = format!("{}/", call.path);
         let stored = objects.objects.iter();
-        let items = stored.filter(|(path, _)| path.starts_with(&folder));
+        let items = stored.filter(|(path, _)| path.starts_with(&prefix));
         let items: Vec<&Value> = items.map(|(_, object)| object).collect();
         return Reply::Json(200, json!({"metadata": {}, "items": items}));
     }

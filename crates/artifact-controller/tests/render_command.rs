@@ -80,7 +80,8 @@ fn a_value_that_is_not_a_string_is_rejected_by_name() {
         assert_eq!(
             message,
             format!(
-                "value of \"N\" in DIRECTORY/values.yaml is {kind}, not a string; put it in quotes\n"
+                "value of \"N\" in DIRECTORY/values.yaml is {kind}, not a string; put it in \
+                 quotes\n"
             )
         );
     }

@@ -1,7 +1,7 @@
-//! Tests OSArtifacts on a real node, with what users of the Go operator have today: the manifests in
-//! `data/compat`, the file server, and the official web UI. buildah builds images, stand-ins for
-//! AuroraBoot and kairos-init write files, and a Pod reads them back from the volumes. All images have
-//! their published names.
+//! Tests OSArtifacts on a real node, with what users of the Go operator have today: the manifests
+//! in `data/compat`, the file server, and the official web UI. buildah builds images, stand-ins for
+//! AuroraBoot and kairos-init write files, and a Pod reads them back from the volumes. All images
+//! have their published names.
 
 #![allow(
     clippy::panic,
@@ -9,6 +9,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod dockerfiles;
 mod flat;
 mod images;
 mod interrupted;
@@ -72,6 +73,8 @@ async fn artifacts_are_built_on_a_real_node() {
         a_missing_secret_is_reported_while_the_build_waits(&site).boxed_local(),
         plugin::a_build_is_followed_and_its_files_are_downloaded(&cluster, &site).boxed_local(),
         plugin::a_failed_build_fails_the_plugin_with_its_cause(&cluster, &site).boxed_local(),
+        dockerfiles::failures_are_explained_without_secrets(&site).boxed_local(),
+        dockerfiles::own_volumes_spare_the_node_s_disk(&cluster, &site).boxed_local(),
         // These are many builds, which would delay those above.
         manifests::every_manifest_is_built(&cluster, &site, &certificate).boxed_local(),
         flat::every_older_manifest_is_built(&cluster, &site).boxed_local(),

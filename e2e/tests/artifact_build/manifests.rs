@@ -138,7 +138,7 @@ async fn is_without_a_node(site: &Site, name: &str) {
     let is_reported = wait::until(async || {
         let status = artifacts.get(name).await.unwrap().status;
         message = status.and_then(|status| status.message).unwrap_or_default();
-        message.contains("no node takes the Pod") && message.contains("node affinity")
+        message.contains("cannot be scheduled") && message.contains("node affinity")
     })
     .await;
     assert!(is_reported, "{name}: {message}");
@@ -172,7 +172,7 @@ async fn an_edit_of_the_files_builds_no_image(site: &Site) {
     let status = site.edit(name, edit).await;
     assert_eq!(status.phase, Some(ArtifactPhase::Ready), "{status:#?}");
     let log = site.log(name, "convert-image").await;
-    assert!(log.contains("is used again"), "{log}");
+    assert!(log.contains("reusing the previous build's image"), "{log}");
 }
 
 async fn registry_proxy_and_exporter_are_used(cluster: &Cluster, site: &Site) {

@@ -1,6 +1,6 @@
 //! Tests the removal of the operator while a node is drained and an image is built.
 
-use api_types::osartifact::{ArtifactPhase, OSArtifact};
+use api_types::osartifact::OSArtifact;
 use e2e::chart;
 use e2e::guard::ProcessHandle;
 use e2e::wait::eventually;
@@ -25,9 +25,9 @@ async fn at_work(site: &Site) -> ([ProcessHandle; 2], e2e::cluster::TempNamespac
     });
     site.create(&work, artifact).await;
     let api: Api<OSArtifact> = Api::namespaced(site.client.clone(), &work);
-    eventually("the image is being built", async || {
+    eventually("the builder Pod exists", async || {
         let status = api.get("image").await.ok()?.status?;
-        (status.phase == Some(ArtifactPhase::Building)).then_some(())
+        status.builder_pod_uid.map(drop)
     })
     .await;
     (controllers, namespace, work)

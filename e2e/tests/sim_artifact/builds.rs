@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::{SHA256, World, build, cluster, message, phase, report, volume};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_is_followed_to_its_files_and_an_edit_begins_it_again() {
+async fn a_build_is_followed_to_its_files_and_an_edit_restarts_it() {
     let world = World::new(cluster().await, "build").await;
     volume(&world).await;
     build(&world, "{imageName: a, iso: true}").await;
@@ -56,23 +56,57 @@ async fn a_build_is_followed_to_its_files_and_an_edit_begins_it_again() {
     world
         .event("my", "BuildCompleted", "my.iso (12 bytes)")
         .await;
+
+    let path = cluster().await.folder().join("artifact-controller.log");
+    let log = std::fs::read_to_string(path).unwrap();
+    let span = format!("osartifact{{namespace=\"{}\" name=\"my\"}}", world.name());
+    let lines = log.lines().filter(|line| line.contains(&span));
+    let completed = lines.filter(|line| line.contains("INFO") && line.contains("BuildCompleted"));
+    assert_eq!(completed.count(), 1, "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_is_not_bound_is_explained_by_its_events() {
+async fn an_unbound_claim_is_explained_and_replaced_when_its_storage_class_is_corrected() {
     let world = World::new(cluster().await, "unbound").await;
     build(&world, "{imageName: a, iso: true}").await;
-    // The storage class does not exist.
-    message(&world, "(ProvisioningFailed)").await;
+    let edit = json!({"volume": {"storageClassName": "misspelled"}});
+    world.edit("my", edit).await.unwrap();
+    let status = message(&world, "\"misspelled\" not found (ProvisioningFailed)").await;
+    assert_eq!(status.phase, Some(ArtifactPhase::Pending));
+
+    volume(&world).await;
+    let edit = json!({"volume": {"storageClassName": world.name()}});
+    world.edit("my", edit).await.unwrap();
+    let status = world
+        .until("my", "the Pod is scheduled", |status| {
+            status.builder_node.is_some()
+        })
+        .await;
+    assert_eq!(status.interruptions, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_that_is_refused_is_tried_again_and_one_that_somebody_deletes_is_replaced() {
+async fn the_documented_wait_command_also_returns_when_the_build_fails() {
+    let world = World::new(cluster().await, "fails").await;
+    build(&world, "{imageName: 'not a reference', iso: true}").await;
+    let wait = [
+        "wait",
+        "--for=condition=Finished",
+        "osartifact/my",
+        "--timeout=300s",
+    ];
+    let waited = world.kubectl(&wait).await;
+    assert!(waited.contains("condition met"), "{waited}");
+    assert_eq!(world.status("my").await.phase, Some(ArtifactPhase::Error));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_pod_is_retried_and_a_deleted_one_is_replaced() {
     let world = World::new(cluster().await, "security").await;
     volume(&world).await;
     world.pod_security("baseline").await;
     build(&world, "{imageName: a, cloudImage: true}").await;
-    let status = message(&world, "privileged").await;
+    let status = message(&world, "pod-security.kubernetes.io/enforce=privileged").await;
     assert_eq!(condition(&status, "Ready").reason, "PodRefused");
 
     let name = status.builder_pod.unwrap();
@@ -81,12 +115,17 @@ async fn a_pod_that_is_refused_is_tried_again_and_one_that_somebody_deletes_is_r
     world.pod_security("privileged").await;
     message(&world, &format!("a Pod named {name} exists")).await;
     objects::delete(&world.api::<Pod>(), &name).await;
-    phase(&world, ArtifactPhase::Building).await;
+    world
+        .until("my", "our own Pod exists", |status| {
+            status.builder_pod_uid.is_some()
+        })
+        .await;
     let pod = report(&world, Some("prepare")).await.name_any();
+    phase(&world, ArtifactPhase::Building).await;
     objects::delete(&world.api::<Pod>(), &pod).await;
-    world.event("my", "Interrupted", "begins again").await;
+    world.event("my", "Interrupted", "restarts").await;
     let status = world
-        .until("my", "the build begins again", |status| {
+        .until("my", "the build restarts", |status| {
             status.interruptions == Some(1)
         })
         .await;

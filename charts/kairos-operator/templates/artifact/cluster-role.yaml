@@ -9,8 +9,8 @@
   verbs: [get, list, watch, create, delete, patch]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  # patch: removes the owner of a retained claim.
-  verbs: [get, create, patch]
+  # patch: removes the owner of a retained claim. delete: replaces one that was never bound.
+  verbs: [get, create, patch, delete]
 - apiGroups: [events.k8s.io]
   resources: [events]
   # list: only Events say why some Pods, Jobs and claims make no progress.

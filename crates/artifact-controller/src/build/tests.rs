@@ -133,7 +133,8 @@ fn every_mount_names_a_volume_and_every_container_its_own_name() {
 fn credentials_proxies_and_certificates_reach_every_pull() {
     let artifact = artifact(
         "my",
-        "{image: {ref: a, buildEnv: [{name: HTTPS_PROXY, value: b}], caCertificatesVolume: c}, imagePullSecrets: [{name: s}],
+        "{image: {ref: a, buildEnv: [{name: HTTPS_PROXY, value: b}], caCertificatesVolume: c},
+            imagePullSecrets: [{name: s}],
           artifacts: {iso: true, bundles: [b]}, volumes: [{name: c, secret: {secretName: c}}]}",
     );
     let pod = pod(&artifact);
@@ -158,7 +159,8 @@ fn credentials_proxies_and_certificates_reach_every_pull() {
 
 #[test]
 fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
-    let spec = "{baseImageName: a, arch: arm64, nodeSelector: {disk: slow, zone: a}, tolerations: [{key: own}],
+    let spec = "{baseImageName: a, arch: arm64, nodeSelector: {disk: slow, zone: a},
+        tolerations: [{key: own}],
         affinity: {podAffinity: {}}}";
     let spec_of = |settings: &Settings| pod_with(&artifact("my", spec), settings).spec.unwrap();
     let mut settings = settings();
@@ -181,8 +183,10 @@ fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
 
 #[test]
 fn an_exporter_keeps_its_own_fields_and_gets_the_files_read_only() {
-    let exporter = "{imageName: a, exporters: [{completions: 3, ttlSecondsAfterFinished: 60, template: {
-        metadata: {labels: {app: upload}}, spec: {restartPolicy: OnFailure, serviceAccountName: copier,
+    let exporter = "{imageName: a, exporters: [{completions: 3, ttlSecondsAfterFinished: 60,
+        template: {
+        metadata: {labels: {app: upload}}, spec: {restartPolicy: OnFailure,
+        serviceAccountName: copier,
         containers: [{name: copy, image: b, volumeMounts: [{name: artifacts, mountPath: /out}]}],
         volumes: [{name: artifacts, hostPath: {path: /}}, {name: own, emptyDir: {}}]}}}]}";
     insta::assert_yaml_snapshot!(job(artifact("my", exporter), &settings()));
@@ -190,7 +194,8 @@ fn an_exporter_keeps_its_own_fields_and_gets_the_files_read_only() {
 
 #[test]
 fn an_exporter_runs_where_the_files_are() {
-    let exporters = "exporters: [{template: {spec: {tolerations: [{key: own}], containers: [{name: a, image: b}]}}}]";
+    let exporters = "exporters: [{template: {spec: {tolerations: [{key: own}],
+        containers: [{name: a, image: b}]}}}]";
     let mut settings = settings();
     settings.tolerations = yaml("[{key: settings}]");
     for (volume, is_required) in [
@@ -229,7 +234,8 @@ fn an_artifact_with_a_long_name_is_found_by_an_annotation_of_its_objects() {
         &name,
         "{imageName: a, podAnnotations: {a: b}, exporters: [{template: {}}]}",
     );
-    assert!(builder_name(&artifact, None).len() <= 63);
+    let plan = plan(&artifact, &settings()).unwrap();
+    assert!(builder_name(&artifact, &plan, None).len() <= 63);
     let job = job(artifact.clone(), &settings());
     assert!(job.name_any().len() <= 63);
     let template = job.spec.unwrap().template.metadata.unwrap();
@@ -295,7 +301,11 @@ fn hostile_strings_reach_only_the_fields_that_they_are_meant_for() {
     .files.osRelease is os-release
     .pullSecrets[0].name is secret
     "#);
-    insta::assert_snapshot!(places(&job(artifact, &settings()), &FREE_FORM), @".spec.template.spec.containers[0].command[0] is exporter");
+    let job = job(artifact, &settings());
+    insta::assert_snapshot!(
+        places(&job, &FREE_FORM),
+        @".spec.template.spec.containers[0].command[0] is exporter"
+    );
 }
 
 #[test]

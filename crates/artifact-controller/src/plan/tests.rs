@@ -56,7 +56,8 @@ fn each_source_has_its_steps_in_both_forms() {
             "convert-image unpack-image customize pack-image build-cloud-image".into(),
         ),
         (
-            "{image: {ociSpec: {ref: {name: d}}, push: true, buildImage: {registry: r.io, repository: a, tag: b}}}",
+            "{image: {ociSpec: {ref: {name: d}}, push: true, buildImage: {registry: r.io, \
+             repository: a, tag: b}}}",
             "build-image push-image".into(),
         ),
     ] {
@@ -93,7 +94,8 @@ fn the_legacy_form_names_the_built_image_by_image_name() {
 #[test]
 fn secrets_have_default_keys_and_unused_ones_are_not_waited_for() {
     let plan = planned(
-        "{baseImageDockerfile: {name: d}, iso: true, cloudConfigRef: {name: c, key: ''}, imagePullSecrets: [{name: s}]}",
+        "{baseImageDockerfile: {name: d}, iso: true, cloudConfigRef: {name: c, key: ''}, \
+         imagePullSecrets: [{name: s}]}",
     );
     let key = |secret: SecretKeySelector| secret.key.unwrap_or_default();
     assert_eq!(
@@ -174,7 +176,8 @@ fn each_validation_error_says_what_to_write() {
         ("{image: {ref: a}}", "for example artifacts.iso: true"),
         (
             &format!(
-                "{{image: {{ref: a, buildImage: {{registry: r, repository: a, tag: b}}}}, {files}}}}}"
+                "{{image: {{ref: a, buildImage: {{registry: r, repository: a, tag: b}}}}, \
+                 {files}}}}}"
             ),
             "remove one of them",
         ),
@@ -200,7 +203,8 @@ fn each_validation_error_says_what_to_write() {
         ),
         (
             &format!(
-                "{{image: {{ref: a}}, {files}, volume: x}}, volumes: [{{name: x, emptyDir: {{}}}}]}}"
+                "{{image: {{ref: a}}, {files}, volume: x}}, volumes: [{{name: x, emptyDir: \
+                 {{}}}}]}}"
             ),
             "such as a persistentVolumeClaim",
         ),
@@ -210,7 +214,8 @@ fn each_validation_error_says_what_to_write() {
         ),
         (
             &format!(
-                "{{image: {{ref: a}}, {files}, uki: {{iso: true, keysVolume: k}}}}, nameOverride: {{iso: my-uki}}}}"
+                "{{image: {{ref: a}}, {files}, uki: {{iso: true, keysVolume: k}}}}, \
+                 nameOverride: {{iso: my-uki}}}}"
             ),
             "two files have the name my-uki.iso",
         ),
@@ -279,7 +284,8 @@ fn the_api_lists_every_format_and_one_build_can_have_them_all() {
     let formats = FORMATS.map(|(field, ..)| wanted(field)).join(", ");
     let signed = UKI_FORMATS.map(|(field, ..)| wanted(field)).join(", ");
     let plan = planned(&format!(
-        "{{image: {{ref: a}}, artifacts: {{{formats}, netbootURL: 'http://a.example', uki: {{{signed}, keysVolume: k}}}}}}"
+        "{{image: {{ref: a}}, artifacts: {{{formats}, netbootURL: 'http://a.example', uki: \
+         {{{signed}, keysVolume: k}}}}}}"
     ));
     assert_eq!(plan.formats, Format::iter().collect::<Vec<_>>());
 }

@@ -157,7 +157,8 @@ const INVALID_COMMANDS: &[(&str, &str)] = &[
         "--tpm-pcr-private-key is missing",
     ),
     (
-        "auroraboot build-uki --tpm-pcr-private-key p --sb-key k --sb-cert c -c a --extend-cmdline b dir:/rootfs",
+        "auroraboot build-uki --tpm-pcr-private-key p --sb-key k --sb-cert c -c a \
+         --extend-cmdline b dir:/rootfs",
         "exclude each other",
     ),
     (
@@ -240,10 +241,12 @@ fn invalid_commands_are_rejected() {
 #[test]
 fn valid_commands_that_no_build_runs_are_accepted() {
     for call in [
-        "auroraboot build-uki -n my -d /out -t iso -x one --sdboot-in-source --efi-size-warn 2048 --secure-boot-enroll off \
-         --public-keys /keys --tpm-pcr-private-key p --sb-key k --sb-cert c dir:/rootfs",
+        "auroraboot build-uki -n my -d /out -t iso -x one --sdboot-in-source --efi-size-warn \
+         2048 --secure-boot-enroll off --public-keys /keys --tpm-pcr-private-key p --sb-key k \
+         --sb-cert c dir:/rootfs",
         "auroraboot genkey -o /keys --expiration-in-days 365 my",
-        "kairos-init -v 3.6 -p k3s --provider-k3s-version v1.33.1+k3s1 --provider-k3s-config c --fips",
+        "kairos-init -v 3.6 -p k3s --provider-k3s-version v1.33.1+k3s1 --provider-k3s-config c \
+         --fips",
         "kairos-init validate",
         "kairos-init steps-info",
         "kairos-init version",
@@ -282,10 +285,12 @@ fn the_tools_accept_the_commands_for_signed_images_and_a_push() {
         "image": {
             "buildOptions": {"version": "v3.6.0", "baseImage": "ubuntu:24.04", "trustedBoot": true},
             "buildImage": {"registry": "registry.example.com", "repository": "a", "tag": "v1"},
-            "push": true, "pushInsecureRegistry": true, "imageCredentialsSecretRef": {"name": "login"},
+            "push": true, "pushInsecureRegistry": true,
+            "imageCredentialsSecretRef": {"name": "login"},
         },
         "artifacts": {
-            "uki": {"iso": true, "container": true, "efi": true, "keysVolume": "keys"}, "cloudConfigRef": {"name": "c"},
+            "uki": {"iso": true, "container": true, "efi": true, "keysVolume": "keys"},
+            "cloudConfigRef": {"name": "c"},
         },
         "volumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
     });

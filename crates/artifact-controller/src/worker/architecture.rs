@@ -30,10 +30,12 @@ impl ExpectedArchitecture {
         };
         match self.arch.as_deref() {
             Some(arch) if arch != actual => bail!(
-                "the binaries in the image are for {actual}, but arch is {arch}; name another image, or set arch to {actual}"
+                "the binaries in the image are for {actual}, but arch is {arch}; name another \
+                 image, or set arch to {actual}"
             ),
             None if host() != actual => bail!(
-                "the binaries in the image are for {actual}, but the node is {}; set arch to {actual}",
+                "the binaries in the image are for {actual}, but the node is {}; set arch to \
+                 {actual}",
                 host()
             ),
             _ => Ok(()),

@@ -27,8 +27,8 @@ pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Resu
         let mut content: Value = serde_json::from_slice(&text).unwrap_or_default();
         let Some(Value::Object(registries)) = content.get_mut("auths").map(Value::take) else {
             bail!(
-                "the pull Secret {name:?} is not in Docker's format; create it with `kubectl create \
-                 secret docker-registry`"
+                "the pull Secret {name:?} is not in Docker's format; create it with `kubectl \
+                 create secret docker-registry`"
             );
         };
         for (registry, credentials) in registries {

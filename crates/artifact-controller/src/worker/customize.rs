@@ -26,14 +26,14 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
             &files.kairos_release,
         ),
     ] {
-        let wanted = match text {
+        let changes = match text {
             None => continue,
             Some(text) if text.contains('=') => text.clone(),
             // The plan allows only words without characters that a shell would interpret.
             Some(word) => format!("{key}=\"{}\"", word.trim()),
         };
         let before = file("read", &path.join(name), root.read(name))?.unwrap_or_default();
-        let text = with_keys(&String::from_utf8_lossy(&before), &wanted);
+        let text = with_keys(&String::from_utf8_lossy(&before), &changes);
         file("write", &path.join(name), root.write(name, &text))?;
     }
     Ok(())
@@ -58,11 +58,11 @@ fn copy_overlay(source: &Path, root: &Root, target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Sets the keys of `wanted` in `before`, and keeps the other keys: AuroraBoot needs some of them.
-fn with_keys(before: &str, wanted: &str) -> String {
-    let keys: Vec<&str> = wanted.lines().filter_map(key).collect();
+/// Sets the keys of `changes` in `before`, and keeps the other keys: AuroraBoot needs some of them.
+fn with_keys(before: &str, changes: &str) -> String {
+    let keys: Vec<&str> = changes.lines().filter_map(key).collect();
     let is_kept = |line: &&str| key(line).is_none_or(|key| !keys.contains(&key));
-    let lines = before.lines().filter(is_kept).chain(wanted.lines());
+    let lines = before.lines().filter(is_kept).chain(changes.lines());
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 

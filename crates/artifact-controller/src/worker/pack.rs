@@ -57,7 +57,7 @@ impl Pack {
         let written = layer.map_or(Ok(()), |layer| self.write(layer, &target));
         let status = tar.wait()?;
         file("write", &target, written)?;
-        ensure!(status.success(), "tar ended with {status}");
+        ensure!(status.success(), "tar failed with {status}");
         Ok(())
     }
 
@@ -74,11 +74,12 @@ impl Pack {
         file.write_all(header.as_bytes())?;
         file.seek(SeekFrom::End(0))?;
 
+        let diff_id = format!("sha256:{}", hex(&layer.hasher.finalize()));
         let config = json!({
             "architecture": self.arch.as_deref().unwrap_or_else(|| architecture::host()),
             "os": "linux",
             "config": {},
-            "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", hex(&layer.hasher.finalize()))]},
+            "rootfs": {"type": "layers", "diff_ids": [diff_id]},
         })
         .to_string();
         let config_name = format!("{}.json", hex(&Sha256::digest(&config)));

@@ -31,7 +31,7 @@ const KEYS: [&str; 6] = [
     "tpm2-pcr-private.pem",
 ];
 
-/// Writes all files. Returns warnings for the user.
+/// Writes all files. Returns warnings for the user, one per line.
 pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
     for directory in [paths::BIN, paths::EMPTY_CONTEXT] {
         create_directory(&layout.path(directory))?;
@@ -74,7 +74,8 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         for name in KEYS {
             ensure!(
                 keys.join(name).exists(),
-                "the volume with the keys that sign images has no {name}; put all files there that `auroraboot genkey` writes"
+                "the volume with the keys that sign images has no {name}; put all files there \
+                 that `auroraboot genkey` writes"
             );
         }
         let overlay = layout.path(paths::UKI_OVERLAY);
@@ -90,7 +91,7 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         let script = generated::ipxe(url.trim_end_matches('/'), name.unwrap_or(&plan.artifact));
         write(&layout.path(paths::NETBOOT_SCRIPT), script)?;
     }
-    Ok(warnings.join("; "))
+    Ok(warnings.join("\n"))
 }
 
 /// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The
@@ -195,13 +196,15 @@ fn copy_cloud_config(layout: &Layout) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     if !lines.any(|line| headers.contains(&line)) {
         warnings.push(
-            "the cloud config does not begin with the line \"#cloud-config\", so Kairos ignores its users and settings"
+            "the cloud config does not begin with the line \"#cloud-config\", so Kairos ignores \
+             its users and settings"
                 .to_owned(),
         );
     }
     if text.contains("[[[") {
         warnings.push(
-            "the cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a template"
+            "the cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a \
+             template"
                 .to_owned(),
         );
     }

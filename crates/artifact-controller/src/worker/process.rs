@@ -145,7 +145,7 @@ pub(super) fn check_status<S: AsRef<OsStr>>(
     let signal_code = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
     let code = status.code().or(signal_code);
     Err(anyhow!(ToolError {
-        message: last_error.unwrap_or_else(|| format!("{} ended with {status}", name(argv))),
+        message: last_error.unwrap_or_else(|| format!("{} failed with {status}", name(argv))),
         exit_code: code.and_then(|code| code.try_into().ok()).unwrap_or(1),
     }))
 }

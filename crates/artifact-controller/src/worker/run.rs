@@ -138,8 +138,8 @@ fn resolve_build_context(layout: &Layout, args: &[OsString]) -> Vec<OsString> {
     args.iter().map(resolve).collect()
 }
 
-/// Creates the missing device files of loop devices. A container has a copy of the node's `/dev` from its
-/// start, so it lacks a device that the kernel adds later. Errors are ignored, because the
+/// Creates the missing device files of loop devices. A container has a copy of the node's `/dev`
+/// from its start, so it lacks a device that the kernel adds later. Errors are ignored, because the
 /// existing devices may be enough.
 fn create_loop_devices(devices: &Path) {
     let mode = Mode::from_raw_mode(0o660);

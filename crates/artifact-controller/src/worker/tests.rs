@@ -182,7 +182,8 @@ fn the_iso_gets_the_overlay_and_the_grub_config_of_the_spec() {
     let volume = sandbox.layout.path("/kairos/overlay-iso");
     symlink("..2026", volume.join("..data")).unwrap();
     symlink("..data/README", volume.join("README")).unwrap();
-    let spec = "{imageName: a, iso: true, netboot: true, netbootURL: 'http://a/b/', grubConfig: x, volumeBindings: {overlayISO: o}}";
+    let spec = "{imageName: a, iso: true, netboot: true, netbootURL: 'http://a/b/', grubConfig: x,
+        volumeBindings: {overlayISO: o}}";
     prepare(&sandbox.layout, &plan(spec)).unwrap();
     assert_eq!(sandbox.read("/build/iso-overlay/boot/grub2/grub.cfg"), "x");
     let readme = sandbox.layout.path("/build/iso-overlay/README");
@@ -197,7 +198,8 @@ fn the_iso_gets_the_overlay_and_the_grub_config_of_the_spec() {
 
 #[test]
 fn keys_that_are_missing_are_named_and_the_signed_iso_gets_the_cloud_config() {
-    let spec = "{image: {ref: a}, artifacts: {uki: {iso: true, keysVolume: k}, cloudConfigRef: {name: c}}}";
+    let spec = "{image: {ref: a}, artifacts: {uki: {iso: true, keysVolume: k},
+        cloudConfigRef: {name: c}}}";
     let sandbox = Sandbox::new(&[("/kairos/cloud-config/cloud-config.yaml", "#cloud-config")]);
     for name in ["PK.auth", "KEK.auth", "db.auth", "db.key", "db.pem"] {
         sandbox.write(&format!("/kairos/keys/{name}"), "");
@@ -219,8 +221,8 @@ fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
     let sandbox = Sandbox::new(&[
         ("/build/scratch/iso/installer.iso", "abc"),
         ("/artifacts/my.iso", "old"),
-        ("/artifacts/former.iso", "old"),
-        ("/artifacts/former.iso.sha256", "old"),
+        ("/artifacts/previous.iso", "old"),
+        ("/artifacts/previous.iso.sha256", "old"),
         ("/artifacts/my-uki/old", "old"),
         ("/artifacts/other.txt", "mine"),
     ]);
@@ -228,7 +230,7 @@ fn files_are_moved_and_hashed_and_those_of_the_previous_build_are_removed() {
     disk[5 << 20] = 1;
     sandbox.write("/build/scratch/disk/kairos-x.raw", &disk);
     let mut plan = plan("{imageName: a, iso: true, cloudImage: true}");
-    plan.previous_files = ["my.iso", "former.iso", "my-uki", "gone.raw"]
+    plan.previous_files = ["my.iso", "previous.iso", "my-uki", "gone.raw"]
         .map(str::to_owned)
         .into();
     let report = BuildReport::parse(&collect(&sandbox.layout, &plan).unwrap()).unwrap();
@@ -408,7 +410,7 @@ fn commands_run_only_if_the_conditions_are_met() {
     assert!(sandbox.exists("/new") && !sandbox.exists("/old/file"));
     assert_eq!(
         sandbox.run(&format!("run {hide} -- false --then true")),
-        "false ended with exit status: 1"
+        "false failed with exit status: 1"
     );
     sandbox.write("/build/rootfs/etc/kairos-release", "KAIROS_NAME=x\n");
     assert_eq!(sandbox.run("run --unless-kairos -- false"), "");
@@ -532,7 +534,7 @@ fn the_error_of_a_step_is_the_last_error_of_its_tool_unless_that_was_killed() {
         ("echo step 1; echo no such tag >&2; exit 125", "no such tag"),
         (
             "echo step 1; kill -9 $$",
-            "sh ended with signal: 9 (SIGKILL)",
+            "sh failed with signal: 9 (SIGKILL)",
         ),
         ("head -c 3000000 /dev/zero; echo; echo full; false", "full"),
     ] {

@@ -54,7 +54,7 @@ enum Value {
     /// and reject an invalid count. A bool needs no value.
     Kind(String),
     /// The only allowed values.
-    Words(Vec<String>),
+    OneOf(Vec<String>),
 }
 
 /// A call that matches the table.
@@ -77,13 +77,13 @@ pub(crate) fn check(argv: &[String]) -> Result<Checked, String> {
             serde_saphyr::from_str(TABLE).map_err(|error| format!("the table of flags: {error}"))
         })
         .as_ref()?;
-    let (program, words) = argv.split_first().ok_or("no program")?;
+    let (program, arguments) = argv.split_first().ok_or("no program")?;
     let name = program.rsplit('/').next().unwrap_or_default();
     let tool = tools
         .get(name)
         .ok_or_else(|| format!("{name} is not in the table"))?;
     let mut call = Checked::default();
-    let mut rest = flags(words, &tool.global, tool, &mut call.flags)?;
+    let mut rest = flags(arguments, &tool.global, tool, &mut call.flags)?;
     let (mut positional, mut required) = (&tool.positional, &tool.required);
     let (mut source, mut exclusive) = (None, None);
     if let Some((command, after)) = rest.split_first()
@@ -126,12 +126,12 @@ pub(crate) fn check(argv: &[String]) -> Result<Checked, String> {
 
 /// Removes the flags at the beginning. Returns the other arguments.
 fn flags<'a>(
-    mut words: &'a [String],
+    mut args: &'a [String],
     known: &BTreeMap<String, Value>,
     tool: &Tool,
     found: &mut Vec<(String, String)>,
 ) -> Result<&'a [String], String> {
-    while let Some((word, after)) = words.split_first() {
+    while let Some((word, after)) = args.split_first() {
         if !word.starts_with('-') {
             break;
         }
@@ -140,7 +140,7 @@ fn flags<'a>(
             None => (word.as_str(), None),
         };
         let kind = find(known, flag).ok_or_else(|| format!("{flag} is not a flag here"))?;
-        words = after;
+        args = after;
         let value = match (kind, inline) {
             (Value::Kind(kind), inline) if kind == "bool" => inline.unwrap_or_default().to_owned(),
             (_, Some(value)) => value.to_owned(),
@@ -148,14 +148,14 @@ fn flags<'a>(
                 let (value, after) = after
                     .split_first()
                     .ok_or_else(|| format!("{flag} has no value"))?;
-                words = after;
+                args = after;
                 value.clone()
             }
         };
         is_value(flag, &value, kind, tool)?;
         found.push((flag.to_owned(), value));
     }
-    Ok(words)
+    Ok(args)
 }
 
 /// Returns the kind of a flag. A star in the table stands for any name.
@@ -174,8 +174,8 @@ fn find<'a>(known: &'a BTreeMap<String, Value>, flag: &str) -> Option<&'a Value>
 fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), String> {
     let reject = |what: &str| Err(format!("{flag} has the value {value:?}, which is {what}"));
     match kind {
-        Value::Words(words) if words.iter().any(|word| word == value) => Ok(()),
-        Value::Words(words) => reject(&format!("none of {words:?}")),
+        Value::OneOf(allowed) if allowed.iter().any(|word| word == value) => Ok(()),
+        Value::OneOf(allowed) => reject(&format!("none of {allowed:?}")),
         Value::Kind(kind) => match kind.as_str() {
             "bool" if ["", "true", "false"].contains(&value) => Ok(()),
             "bool" => reject("neither true nor false"),

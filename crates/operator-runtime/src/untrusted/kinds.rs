@@ -23,7 +23,7 @@ use super::fields::{Fields, fields};
 pub const METADATA: Fields = fields! {
     "name", "namespace", "uid", "resourceVersion", "generation", "creationTimestamp",
     "deletionTimestamp", "deletionGracePeriodSeconds", "labels", "annotations", "ownerReferences",
-    "finalizers",
+    "finalizers", "generateName",
 };
 /// For kinds that are listed across all namespaces and whose labels and annotations are not used.
 const SHORT_METADATA: Fields = fields! {

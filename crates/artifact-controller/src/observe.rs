@@ -1,0 +1,90 @@
+//! Reads the objects of an OSArtifact. All reads are live, because a cache cannot prove that a Pod
+//! or a Job is gone.
+
+use std::collections::BTreeMap;
+
+use api_types::names::LABEL_ARTIFACT;
+use api_types::osartifact::{OSArtifact, claim_name};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::events::v1::Event;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use operator_runtime::api::{Namespaced, Requests, Result};
+use operator_runtime::untrusted::{self, Untrusted};
+
+use crate::build::metadata::label_value;
+use crate::context::Context;
+use crate::observed::{Observed, is_owned};
+
+/// Maximum number of Events to read for one object. A series counts once.
+const MAX_EVENTS: u32 = 100;
+/// Maximum number of objects whose Events are read. The Pods of a parallel Job stall alike.
+const MAX_STALLED_OBJECTS: usize = 16;
+
+/// Reads the Pods, Jobs and claim of an OSArtifact, and the Events of those that are stalled.
+pub(crate) async fn observe<'a>(
+    context: &Context,
+    artifact: &'a OSArtifact,
+) -> Result<Observed<'a>> {
+    let requests = &context.requests;
+    let mut jobs = list::<Job>(requests, artifact).await?;
+    jobs.retain(|job| is_owned(job, artifact));
+    let mut observed = Observed {
+        artifact,
+        now: requests.now(),
+        jobs,
+        // After the Jobs, so that the Pod of a failed Job is known to have failed.
+        pods: list(requests, artifact).await?,
+        claim: get_claim(requests, artifact).await?,
+        events: BTreeMap::new(),
+        rejections: BTreeMap::new(),
+    };
+    let stalled = observed.stalled_objects().into_iter();
+    let uids = stalled.filter_map(|object| object.uid.clone());
+    for uid in uids.take(MAX_STALLED_OBJECTS).collect::<Vec<_>>() {
+        let events = list_events(requests, artifact, &uid).await?;
+        observed.events.insert(uid, events);
+    }
+    Ok(observed)
+}
+
+/// Returns the objects with the OSArtifact's label, sorted by name.
+async fn list<K: Namespaced + Untrusted>(
+    requests: &Requests,
+    artifact: &OSArtifact,
+) -> Result<Vec<K>> {
+    let name = artifact.name_any();
+    let params = ListParams::default().labels(&format!("{LABEL_ARTIFACT}={}", label_value(&name)));
+    let action = format!("list the {} of osartifact {name}", K::plural(&()));
+    let api = api::<K>(requests, artifact);
+    let mut objects = requests
+        .read(&action, untrusted::list(&api, &params))
+        .await?;
+    objects.sort_by_key(ResourceExt::name_any);
+    Ok(objects)
+}
+
+async fn get_claim(
+    requests: &Requests,
+    artifact: &OSArtifact,
+) -> Result<Option<PersistentVolumeClaim>> {
+    let name = claim_name(&artifact.name_any());
+    let action = format!("get persistentvolumeclaim {name}");
+    let api = api(requests, artifact);
+    requests.read(&action, untrusted::get(&api, &name)).await
+}
+
+async fn list_events(requests: &Requests, artifact: &OSArtifact, uid: &str) -> Result<Vec<Event>> {
+    let selector = format!("regarding.uid={uid}");
+    let params = ListParams::default().fields(&selector).limit(MAX_EVENTS);
+    let api = api(requests, artifact);
+    requests
+        .read("list events", untrusted::list(&api, &params))
+        .await
+}
+
+fn api<K: Namespaced>(requests: &Requests, artifact: &OSArtifact) -> Api<K> {
+    let namespace = artifact.namespace().unwrap_or_default();
+    Api::namespaced(requests.clients.api.clone(), &namespace)
+}

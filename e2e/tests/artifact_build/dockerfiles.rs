@@ -1,0 +1,98 @@
+//! Tests what only the real buildah and kubelet show: output, mounts and disk usage.
+
+use api_types::osartifact::ArtifactPhase;
+use e2e::cluster::Cluster;
+use serde_json::{Value, json};
+
+use crate::KAIROS;
+use crate::site::Site;
+
+const PASSWORD: &str = "correct horse/battery";
+
+pub(crate) async fn failures_are_explained_without_secrets(site: &Site) {
+    let run = format!("FROM {KAIROS}\nRUN echo broken && false\n");
+    let wrong_tag = "FROM quay.io/kairos/debian:no-such-tag\n";
+    for (name, dockerfile, cause) in [
+        ("failing-run", &*run, "RUN echo broken && false"),
+        ("wrong-tag", wrong_tag, "no-such-tag"),
+    ] {
+        let message = fail(site, name, dockerfile, &Value::Null).await;
+        let (error, _) = message.split_once("; for the log").unwrap();
+        assert!(
+            error.starts_with("build-image failed: Error: "),
+            "{message}"
+        );
+        assert!(error.contains(cause), "{message}");
+    }
+
+    let values = json!({"Password": PASSWORD});
+    site.secret("values", "Opaque", values).await;
+    let dockerfile = format!(
+        "FROM {KAIROS}\nRUN echo '{{{{ .Password }}}}' >&2 && echo {{{{ urlquery .Password }}}} \
+         && false\n"
+    );
+    let message = fail(site, "secret", &dockerfile, &json!({"name": "values"})).await;
+    let log = site.log("secret", "build-image").await;
+    assert!(log.contains("[the value of Password]"), "{log}");
+    for text in [log, message] {
+        assert!(!text.contains("horse"), "{text}");
+    }
+}
+
+/// Builds a Dockerfile that fails, checks the log command in the message, and returns the message.
+async fn fail(site: &Site, name: &str, dockerfile: &str, values_from: &Value) -> String {
+    site.secret(name, "Opaque", json!({"ociSpec": dockerfile}))
+        .await;
+    let oci_spec = json!({"ref": {"name": name}, "templateValuesFrom": values_from});
+    site.create(name, json!({"image": {"ociSpec": oci_spec}}))
+        .await;
+    let status = site.end(name).await;
+    assert_eq!(status.phase, Some(ArtifactPhase::Error), "{status:#?}");
+    let message = status.message.unwrap();
+    let pod = status.builder_pod.unwrap();
+    let command = format!("kubectl logs {pod} -c build-image -n {}", site.namespace);
+    assert!(message.contains(&command), "{message}");
+    message
+}
+
+/// A sidecar samples the Pod's emptyDir while the build handles 20 MB. The Dockerfile also checks
+/// that `COPY .` of a ConfigMap copies only its files.
+pub(crate) async fn own_volumes_spare_the_node_s_disk(cluster: &Cluster, site: &Site) {
+    let name = "own-volumes";
+    let context = "{apiVersion: v1, kind: ConfigMap, metadata: {name: context}, data: {motd: hi}}";
+    cluster.apply_yaml(context).await.unwrap();
+    let dockerfile = format!(
+        "FROM {KAIROS}\nCOPY . /context\n\
+         RUN test \"$(ls -A /context)\" = motd && head -c 20000000 /dev/urandom > /large\n"
+    );
+    site.secret(name, "Opaque", json!({"ociSpec": dockerfile}))
+        .await;
+    // The worker binary in bin has debug information in tests.
+    let sample = "trap exit TERM; cd /build; \
+        while sleep 0.5; do du -csk /dev/null $(ls | grep -vx bin) 2>/dev/null | tail -1; done";
+    let spec = json!({
+        "image": {
+            "ociSpec": {"ref": {"name": name}, "buildContextVolume": "context"},
+            "storageVolume": "work",
+        },
+        "artifacts": {"iso": true, "rootfsVolume": "work"},
+        "volumes": [
+            {"name": "context", "configMap": {"name": "context"}},
+            {"name": "work", "hostPath": {"path": "/var/lib/work", "type": "DirectoryOrCreate"}},
+        ],
+        "importers": [{
+            "name": "sample", "image": "busybox", "restartPolicy": "Always",
+            "command": ["sh", "-c", sample],
+            "volumeMounts": [{"name": "rootfs", "mountPath": "/build"}],
+        }],
+    });
+    site.create(name, spec).await;
+    site.end_ready(name).await;
+    let samples = site.log(name, "sample").await;
+    let kibibytes = samples
+        .lines()
+        .map(|line| line.split_whitespace().next()?.parse().ok());
+    let peak: u64 = kibibytes.max().flatten().unwrap();
+    println!("{name}: the emptyDir had at most {peak} KiB");
+    assert!((1..1024).contains(&peak), "{peak} KiB");
+}
