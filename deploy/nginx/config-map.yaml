@@ -21,7 +21,7 @@ data:
       fastcgi_temp_path /tmp/fastcgi;
       uwsgi_temp_path /tmp/uwsgi;
       scgi_temp_path /tmp/scgi;
-      # Uploads are renamed when they are complete, so no file is ever incomplete. This folder must
+      # Uploads are renamed when they are complete, so no file is ever incomplete. This directory must
       # be on the same file system.
       client_body_temp_path /usr/share/nginx/html/.uploads;
       client_max_body_size 0;

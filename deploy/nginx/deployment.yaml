@@ -30,7 +30,17 @@ spec:
       containers:
       - name: nginx
         image: nginxinc/nginx-unprivileged:1.29-alpine
-        command: [nginx, -c, /etc/kairos-operator-nginx/nginx.conf, -g, daemon off;]
+        # The kubelet does not apply fsGroup to hostPath and some NFS volumes.
+        command:
+        - sh
+        - -c
+        - |
+          if ! test -w /usr/share/nginx/html; then
+            echo "user 101 cannot write to the volume; on its host, run chown 101:101 DIRECTORY" >&2
+            exit 1
+          fi
+          exec nginx -c /etc/kairos-operator-nginx/nginx.conf -g 'daemon off;'
+        terminationMessagePolicy: FallbackToLogsOnError
         ports:
         - name: http
           containerPort: 8080

@@ -47,6 +47,27 @@ pub(crate) async fn files_are_served(cluster: &Cluster, site: &Site, node: &Node
     nobody_uploads_from_outside(&server).await;
     an_interrupted_upload_leaves_no_half_file(&server).await;
     the_role_for_copying_suffices_and_shows_no_secret(&server).await;
+    a_volume_that_root_owns_is_explained(&server).await;
+}
+
+/// The kubelet does not apply `fsGroup` to a `hostPath` volume.
+async fn a_volume_that_root_owns_is_explained(server: &Server<'_>) {
+    let mut spec = json!(server.pod().await.spec);
+    spec["restartPolicy"] = json!("Never");
+    let host_path = json!({"path": "/var/lib/owned-by-root", "type": "DirectoryOrCreate"});
+    spec["volumes"][0] = json!({"name": "files", "hostPath": host_path});
+    let pods = server.site.pods();
+    objects::create(
+        &pods,
+        json!({"metadata": {"name": "owned-by-root"}, "spec": spec}),
+    )
+    .await;
+    let message = eventually("the server has failed", async || {
+        let status = pods.get("owned-by-root").await.unwrap().status?;
+        status.container_statuses?.pop()?.state?.terminated?.message
+    })
+    .await;
+    assert!(message.contains("chown 101:101"), "{message}");
 }
 
 /// Installs the server and waits until it answers.
