@@ -134,7 +134,7 @@ impl Row<'_> {
             Some(status) => {
                 let (severity, word) = node_state(status);
                 let since = status.since.as_ref().or(status.last_updated.as_ref());
-                let message = node_message(status).to_owned();
+                let message = row_message(status, now);
                 let time = match age(since, now) {
                     age if status.phase.is_terminal() && since.is_some() => format!("{age} ago"),
                     age => age,
@@ -289,6 +289,31 @@ fn node_table(
         lines.push(Severity::Inactive.paint(&line));
     }
     lines
+}
+
+/// Returns the message of a node, followed by its warnings and the time until its wait times out.
+fn row_message(status: &NodeStatus, now: Timestamp) -> String {
+    let message = Some(node_message(status).to_owned()).filter(|message| !message.is_empty());
+    // A warning with the reason of the current wait is already its message.
+    let warnings = status
+        .warnings
+        .iter()
+        .filter(|warning| Some(warning.reason) != status.reason);
+    let warnings = warnings.map(|warning| format!("warning: {}", warning.message));
+    let message = message
+        .into_iter()
+        .chain(warnings)
+        .collect::<Vec<_>>()
+        .join("; ");
+    let Some(deadline) = status
+        .deadline
+        .as_ref()
+        .filter(|_| !status.phase.is_terminal())
+    else {
+        return message;
+    };
+    let left = duration(deadline.0.duration_since(now).as_secs());
+    format!("{message} (times out in {left})")
 }
 
 /// Returns what a node without a status entry is waiting for.
@@ -465,6 +490,18 @@ mod tests {
         assert_eq!(
             why_not_started(&waiting, Some(&node)),
             "annotated do-not-disrupt"
+        );
+    }
+
+    #[test]
+    fn a_row_shows_the_warnings_of_a_node_and_when_its_wait_times_out() {
+        let mut status = node("Rebooting", "waiting for the node");
+        status.deadline = Some(Time(at(190)));
+        let warning = json!([{"reason": "RebootForced", "message": "the host was reset"}]);
+        status.warnings = serde_json::from_value(warning).unwrap();
+        assert_eq!(
+            row_message(&status, at(100)),
+            "waiting for the node; warning: the host was reset (times out in 1m30s)"
         );
     }
 
