@@ -14,7 +14,7 @@ use kube::api::{
 use kube::config::{InferConfigError, KubeConfigOptions};
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
 use operator_runtime::client::{Clients, configuration, deadline};
-use operator_runtime::shutdown;
+use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
 use crate::explain::{explain, is_missing_object, may_have_succeeded};
@@ -127,7 +127,7 @@ impl Connection {
     pub(crate) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let api: Api<Node> = Api::all(self.client().clone());
         let all = ListParams::default();
-        Ok(self.call("list nodes", api.list(&all)).await?.items)
+        self.call("list nodes", untrusted::list(&api, &all)).await
     }
 
     /// Creates the object of a manifest in the namespace, and returns it. Sends the request once,

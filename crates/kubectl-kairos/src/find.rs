@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use operator_runtime::untrusted;
 
 use crate::connection::Connection;
 use crate::inventory::Inventory;
@@ -85,8 +86,17 @@ pub(crate) async fn list(
         Scope::Cluster => Api::all_with(connection.client().clone(), &resource),
     };
     let (what, all) = (format!("list {}", resource.plural), ListParams::default());
-    let objects = connection.call(what, api.list(&all)).await?.items;
-    let parsed = objects.into_iter().map(|object| Object::new(kind, object));
+    let objects = connection.call(what, untrusted::list(&api, &all)).await?;
+    let parsed = objects.into_iter().map(|object| {
+        if let Some(reason) = untrusted::unreadable_reason(&object) {
+            anyhow::bail!(
+                "failed to read {}/{}: {reason}",
+                kind.resource(),
+                object.name_any()
+            );
+        }
+        Object::new(kind, object)
+    });
     Ok(parsed.collect())
 }
 
@@ -136,7 +146,8 @@ mod tests {
     async fn an_unreadable_object_does_not_hide_the_others() {
         let response = r#"{"metadata": {}, "items": [
             {"metadata": {"name": "bad"}, "status": {"phase": 5}},
-            {"metadata": {"name": "good"}, "status": {"phase": "Ready"}}]}"#;
+            {"metadata": {"name": "good", "deletionTimestamp": "9999-12-31T23:59:59Z"},
+             "status": {"phase": "Ready"}}]}"#;
         let connection = testing::connection(PERMISSIONS, 200, response).await;
         let listed = list(&connection, ObjectKind::Artifact, Scope::Namespace).await;
         let [bad, good] = &listed.unwrap()[..] else {

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::names::cut_with_hash;
+use operator_runtime::untrusted;
 use tokio::time::sleep;
 
 use crate::artifact::Artifact;
@@ -75,9 +76,8 @@ pub(crate) async fn of_operation(
     let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
     let api: Api<Pod> = connection.api();
     let pods = connection
-        .call("list Pods", api.list(&selector))
-        .await?
-        .items;
+        .call("list Pods", untrusted::list(&api, &selector))
+        .await?;
     let sources = logs(operation, &pods)
         .into_iter()
         .map(|(node, pod)| Source {
