@@ -175,7 +175,7 @@ impl Operation {
         // The pace is measured up to the latest result, so the estimate counts down until the next.
         let nodes = self.status.node_statuses.values();
         let results = nodes.filter(|node| node.phase.is_terminal());
-        let latest = results.filter_map(|node| node.since.as_ref()).max();
+        let latest = results.filter_map(|node| node.last_updated.as_ref()).max();
         let measured = latest.map_or(elapsed, |latest| since_start(latest.0));
         let results = succeeded + counts.failed.max(0);
         let estimate = |nodes: i64| measured.saturating_mul(nodes) / results;

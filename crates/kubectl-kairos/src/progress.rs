@@ -189,7 +189,7 @@ mod tests {
         let mut after = before.clone();
         let nodes = &mut after.status.node_statuses;
         let mut done = node("Completed", "");
-        done.since = Some(Time(at(900)));
+        done.last_updated = Some(Time(at(900)));
         nodes.insert("worker-1".to_owned(), done);
         let counts = after.status.summary.get_or_insert_default();
         (counts.completed, counts.running) = (2, 0);

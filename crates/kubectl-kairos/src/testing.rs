@@ -28,8 +28,10 @@ pub(crate) fn node(state: &str, message: &str) -> NodeStatus {
         "Preflight" => ("Preflight", Some(state)),
         _ => ("Running", Some(state)),
     };
-    let mut node = json!({"phase": phase, "since": at(60).to_string()});
+    let mut node = json!({"phase": phase, "lastUpdated": at(60).to_string()});
+    // Like the controller, which clears `since` when a node finishes.
     if let Some(step) = step {
+        node["since"] = json!(at(60).to_string());
         node["step"] = json!(step);
     }
     if !message.is_empty() {
