@@ -274,15 +274,15 @@ async fn a_preview_shows_the_nodes_of_an_upgrade_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_preview_says_how_long_it_waited_and_why_an_image_cannot_be_pulled() {
+async fn a_preview_says_what_it_waits_for_and_why_an_image_cannot_be_pulled() {
     let world = World::new(cluster().await, "plugin-no-image").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
     let preview = ["upgrade", "unpullable", "--preview", "-l", &selector];
     let output = kairos(&world, &preview).await;
     assert_eq!(output.code, Some(1), "{output:?}");
-    let gave_up = "stopped waiting for the check after ";
-    assert!(output.stderr.contains(gave_up), "{output:?}");
+    let announcement = "pulling and checking the image";
+    assert!(output.stderr.contains(announcement), "{output:?}");
     // The timeout is no estimate of how long a check takes.
     assert!(!output.stderr.contains("at most"), "{output:?}");
     // The cause is shown at once, and again as the result.
