@@ -47,9 +47,9 @@ pub(crate) enum Disturbance {
     /// A database's primary arrives, which moves away once the node is cordoned.
     DatabasePrimary,
 
-    /// The node reports NotReady for a short time.
+    /// The node reports `NotReady` for a short time.
     NotReady,
-    /// The node alternates between Ready and NotReady forever.
+    /// The node alternates between Ready and `NotReady` forever.
     Flap,
     /// The machine restarts by itself.
     PowerCut,
@@ -57,7 +57,7 @@ pub(crate) enum Disturbance {
     Die,
     /// The machine goes down for good, and its Node is deleted.
     DeleteNode,
-    /// The peer reports NotReady for a short time.
+    /// The peer reports `NotReady` for a short time.
     PeerNotReady,
     /// The peer goes down for good.
     PeerDies,
@@ -171,6 +171,14 @@ impl Disturbance {
             | Self::DenyNodePatches => true,
             _ => false,
         }
+    }
+
+    /// Reports whether the right reaction to it depends on which other nodes there are.
+    pub(crate) fn depends_on_shape(self) -> bool {
+        matches!(
+            self,
+            Self::PeerNotReady | Self::PeerDies | Self::DeleteNode | Self::ProgramFails
+        )
     }
 
     /// Reports whether it only affects Pods that have not started, so that the middle of a step is
@@ -461,7 +469,7 @@ impl World {
                 self.edit(kind, MAIN, &patch);
             }
             D::UncordonOnFailure => {
-                self.edit(kind, MAIN, &spec(json!({"uncordonOnFailure": true})))
+                self.edit(kind, MAIN, &spec(json!({"uncordonOnFailure": true})));
             }
             D::ChangeImage => {
                 self.edit(kind, MAIN, &spec(json!({"image": "example.com/kairos:v3"})));

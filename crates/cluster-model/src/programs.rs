@@ -7,18 +7,18 @@ use crate::disturbance::Fault;
 use crate::kubelet::{Exit, Purpose};
 use crate::machines::version;
 use crate::store::{Kind, Object, items, text};
-use crate::world::{START, Seconds, World, seconds};
+use crate::world::{START, Seconds, World};
 
 /// Exit code of the agent's boot ID check in another boot.
 pub(crate) const OTHER_BOOT: i32 = 75;
 /// Default of the agent's `--grace-seconds`, after which it forces the reboot.
 const FORCE_AFTER: Seconds = 300;
 
-/// Returns the value of a flag in the arguments of a container.
+/// Returns the value of a container's flag, written as `--name value` or `--name=value`.
 fn flag<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
     let mut arguments = items(&container["args"]).iter().map(text);
-    arguments.find(|argument| *argument == name)?;
-    arguments.next()
+    let rest = arguments.find_map(|argument| argument.strip_prefix(name))?;
+    rest.strip_prefix('=').or_else(|| arguments.next())
 }
 
 impl World {
@@ -98,17 +98,14 @@ impl World {
         if not_after.is_some_and(|at| self.is_due(at)) {
             return Some(Exit::new(0, "RebootExpired; the time limit passed"));
         }
-        // An agent without a time limit ignores SIGTERM once it has made its request.
-        let ignores_sigterm = not_after.is_none() && state.reboot_rejected_at.is_some();
-        let killed_at = seconds(&pod["metadata"]["deletionTimestamp"]);
-        if killed_at.is_some_and(|at| !ignores_sigterm || self.is_due(at)) {
+        if pod.is_terminating() {
             return Some(Exit::new(137, ""));
         }
         let node = &state.node;
         let report = |world: &mut Self, message: &'static str| {
             let state = world.pods.get_mut(pod.name()).unwrap();
             state.reboot_rejected_at.get_or_insert(world.now);
-            state.previous_message = not_after.map(|_| message);
+            state.previous_message = Some(message);
             world.wake();
         };
         if let Some(rejected_at) = state.reboot_rejected_at {

@@ -220,10 +220,10 @@ impl fmt::Display for Scenario {
 /// How much of the table to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// Every step × shape × role × disturbance, each with one kind of operation. The kinds take
-    /// turns, so that each meets every disturbance at each of its steps.
+    /// Every step × role × disturbance, in every shape if the disturbance depends on it. Otherwise
+    /// the shapes take turns, as the kinds of operation always do.
     Rotating,
-    /// The product of all these with all kinds, both at the start and in the middle of each step.
+    /// The product of all five, both at the start and in the middle of each step.
     Full,
 }
 
@@ -247,7 +247,8 @@ pub fn table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
                 if !disturbance.applies_to(&base) {
                     continue;
                 }
-                let key = format!("{moment:?}{disturbance:?}{:?}{:?}", base.shape, base.role);
+                let shape = disturbance.depends_on_shape().then_some(base.shape);
+                let key = format!("{moment:?}{disturbance:?}{shape:?}{:?}", base.role);
                 let index = *index_of.entry(key).or_insert_with(|| {
                     cells.push(Vec::new());
                     cells.len() - 1

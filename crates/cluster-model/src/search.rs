@@ -73,6 +73,9 @@ pub fn search(
                 let mut findings = findings.lock();
                 let known = findings.entry(violation.class.clone());
                 let known = known.or_insert_with(|| new.clone());
+                if known.cases.is_empty() {
+                    println!("found {} in {scenario}", violation.class);
+                }
                 known.cases.push(scenario.to_string());
                 if new.size() < known.size() {
                     let cases = std::mem::take(&mut known.cases);

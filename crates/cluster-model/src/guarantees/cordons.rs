@@ -1,5 +1,7 @@
 //! G4: whose cordon is removed when, and which cordons are left behind.
 
+use serde_json::Value;
+
 use super::has_failed;
 use crate::machines::{Power, claimant, is_cordoned, is_ready};
 use crate::store::{Kind, Object, text};
@@ -109,9 +111,12 @@ impl World {
         let mut others = self.machines.iter().filter(|(other, _)| *other != name);
         let is_only_place = !self.machines[name].is_tainted && others.all(|(_, it)| it.is_tainted);
         let mut work = records().filter_map(|record| record.work.get(name));
+        // A kubelet that went down may have run the command without reporting it.
+        let is_unobservable =
+            |entry: &Value| matches!(text(&entry["reason"]), "NodeNotReady" | "Rebooted");
         let may_have_run = work.any(|work| work.command_started || work.job_deleted)
             || self.machines[name].power == Power::Dead
-            || records().any(|record| record.entry(name)["reason"] == "NodeNotReady");
+            || records().any(|record| is_unobservable(record.entry(name)));
         let has_failure = records().any(|record| record.exists && has_failed(record.entry(name)));
         if !is_named {
             let explanation = format!("{name} stays cordoned, and no status says so");
