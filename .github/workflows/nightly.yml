@@ -62,3 +62,31 @@ jobs:
       env:
         SIMULATION_TIMES: 40
         SIMULATION_SEED: ${{ github.run_number }}000000
+  guarantees:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - run: cargo test -p cluster-model --test guarantees
+      env:
+        SIMULATION_TABLE: full
+  mutants:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    permissions:
+      contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [0, 1, 2, 3, 4, 5, 6, 7]
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - run: cargo xtask mutants --shards 8 --shard "$SHARD"
+      env:
+        SHARD: ${{ matrix.shard }}

@@ -8,6 +8,7 @@ mod deny;
 mod generate;
 mod image;
 mod inputs;
+mod mutants;
 mod parts;
 mod plugin;
 mod release;
@@ -41,6 +42,7 @@ enum Command {
     /// Build the node agent as a static binary, which tests with real nodes put into an image.
     Agent,
     Bench(bench::Arguments),
+    Mutants(mutants::Arguments),
     Demo(demo::Arguments),
     /// Prepare real nodes. `test` and `demo` run this under sudo.
     #[command(hide = true)]
@@ -71,6 +73,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Release(arguments) => release::run(&workspace()?, arguments),
         Command::Agent => agent::run(&workspace()?),
         Command::Bench(arguments) => bench::run(&workspace()?, arguments),
+        Command::Mutants(arguments) => mutants::run(&workspace()?, arguments),
         Command::Demo(arguments) => demo::run(&workspace()?, arguments),
         Command::Prepare { preparation } => preparation.run().map(|()| ExitCode::SUCCESS),
     }
