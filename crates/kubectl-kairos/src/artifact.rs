@@ -30,9 +30,12 @@ impl Artifact {
         self.status.phase.filter(|_| !is_stale)
     }
 
-    /// Returns the status message, which may be empty.
+    /// Returns the status message, or an empty string if it only repeats the step.
     pub(crate) fn message(&self) -> &str {
-        self.status.message.as_deref().unwrap_or_default()
+        let message = self.status.message.as_deref();
+        message
+            .filter(|_| message != self.status.step.as_deref())
+            .unwrap_or_default()
     }
 
     /// Reports whether the build has succeeded or failed.

@@ -123,7 +123,8 @@ pub(crate) fn wrapped_table(
             lines.push(start + &last);
             continue;
         }
-        let indent = if available >= MIN_WRAPPED_COLUMN {
+        let longest_word = last.split(' ').map(measure_text_width).max().unwrap_or(0);
+        let indent = if available >= MIN_WRAPPED_COLUMN.max(longest_word) {
             offset
         } else {
             OVERFLOW_INDENT
@@ -171,6 +172,21 @@ mod tests {
         worker-1   Failed    all is lost
         w          Running   -
         ");
+    }
+
+    #[test]
+    fn a_word_that_is_wider_than_its_column_moves_below_the_row() {
+        let checksum = "a".repeat(64);
+        let wrap = Wrap {
+            width: 66,
+            ..Wrap::NEVER
+        };
+        let lines = wrapped_table(
+            &["FILE", "SHA256"],
+            [vec!["my.iso".to_owned(), checksum.clone()]],
+            wrap,
+        );
+        assert_eq!(lines[1..], ["my.iso".to_owned(), format!("  {checksum}")]);
     }
 
     #[test]
