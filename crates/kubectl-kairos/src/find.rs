@@ -35,7 +35,9 @@ pub(crate) async fn by_kind(
 ) -> anyhow::Result<Option<Object>> {
     let api = connection.dynamic(&kind.api_resource());
     let what = format!("get {}/{name}", kind.resource());
-    let found = connection.call_if_exists(what, api.get(name)).await?;
+    let found = connection
+        .call_if_exists(what, untrusted::get_whole(&api, name))
+        .await?;
     found.map(|object| Object::new(kind, object)).transpose()
 }
 
@@ -110,7 +112,10 @@ pub(crate) async fn inventory(
     let node_op = match &operation.status.node_op_name {
         Some(name) if operation.kind == Kind::Upgrade => {
             let api = connection.dynamic(&Kind::NodeOp.api_resource());
-            connection.call("get the NodeOp", api.get(name)).await.ok()
+            connection
+                .call("get the NodeOp", untrusted::get_whole(&api, name))
+                .await
+                .ok()
         }
         _ => None,
     };

@@ -61,6 +61,38 @@ pub fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     owners.iter().find(|owner| owner.controller == Some(true))
 }
 
+/// The identity of an owner. An owner reference proves nothing until it equals that of a real object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OwnerId {
+    namespace: Option<String>,
+    kind: String,
+    name: String,
+    uid: String,
+}
+
+impl OwnerId {
+    /// Returns the identity of this object.
+    pub fn of<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
+        Self {
+            namespace: owner.meta().namespace.clone(),
+            kind: K::kind(&()).into_owned(),
+            name: name(owner).to_owned(),
+            uid: owner.meta().uid.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the controller that this object claims to have.
+    pub fn named_by(object: &ObjectMeta) -> Option<Self> {
+        let reference = controller(object)?;
+        Some(Self {
+            namespace: object.namespace.clone(),
+            kind: reference.kind.clone(),
+            name: reference.name.clone(),
+            uid: reference.uid.clone(),
+        })
+    }
+}
+
 /// Reports whether `owner` controls the object. Anyone can copy a UID into an owner reference, so
 /// the namespace and the name must match too.
 pub fn is_controlled_by(object: &ObjectMeta, owner: &ObjectMeta) -> bool {

@@ -12,6 +12,7 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::api::{Requests, Result};
+use operator_runtime::untrusted;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -111,7 +112,7 @@ impl Context {
         let uid = self.cluster.get_or_try_init(|| async {
             let api: Api<Namespace> = Api::all(self.requests.clients.api.clone());
             let action = format!("get namespace {CLUSTER_NAMESPACE}");
-            let request = api.get(CLUSTER_NAMESPACE);
+            let request = untrusted::get_whole(&api, CLUSTER_NAMESPACE);
             let namespace = self.requests.read(&action, request).await?;
             Ok::<_, operator_runtime::api::ApiError>(namespace.metadata.uid.unwrap_or_default())
         });

@@ -24,7 +24,7 @@ use operator_runtime::names::cut_text;
 use operator_runtime::untrusted;
 use operator_runtime::webhook;
 
-use crate::cluster::{controller, is_cordoned, name, phase, readiness, readiness_since};
+use crate::cluster::{OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since};
 use crate::context::Context;
 use crate::nodes::{claimed_by, cordoned_by};
 use crate::reconcile_context::ReconcileContext;
@@ -66,8 +66,8 @@ pub struct Rules<'a> {
     pub volumes: HashMap<(String, String), NodeSelector>,
     /// All PodDisruptionBudgets.
     pub budgets: Vec<PodDisruptionBudget>,
-    /// UIDs of the Jobs of all NodeOps, whose Pods work on the node.
-    pub own_jobs: BTreeSet<String>,
+    /// All NodeOps and their Jobs, whose Pods work on the node.
+    pub own_controllers: BTreeSet<OwnerId>,
     /// Namespace of this controller.
     pub own_namespace: &'a str,
     /// When the drain of the node began.
@@ -175,12 +175,8 @@ pub fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
 
 /// Reports whether the Pod belongs to this operator, so that the drain leaves it alone.
 fn is_ours(pod: &Pod, rules: &Rules<'_>) -> bool {
-    let owner = controller(&pod.metadata);
-    let of_operation = owner.is_some_and(|owner| {
-        let is_node_op =
-            owner.kind == "NodeOp" && owner.api_version.starts_with("operator.kairos.io/");
-        is_node_op || rules.own_jobs.contains(&owner.uid)
-    });
+    let owner = OwnerId::named_by(&pod.metadata);
+    let of_operation = owner.is_some_and(|owner| rules.own_controllers.contains(&owner));
     let is_controller = pod
         .labels()
         .get(LABEL_APP)
@@ -353,7 +349,7 @@ pub async fn plan_for(
         node: node.to_owned(),
         volumes: HashMap::new(),
         budgets: Vec::new(),
-        own_jobs: own_jobs(context),
+        own_controllers: own_controllers(context),
         own_namespace: &context.requests.lease_namespace,
         since,
         now: ctx.now,
@@ -382,14 +378,17 @@ pub async fn plan_for(
     })
 }
 
-/// Returns the UIDs of the Jobs of all NodeOps.
-fn own_jobs(context: &Context) -> BTreeSet<String> {
-    let jobs = context.caches.jobs.state();
-    let jobs = jobs.iter().filter(|job| {
-        let owner = controller(&job.metadata);
-        owner.is_some_and(|owner| owner.kind == "NodeOp")
+/// Returns all NodeOps, and the Jobs that belong to one of them.
+fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
+    let node_ops = context.caches.node_ops.state();
+    let node_ops = node_ops.iter().map(|node_op| OwnerId::of(&**node_op));
+    let mut owners: BTreeSet<OwnerId> = node_ops.collect();
+    let mut jobs = context.caches.jobs.state();
+    jobs.retain(|job| {
+        OwnerId::named_by(&job.metadata).is_some_and(|owner| owners.contains(&owner))
     });
-    jobs.filter_map(|job| job.uid()).collect()
+    owners.extend(jobs.iter().map(|job| OwnerId::of(&**job)));
+    owners
 }
 
 async fn volumes_of_cluster<'a>(

@@ -49,6 +49,15 @@ pub async fn get<K: Untrusted>(api: &Api<K>, name: &str) -> kube::Result<Option<
     }
 }
 
+/// Gets all fields of an object, except for `managedFields`. A missing object is an error.
+pub async fn get_whole<T: Clone + DeserializeOwned + kube::Resource>(
+    api: &Api<T>,
+    name: &str,
+) -> kube::Result<T> {
+    let get = Request::new(api.resource_url()).get(name, &GetParams::default());
+    request(&api.clone().into_client(), get).await
+}
+
 /// Lists all matching objects, or the first `params.limit` of them.
 pub async fn list<K: Untrusted>(api: &Api<K>, params: &ListParams) -> kube::Result<Vec<K>> {
     let limit = params.limit.and_then(|limit| usize::try_from(limit).ok());

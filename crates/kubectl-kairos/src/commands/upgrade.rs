@@ -181,7 +181,7 @@ async fn run_preflight(
 ) -> anyhow::Result<ExitCode> {
     let name = upgrade.name_any();
     let node_ops: Api<NodeOp> = connection.api();
-    let call = node_ops.get(&name);
+    let call = operator_runtime::untrusted::get_whole(&node_ops, &name);
     let planned = connection.call(format!("read nodeop {name}"), call).await?;
     let owner = upgrade.owner_ref(&Kind::Upgrade.api_resource());
     let Some((node_op, seconds)) = preview::preflight(&planned, owner, preview) else {

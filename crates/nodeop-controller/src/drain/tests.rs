@@ -30,7 +30,10 @@ fn rules<'a>(
         node: "a".to_owned(),
         volumes: HashMap::new(),
         budgets: Vec::new(),
-        own_jobs: BTreeSet::from(["our-job".to_owned()]),
+        own_controllers: [("NodeOp", "n"), ("Job", "our-job")]
+            .into_iter()
+            .filter_map(|(kind, uid)| OwnerId::named_by(&pod(&owner("v", kind, uid)).metadata))
+            .collect(),
         own_namespace: "kairos-operator",
         since: Some(at(0)),
         now: at(60),
@@ -131,6 +134,12 @@ fn what_has_ended_or_belongs_to_the_operator_is_left_alone() {
         json!({"metadata": {"namespace": "kairos-operator", "labels": {"app.kubernetes.io/name": "nodeop-controller"}}}),
     ] {
         assert_eq!(fate(&pod(&changes), &rules), "", "{changes}");
+    }
+    let mut in_other_namespace = owner("batch/v1", "Job", "our-job");
+    in_other_namespace["metadata"]["namespace"] = json!("tenant");
+    let of_no_node_op = owner("operator.kairos.io/v1alpha1", "NodeOp", "forged");
+    for forged in [in_other_namespace, of_no_node_op] {
+        assert_eq!(fate(&pod(&forged), &rules), "is evicted", "{forged}");
     }
     let foreign = json!({"metadata": {"labels": {"app.kubernetes.io/name": "nodeop-controller"}}});
     assert_eq!(fate(&pod(&foreign), &rules), "is evicted");
