@@ -34,7 +34,8 @@ rules:
   verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
-  verbs: [create]
+  # patch: counts the repeats of an Event.
+  verbs: [create, patch]
 - apiGroups: [coordination.k8s.io]
   # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]

@@ -63,7 +63,8 @@ rules:
   verbs: [impersonate]
 - apiGroups: [events.k8s.io]
   resources: [events]
-  verbs: [create]
+  # patch: counts the repeats of an Event.
+  verbs: [create, patch]
 - apiGroups: [coordination.k8s.io]
   # The heartbeats of control-plane nodes in kube-node-lease, and the Lease of the Go operator, which
   # may be in any namespace: while that operator runs, this controller stays on standby.

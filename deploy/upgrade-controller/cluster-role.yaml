@@ -26,7 +26,8 @@ rules:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [events.k8s.io]
   resources: [events]
-  verbs: [create]
+  # patch: counts the repeats of an Event.
+  verbs: [create, patch]
 - apiGroups: [coordination.k8s.io]
   # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]

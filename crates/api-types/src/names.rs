@@ -130,3 +130,8 @@ pub const ENV_NODE_IS_DRAINED: &str = "NODE_IS_DRAINED";
 
 /// Image of a NodeOp without an image, unless the controller has another default.
 pub const DEFAULT_NODEOP_IMAGE: &str = "busybox:1.37";
+
+/// Leader election Leases of the Go operator: as its manifests install it, and in the controller's
+/// own namespace. By default, no controller leads while one of them is held.
+pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
+    ["operator-system/ce9721c3.kairos.io", "ce9721c3.kairos.io"];

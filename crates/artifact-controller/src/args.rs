@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use api_types::names::LEASES_OF_GO_OPERATOR;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Parser, Subcommand};
 use k8s_openapi::api::core::v1::{Affinity, ResourceRequirements, Toleration};
@@ -18,6 +19,7 @@ use crate::syntax::is_version;
     version,
     args_conflicts_with_subcommands = true
 )]
+#[command(mut_arg("yield_to_lease", |flag| flag.default_values(LEASES_OF_GO_OPERATOR)))]
 pub struct Args {
     /// Flags of the controller.
     #[command(flatten)]

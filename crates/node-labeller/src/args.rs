@@ -1,5 +1,6 @@
 //! The command line of the controller.
 
+use api_types::names::LEASES_OF_GO_OPERATOR;
 use clap::Parser;
 use operator_runtime::args::RuntimeArgs;
 
@@ -7,6 +8,7 @@ use operator_runtime::args::RuntimeArgs;
 /// Other nodes get none of these labels.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "node-labeller", version)]
+#[command(mut_arg("yield_to_lease", |flag| flag.default_values(LEASES_OF_GO_OPERATOR)))]
 pub struct Args {
     /// Flags that all controllers share.
     #[command(flatten)]

@@ -1,5 +1,6 @@
 //! The command line of the controller.
 
+use api_types::names::LEASES_OF_GO_OPERATOR;
 use clap::Parser;
 use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
@@ -11,6 +12,7 @@ use crate::objects::BuildSettings;
 /// in its status.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "nodeop-controller", version)]
+#[command(mut_arg("yield_to_lease", |flag| flag.default_values(LEASES_OF_GO_OPERATOR)))]
 pub struct Args {
     /// Flags that all controllers share.
     #[command(flatten)]

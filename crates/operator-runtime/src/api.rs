@@ -14,8 +14,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub use crate::client::ApiError;
+pub use crate::client::{ApiError, CATEGORIES};
 use crate::client::{Clients, deadline};
+use crate::events::{Delivery, EventRecorder};
 use crate::lease::Leadership;
 use crate::merge_patch::difference;
 use crate::metrics::Counters;
@@ -23,9 +24,6 @@ use crate::untrusted;
 
 /// Result of a request.
 pub type Result<T, E = ApiError> = std::result::Result<T, E>;
-
-/// The category of each error.
-pub const CATEGORIES: &[&str] = <ApiError as strum::VariantNames>::VARIANTS;
 
 /// An object in a namespace, as most requests need it.
 pub trait Namespaced:
@@ -66,8 +64,8 @@ pub struct Requests {
     pub now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Name of this process among its replicas.
     pub identity: String,
-    /// Published Events by outcome.
-    pub events: Counters,
+    /// The queue of Events; see [`publish`](Self::publish).
+    pub events: EventRecorder,
 }
 
 impl Requests {
@@ -77,14 +75,14 @@ impl Requests {
             manager: "test",
             clients: Clients {
                 api: client.clone(),
-                without_retry: client,
+                without_retry: client.clone(),
             },
             timeout,
             leadership: Leadership::always(),
             lease_namespace: "default".to_owned(),
             now: Arc::new(Timestamp::now),
             identity: "test".to_owned(),
-            events: Counters::default(),
+            events: EventRecorder::new(client, timeout, Delivery::Awaited, Counters::default()),
         }
     }
 

@@ -1,19 +1,15 @@
 //! The flags that all controllers have. Each is also an environment variable.
 
 use crate::logging::LogFormat;
-use clap::Args;
+use clap::{ArgAction, Args};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-
-/// Leases of the Go operator, as its manifests install it, and in this controller's namespace.
-const LEASES_OF_GO_OPERATOR: [&str; 2] =
-    ["operator-system/ce9721c3.kairos.io", "ce9721c3.kairos.io"];
 
 /// Flags of the shared runtime; flatten them into the controller's own arguments.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Runtime")]
 pub struct RuntimeArgs {
-    /// Format of the log lines: text for people, json for log collectors. Logs go to stderr.
+    /// Format of the log lines: text for terminals, json for log collectors. Logs go to stderr.
     #[arg(long, env = "LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
 
@@ -34,16 +30,21 @@ pub struct RuntimeArgs {
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     pub lease_namespace: String,
 
+    /// Whether to elect a leader among the replicas. Set it to false only for development: such a
+    /// process works even while another replica or operator does.
+    #[arg(long, env = "LEADER_ELECT", default_value_t = true, action = ArgAction::Set)]
+    pub leader_elect: bool,
+
     /// Lease of another operator that works on the same objects, as NAMESPACE/NAME, or as NAME in
-    /// this controller's namespace. Repeat the flag or separate several by commas. While somebody
-    /// holds such a Lease, this controller does not lead. If not set: the Leases of the Go operator
-    /// as its manifests install it. "none" ignores all other operators.
-    #[arg(long, env = "YIELD_TO_LEASE", value_delimiter = ',', default_values = LEASES_OF_GO_OPERATOR)]
+    /// this controller's namespace. Repeat the flag or separate several by commas. While such a
+    /// Lease is held, this controller does not lead. "none" ignores all other operators.
+    #[arg(long, env = "YIELD_TO_LEASE", value_delimiter = ',')]
     pub yield_to_lease: Vec<String>,
 
-    /// Name of this process in the Lease, which no other process may have. A process that is
-    /// started again under the same name does not wait for its former Lease to expire.
-    #[arg(long, env = "POD_NAME", default_value = "")]
+    /// Identity of this process in the Lease, which no other process may have. A process that
+    /// restarts with the same identity does not wait for its old Lease to expire. If not set: the
+    /// host name and a random suffix.
+    #[arg(long, env = "POD_NAME", default_value_t = default_identity(), hide_default_value = true)]
     pub identity: String,
 
     /// Time without a renewal after which another replica may take the Lease. Long, because the API
@@ -55,6 +56,12 @@ pub struct RuntimeArgs {
     /// terminationGracePeriodSeconds (30).
     #[arg(long, env = "SHUTDOWN_GRACE_SECONDS", default_value_t = 25, value_parser = clap::value_parser!(u64).range(0..=600))]
     pub shutdown_grace_seconds: u64,
+}
+
+fn default_identity() -> String {
+    let system = rustix::system::uname();
+    let host = system.nodename().to_string_lossy();
+    format!("{host}-{:08x}", fastrand::u32(..))
 }
 
 impl RuntimeArgs {
@@ -75,6 +82,7 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
+    #[command(mut_arg("yield_to_lease", |flag| flag.default_values(["other/lease", "lease"])))]
     struct Command {
         #[command(flatten)]
         runtime: RuntimeArgs,
@@ -99,8 +107,7 @@ mod tests {
             let command = Command::parse_from([&["controller"], flags].concat());
             assert_eq!(command.runtime.yields_to("own"), leases);
         };
-        let name = "ce9721c3.kairos.io";
-        assert_yields(&[], &[("operator-system", name), ("own", name)]);
+        assert_yields(&[], &[("other", "lease"), ("own", "lease")]);
         assert_yields(&["--yield-to-lease=a/b, c"], &[("a", "b"), ("own", "c")]);
         assert_yields(&["--yield-to-lease=none"], &[]);
     }

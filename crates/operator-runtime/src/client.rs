@@ -1,5 +1,5 @@
 //! Clients of the API server with timeouts, with and without retries. kube's client repeats a
-//! request up to 15 times, so an eviction that a budget refuses would block for minutes.
+//! request up to 15 times, so an eviction that a PDB denies would block for minutes.
 
 use anyhow::anyhow;
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -16,6 +16,8 @@ use strum::{IntoStaticStr, VariantNames};
 /// Longest silence on a connection with a running request. Watches get a bookmark about every
 /// minute, so after two minutes the connection is dead.
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
+/// Limit of the delay that the API server or an admission webhook can ask for.
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
 /// Two clients of one API server, with and without retries.
 #[derive(Clone)]
@@ -113,7 +115,16 @@ pub enum ApiError {
     },
 }
 
+/// The metric label of each variant of [`ApiError`].
+pub const CATEGORIES: &[&str] = ApiError::VARIANTS;
+
 impl ApiError {
+    /// Returns how long the API server asks its client to wait, at most five minutes. The status
+    /// carries the same value as the `Retry-After` header.
+    pub fn retry_after(&self) -> Option<Duration> {
+        retry_after(self.status()?)
+    }
+
     /// Returns the error that the API server answered, if it answered.
     pub fn status(&self) -> Option<&Status> {
         let Self::Failed { source, .. } = self else {
@@ -143,6 +154,11 @@ impl ApiError {
                 && !causes.any(|cause| cause.reason.is_empty())
         })
     }
+}
+
+pub(crate) fn retry_after(status: &Status) -> Option<Duration> {
+    let seconds = status.details.as_ref()?.retry_after_seconds;
+    (seconds > 0).then(|| Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER))
 }
 
 /// Awaits an API call for at most `limit`. `what` completes "failed to …" in the error: a verb with

@@ -21,6 +21,27 @@ use crate::untrusted;
 /// Longer than any process runs.
 const FOREVER: Duration = Duration::from_secs(1 << 32);
 
+/// How long the leader may write after sending a renewal. The rest of the Lease's duration is the
+/// margin for writes in flight and for clocks that run at different rates.
+fn renew_deadline(lease_duration: Duration) -> Duration {
+    lease_duration * 3 / 4
+}
+
+/// Time between two renewals, which leaves half of the renew deadline for retries.
+fn renew_interval(lease_duration: Duration) -> Duration {
+    renew_deadline(lease_duration) / 2
+}
+
+/// Time between two attempts of a standby, or of a leader whose renewal has failed.
+fn retry_period(lease_duration: Duration) -> Duration {
+    lease_duration / 24
+}
+
+/// Deadline of one Lease request, so that a renewal that hangs can be retried in time.
+pub(crate) fn request_timeout(lease_duration: Duration) -> Duration {
+    lease_duration / 5
+}
+
 /// Shows whether this process leads. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct Leadership(pub(crate) watch::Receiver<Option<Instant>>);
@@ -46,7 +67,7 @@ impl Leadership {
 }
 
 /// A Lease as this process has last read it.
-pub(crate) struct SeenLease {
+pub(crate) struct ObservedLease {
     api: Api<Lease>,
     /// Namespace and name.
     path: String,
@@ -60,7 +81,7 @@ pub(crate) struct SeenLease {
     held_until: Option<Instant>,
 }
 
-impl SeenLease {
+impl ObservedLease {
     /// Returns a Lease that was not read yet. `client` must not retry.
     pub(crate) fn new(client: Client, namespace: &str, name: &str, limit: Duration) -> Self {
         Self {
@@ -136,9 +157,9 @@ fn holder(spec: &LeaseSpec) -> &str {
 /// Acquires and renews the Lease of a controller.
 pub(crate) struct LeaseHolder {
     /// The Lease of the controller.
-    pub(crate) own: SeenLease,
-    /// While somebody holds one of these, this process does not lead.
-    pub(crate) others: Vec<SeenLease>,
+    pub(crate) own: ObservedLease,
+    /// While another client holds one of these, this process does not lead.
+    pub(crate) others: Vec<ObservedLease>,
     pub(crate) identity: String,
     /// After this time without a renewal, another process may take the Lease.
     pub(crate) duration: Duration,
@@ -148,11 +169,11 @@ pub(crate) struct LeaseHolder {
     pub(crate) leads_until: watch::Sender<Option<Instant>>,
 }
 
-/// What came of an attempt to acquire or renew the Lease.
+/// The outcome of an attempt to acquire or renew the Lease.
 enum Claim {
     Accepted,
-    /// Somebody else holds a Lease, as this text says.
-    Rival(String),
+    /// Another client holds a Lease, as this text says.
+    HeldByOther(String),
     /// The API server was restored from a backup. No watch reports this, so all caches are wrong.
     Restored,
 }
@@ -160,25 +181,25 @@ enum Claim {
 impl LeaseHolder {
     /// Acquires the Lease and renews it until it is lost. Returns the reason.
     pub(crate) async fn hold(&mut self) -> String {
-        let mut last_rival = String::new();
+        let mut last_description = String::new();
         let loss = loop {
             let (started, end) = (Instant::now(), self.end());
             // A term ends on time, even while a request has no answer yet.
             let claim = timeout_at(end.unwrap_or(started + FOREVER), self.claim()).await;
             let delay = match claim {
-                Ok(Ok(Claim::Accepted)) => self.duration * 3 / 8,
-                Ok(Ok(Claim::Rival(rival))) if end.is_none() => {
-                    if rival != last_rival {
-                        tracing::info!("standing by: {rival}");
-                        last_rival = rival;
+                Ok(Ok(Claim::Accepted)) => renew_interval(self.duration),
+                Ok(Ok(Claim::HeldByOther(description))) if end.is_none() => {
+                    if description != last_description {
+                        tracing::info!("standing by: {description}");
+                        last_description = description;
                     }
-                    self.duration / 24
+                    retry_period(self.duration)
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the election of a leader waits for the API server");
-                    self.duration / 24
+                    tracing::warn!(%error, "leader election: a Lease request failed; retrying");
+                    retry_period(self.duration)
                 }
-                Ok(Ok(Claim::Rival(rival))) => break rival,
+                Ok(Ok(Claim::HeldByOther(description))) => break description,
                 Ok(Ok(Claim::Restored)) => {
                     break "the API server was restored from a backup".to_owned();
                 }
@@ -205,18 +226,18 @@ impl LeaseHolder {
         }
     }
 
-    /// Reads all Leases, and writes the own one if nobody else holds any.
+    /// Reads all Leases, and writes the own one if no other client holds any.
     async fn claim(&mut self) -> Result<Claim, ApiError> {
         let last_version = self.own.version;
         // All at once, because the renewal waits for the answers.
-        let others = try_join_all(self.others.iter_mut().map(SeenLease::read));
+        let others = try_join_all(self.others.iter_mut().map(ObservedLease::read));
         try_join(self.own.read(), others).await?;
         self.readiness.reached("api-server");
         if self.own.version.is_some() && self.own.version < last_version {
             return Ok(Claim::Restored);
         }
         if let Some(other) = self.others.iter().find(|other| other.is_held()) {
-            return Ok(Claim::Rival(format!(
+            return Ok(Claim::HeldByOther(format!(
                 "another operator for the same objects holds the lease {}; stop one of the two",
                 other.path
             )));
@@ -226,7 +247,7 @@ impl LeaseHolder {
         let is_held = if leads { exists } else { self.own.is_held() };
         if is_held && !is_own {
             let text = format!("another process holds the lease: {:?}", holder(before));
-            return Ok(Claim::Rival(text));
+            return Ok(Claim::HeldByOther(text));
         }
 
         let now = Some(MicroTime(Timestamp::now()));
@@ -242,7 +263,7 @@ impl LeaseHolder {
         };
         let sent_at = Instant::now();
         self.own.write(&spec).await?;
-        self.lead_until(Some(sent_at + self.duration * 3 / 4));
+        self.lead_until(Some(sent_at + renew_deadline(self.duration)));
         if !leads {
             tracing::info!(identity = self.identity, "this process leads");
         }

@@ -1,11 +1,35 @@
-//! The runtime that all controllers share: everything around a reconcile that does not depend on
-//! its subject. A controller's `main` calls [`run::run`]. No custom resource is named here.
+//! Everything around a reconcile that does not depend on what is reconciled. All controllers share
+//! it, and it knows no custom resource.
+//!
+//! ```text
+//! main ─▶ run::run ─┬─ admin server: /livez, /readyz, /metrics
+//!                   ├─ leader election
+//!                   └─ controller(Runtime)
+//!                        watch ─▶ cache ─▶ reconcile::run_controller ─▶ api::Requests ─▶ API server
+//! ```
+//!
+//! - **Lifecycle.** [`run::run`] sets up logging and the clients from [`args`], and runs the
+//!   controller beside the leader election ([`lease`]). A controller that loses its Lease is dropped
+//!   with all its tasks and built again. After SIGTERM it has a grace period to finish its work.
+//! - **Reading.** Any object may be hostile, so [`untrusted`] parses one at a time and only the
+//!   fields that are used. [`watch`] and [`namespaces`] build watches on it, and [`stored`] reads
+//!   custom resources that may not match their type.
+//! - **Reconciling.** [`reconcile::run_controller`] measures reconciles, and retries failures with
+//!   exponential backoff per object.
+//! - **Writing.** [`api::Requests`] gives every request a deadline, and rejects writes once this
+//!   process is no longer the leader. A [`report::Report`] becomes an Event through the queue in
+//!   [`events`].
+//! - **Pure helpers.** [`conditions`], [`merge_patch`], [`mesh`], [`names`] and [`webhook`].
+//!
+//! `docs/decisions/running.md` has the reasons for this design.
 
 pub mod admin;
 pub mod api;
 pub mod args;
+mod backoff;
 pub mod client;
 pub mod conditions;
+pub mod events;
 pub mod former_system;
 pub mod lease;
 pub mod logging;

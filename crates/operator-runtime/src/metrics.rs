@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-use crate::api::{ApiError, CATEGORIES};
+use crate::client::{ApiError, CATEGORIES};
 use crate::untrusted::UNREADABLE_OBJECTS;
 use crate::watch::WATCHES_OUT_OF_SYNC;
 
@@ -27,7 +27,7 @@ pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
     /// 1 while this process leads.
     pub(crate) leading: Gauge,
-    /// Number of times that this process has become the leader or lost the lead.
+    /// Number of times that this process has become the leader or lost its Lease.
     pub(crate) transitions: Counter,
     /// Published Events by outcome.
     pub(crate) events: Counters,
@@ -51,7 +51,7 @@ impl Metrics {
         let leading = registered(registry, "leader_election_leading", help);
         let help = "Times that this process has become the leader or lost the lead";
         let transitions = registered(registry, "leader_election_transitions", help);
-        let help = "Events published, by outcome: created, repeated (it existed already) or failed";
+        let help = "Events published, by outcome: created, repeated (added to a series) or failed";
         let outcomes = &["created", "repeated", "failed"];
         let events = counters(registry, "kubernetes_events", help, "outcome", outcomes);
         let help = "Reads of objects that are too large or malformed";

@@ -31,7 +31,7 @@ pub fn cut_with_hash(text: &str, max: usize) -> String {
     format!("{head}-{hash}")
 }
 
-/// Returns at most `max` bytes of a text for people, cut at a character boundary and marked with
+/// Returns at most `max` bytes of a message, cut at a character boundary and marked with
 /// `…`. The mark needs three bytes.
 pub fn cut_text(text: &str, max: usize) -> String {
     const MARK: &str = "…";

@@ -8,15 +8,17 @@ use futures::{FutureExt as _, StreamExt as _, future};
 use kube::runtime::Controller;
 use kube::runtime::controller::{Action, Config};
 use kube::{Resource, ResourceExt as _};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::api::{ApiError, Result};
+use crate::backoff::Backoff;
 use crate::metrics::ReconcileMetrics;
 use crate::run::Runtime;
 
 /// Maximum number of objects that a controller reconciles at once.
 const MAX_CONCURRENT_RECONCILES: u16 = 8;
-/// Delay after a failure, or while somebody else has to remove an obstacle.
+/// Requeue delay while an administrator or another client has to remove a blocker.
 pub const RETRY: Duration = Duration::from_secs(10);
 
 /// Time of an object's next reconcile, if no event comes first.
@@ -28,8 +30,9 @@ pub enum Next {
     After(Duration),
 }
 
-/// Runs a controller until shutdown. Measures reconciles, and counts, logs and retries those that fail.
-/// `what` is the kind with its article.
+/// Runs a controller until shutdown, and measures its reconciles. A failure is counted, logged, and
+/// retried with exponential backoff, but not before the API server's `Retry-After`. `what` is the
+/// kind with its article, for the log.
 pub async fn run_controller<K, F>(
     controller: Controller<K>,
     runtime: &Runtime,
@@ -41,6 +44,7 @@ pub async fn run_controller<K, F>(
     F: Future<Output = Result<Next>> + Send + 'static,
 {
     let shutdown = runtime.shutdown.clone().cancelled_owned();
+    let backoff = Arc::new(Mutex::new(Backoff::default()));
     runtime.metrics.reconcile_loop_running.set(1);
     controller
         .with_config(Config::default().concurrency(MAX_CONCURRENT_RECONCILES))
@@ -49,9 +53,13 @@ pub async fn run_controller<K, F>(
             |object, _| {
                 let start = runtime.metrics.running_reconciles.start();
                 let seconds = metrics.seconds.clone();
+                let backoff = Arc::clone(&backoff);
+                let uid = object.uid().unwrap_or_default();
                 reconcile(object).map(move |next| {
                     seconds.observe(start.elapsed().as_secs_f64());
-                    Ok(match next? {
+                    let next = next?;
+                    backoff.lock().reset(&uid);
+                    Ok(match next {
                         Next::OnChange => Action::await_change(),
                         Next::After(delay) => Action::requeue(delay),
                     })
@@ -60,12 +68,80 @@ pub async fn run_controller<K, F>(
             |object, error: &ApiError, _| {
                 metrics.count_error(error);
                 let (namespace, name) = (object.namespace(), object.name_any());
-                tracing::warn!(%error, namespace, name, "failed to reconcile {what}; retrying");
-                Action::requeue(RETRY)
+                let delay = backoff.lock().fail(&object.uid().unwrap_or_default());
+                let delay = delay.max(error.retry_after().unwrap_or_default());
+                tracing::warn!(
+                    %error, namespace, name, retry_seconds = delay.as_secs(),
+                    "failed to reconcile {what}; retrying"
+                );
+                Action::requeue(delay)
             },
             Arc::new(()),
         )
         .for_each(|_| future::ready(()))
         .await;
     runtime.metrics.reconcile_loop_running.set(0);
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+    use k8s_openapi::api::core::v1::Node;
+    use kube::core::Status;
+    use prometheus_client::registry::Registry;
+    use serde_json::json;
+    use simulation::ApiServer;
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::admin::Readiness;
+    use crate::api::Requests;
+    use crate::metrics::Metrics;
+
+    #[tokio::test(start_paused = true)]
+    async fn failures_back_off_until_a_success_and_honor_retry_after() {
+        let client = ApiServer::with(&Arc::default()).client();
+        let runtime = Runtime {
+            requests: Requests::without_competitors(client, RETRY),
+            readiness: Readiness::default(),
+            metrics: Metrics::new("c", "1"),
+            shutdown: tokio_util::sync::CancellationToken::new(),
+        };
+        let failure = |retry_after: u32| {
+            let status = json!({"code": 429, "details": {"retryAfterSeconds": retry_after}});
+            let status: Status = serde_json::from_value(status).unwrap();
+            let source = Box::new(kube::Error::Api(status.boxed()));
+            let what = String::new();
+            Err(ApiError::Failed { what, source })
+        };
+        let success = || Ok(Next::After(Duration::from_secs(100)));
+        let results = [
+            failure(0),
+            failure(0),
+            failure(30),
+            success(),
+            failure(0),
+            success(),
+        ];
+        let results = Mutex::new(results.into_iter());
+        let times = Mutex::new(Vec::new());
+
+        let node: Node = serde_json::from_value(json!({"metadata": {"name": "a"}})).unwrap();
+        let store = simulation::cache([node.clone()]);
+        let changes = stream::iter([Ok(node)]).chain(stream::pending());
+        let metrics = ReconcileMetrics::register(&mut Registry::default(), [1.0]);
+        let controller = Controller::for_stream(changes, store);
+        let run = run_controller(controller, &runtime, "a node", &metrics, |_| {
+            times.lock().push(Instant::now());
+            future::ready(results.lock().next().unwrap())
+        });
+        drop(tokio::time::timeout(Duration::from_secs(200), Box::pin(run)).await);
+
+        let times = times.lock();
+        let delays = times.windows(2).map(|pair| pair[1] - pair[0]);
+        let seconds: Vec<_> = delays
+            .map(|delay| (delay.as_millis() + 500) / 1000)
+            .collect();
+        assert_eq!(seconds, [1, 2, 30, 100, 1]);
+    }
 }

@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 
 use crate::api::Requests;
 use crate::names::{cut_text, cut_with_hash, short_hash};
@@ -18,7 +17,7 @@ pub struct Report<R = ()> {
     pub key: String,
     /// Reason of the Event.
     pub reason: String,
-    /// True if a person should have a look.
+    /// Whether the Event is a Warning.
     pub warning: bool,
     /// Text of the Event.
     pub note: String,
@@ -27,8 +26,7 @@ pub struct Report<R = ()> {
 }
 
 impl<R> Report<R> {
-    /// Returns a report about an object as a whole. `warning` is true if a person should have a
-    /// look.
+    /// Returns a report about an object as a whole.
     pub fn new(reason: &str, warning: bool, note: String) -> Self {
         Self {
             node: None,
@@ -50,20 +48,22 @@ impl<R> Report<R> {
 }
 
 impl Requests {
-    /// Publishes the report as an Event about this object, with this `action`. A crash may lose it. There
-    /// is one Event per reason, node and key, even if a crash repeats the report. kube's `Recorder` would
-    /// publish two, and needs the right to change Events.
+    /// Queues the report as an Event about this object, with this `action`, and returns without
+    /// waiting for the API server. Reports with the same reason, node and key form one series.
     pub async fn publish<R>(&self, regarding: ObjectReference, action: &str, report: Report<R>) {
+        if !self.leadership.is_leading() {
+            return;
+        }
         let text = |field: &Option<String>| field.clone().unwrap_or_default();
         let node = text(&report.node);
         let hash = short_hash(&[&text(&regarding.uid), &report.reason, &node, &report.key]);
         let name = format!("{}.{hash}", text(&regarding.name));
-        let namespace = regarding.namespace.clone();
-        // The API server accepts no longer texts.
-        let event = Event {
+        let namespace = regarding.namespace.as_deref().unwrap_or("default");
+        // Texts are cut to the API server's limits. Boxed, so that callers' futures stay small.
+        let event = Box::new(Event {
             metadata: ObjectMeta {
                 name: Some(cut_with_hash(&name, 253)),
-                namespace: namespace.clone(),
+                namespace: Some(namespace.to_owned()),
                 ..ObjectMeta::default()
             },
             action: Some(action.to_owned()),
@@ -81,20 +81,8 @@ impl Requests {
             reporting_instance: Some(cut_text(&self.identity, 128)),
             type_: Some(if report.warning { "Warning" } else { "Normal" }.to_owned()),
             ..Event::default()
-        };
-        let client = self.clients.api.clone();
-        let api: Api<Event> = Api::namespaced(client, namespace.as_deref().unwrap_or("default"));
-        let params = self.post_params();
-        let written = self.write("publish an event", api.create(&params, &event));
-        let outcome = match written.await {
-            Ok(_) => "created",
-            Err(error) if matches!(error.refusal(), Some((409, _))) => "repeated",
-            Err(error) => {
-                tracing::warn!(%error, reason = event.reason, note = event.note, "an event is lost");
-                "failed"
-            }
-        };
-        self.events.get_or_create(&[("outcome", outcome)]).inc();
+        });
+        Box::pin(self.events.record(*event)).await;
     }
 }
 
@@ -121,10 +109,13 @@ mod tests {
                 .publish(object.object_ref(&()), "Test", report)
                 .await;
         };
-        let counted = |outcome| requests.events.get_or_create(&[("outcome", outcome)]).get();
+        let counted = |method: &str| {
+            let calls = server.requests().into_iter();
+            calls.filter(|call| call.method == method).count()
+        };
         publish("1", "Failed", "a", "one text").await;
         publish("1", "Failed", "a", "another text").await;
-        assert_eq!((counted("created"), counted("repeated")), (1, 1));
+        assert_eq!((counted("POST"), counted("PATCH")), (1, 1));
         for (uid, reason, node) in [
             ("2", "Failed", "a"),
             ("1", "Done", "a"),
@@ -132,6 +123,6 @@ mod tests {
         ] {
             publish(uid, reason, node, "one text").await;
         }
-        assert_eq!((counted("created"), counted("repeated")), (4, 1));
+        assert_eq!((counted("POST"), counted("PATCH")), (4, 1));
     }
 }

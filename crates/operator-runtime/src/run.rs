@@ -14,12 +14,24 @@ use crate::admin::{self, Readiness};
 use crate::api::Requests;
 use crate::args::RuntimeArgs;
 use crate::client::Clients;
-use crate::lease::{Leadership, LeaseHolder, SeenLease};
+use crate::events::{Delivery, EventRecorder};
+use crate::lease::{Leadership, LeaseHolder, ObservedLease, request_timeout};
 use crate::metrics::Metrics;
 use crate::{logging, shutdown};
 
 /// Timeout of one API request, retries included. It does not apply to watches.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for sending the queued Events after the controller has finished its work.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a controller has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stopped {
+    /// The process was asked to exit.
+    Shutdown,
+    /// The process has lost its Lease, and stands by again.
+    LostLease,
+}
 
 /// Everything that the shared runtime gives to a controller.
 #[derive(Clone)]
@@ -51,7 +63,7 @@ pub fn run(
     logging::init(args.log_format, &args.log_level)?;
     ensure!(
         !args.identity.is_empty(),
-        "failed to start: this process has no name; set --identity or POD_NAME"
+        "failed to start: the identity is empty; set --identity or POD_NAME"
     );
     let listener = admin::listen(args.admin_address)?;
     let admin_address = listener.local_addr()?;
@@ -69,42 +81,56 @@ pub fn run(
         let ended = runtime.block_on(run_once(name, args, &listener, &metrics, &build));
         // A name lookup that hangs must not delay what follows.
         runtime.shutdown_background();
-        if ended? {
+        if ended? == Stopped::Shutdown {
             return Ok(());
         }
         transitions = metrics.transitions.get();
     }
 }
 
-/// Runs a controller. Returns true if the process was asked to end, and false if it has lost its Lease.
+/// Builds a controller, and runs it until shutdown or the loss of its Lease.
 async fn run_once(
     name: &'static str,
     args: &RuntimeArgs,
     listener: &TcpListener,
     metrics: &Metrics,
     build: impl AsyncFn(Runtime) -> anyhow::Result<()>,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Stopped> {
     let shutdown = shutdown::from_signals().context("failed to listen for signals")?;
     let readiness = Readiness::default();
-    readiness.wait_for("api-server");
     let clients = Clients::new(args.kubeconfig.as_deref()).await?;
     let (namespace, identity) = (&*args.lease_namespace, &*args.identity);
     let duration = Duration::from_secs(args.lease_duration_seconds);
     let lease = |(namespace, name): (&str, &str)| {
         let client = clients.without_retry.clone();
-        SeenLease::new(client, namespace, name, REQUEST_TIMEOUT.min(duration / 5))
+        ObservedLease::new(
+            client,
+            namespace,
+            name,
+            REQUEST_TIMEOUT.min(request_timeout(duration)),
+        )
     };
-    let (leads_until, receiver) = watch::channel(None);
-    let leadership = Leadership(receiver);
-    let holder = LeaseHolder {
-        own: lease((namespace, name)),
-        others: args.yields_to(namespace).into_iter().map(lease).collect(),
-        identity: identity.to_owned(),
-        duration,
-        readiness: readiness.clone(),
-        metrics: metrics.clone(),
-        leads_until,
+    let (leadership, holder) = if args.leader_elect {
+        readiness.wait_for("api-server");
+        let (leads_until, receiver) = watch::channel(None);
+        let holder = LeaseHolder {
+            own: lease((namespace, name)),
+            others: args.yields_to(namespace).into_iter().map(lease).collect(),
+            identity: identity.to_owned(),
+            duration,
+            readiness: readiness.clone(),
+            metrics: metrics.clone(),
+            leads_until,
+        };
+        (Leadership(receiver), Some(holder))
+    } else {
+        tracing::warn!("leader election is disabled; make sure that no other replica runs");
+        metrics.leading.set(1);
+        (Leadership::always(), None)
     };
+    let client = clients.api.clone();
+    let outcomes = metrics.events.clone();
+    let events = EventRecorder::new(client, REQUEST_TIMEOUT, Delivery::Background, outcomes);
     let served = admin::serve(listener, readiness.clone(), metrics.clone());
     let controller = build(Runtime {
         requests: Requests {
@@ -115,12 +141,22 @@ async fn run_once(
             lease_namespace: namespace.to_owned(),
             now: Arc::new(Timestamp::now),
             identity: identity.to_owned(),
-            events: metrics.events.clone(),
+            events: events.clone(),
         },
         readiness,
         metrics: metrics.clone(),
         shutdown: shutdown.clone(),
     });
+    let controller = async {
+        let ended = controller.await;
+        if tokio::time::timeout(FLUSH_TIMEOUT, events.flush())
+            .await
+            .is_err()
+        {
+            tracing::warn!("events are lost, because they could not be sent before the shutdown");
+        }
+        ended
+    };
     let grace = Duration::from_secs(args.shutdown_grace_seconds);
     tokio::select! {
         ended = supervise(controller, holder, &leadership, &shutdown, grace) => ended,
@@ -131,11 +167,11 @@ async fn run_once(
 /// Runs the controller and the election side by side, and ends them in order.
 async fn supervise(
     controller: impl Future<Output = anyhow::Result<()>>,
-    mut lease: LeaseHolder,
+    mut lease: Option<LeaseHolder>,
     leadership: &Leadership,
     shutdown: &CancellationToken,
     grace: Duration,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Stopped> {
     let stop = async {
         shutdown.cancelled().await;
         // A standby has written nothing, so there is no work to finish.
@@ -144,22 +180,30 @@ async fn supervise(
             tracing::warn!("stopping before running work has finished: the grace period is over");
         }
     };
+    let hold = async {
+        match &mut lease {
+            Some(lease) => lease.hold().await,
+            None => std::future::pending().await,
+        }
+    };
     // The block drops the controller at its end, because no write may follow the release.
     let ended = {
         let mut controller = pin!(controller);
         tokio::select! {
-            loss = lease.hold() => {
+            loss = hold => {
                 tracing::warn!(loss, "lost the lease: all work has stopped");
-                return Ok(shutdown.is_cancelled());
+                return Ok(if shutdown.is_cancelled() { Stopped::Shutdown } else { Stopped::LostLease });
             }
             ended = &mut controller => ended,
             () = stop => Ok(()),
         }
     };
-    lease.release().await;
+    if let Some(lease) = lease {
+        lease.release().await;
+    }
     ended?;
     ensure!(shutdown.is_cancelled(), "the controller ended by itself");
-    Ok(true)
+    Ok(Stopped::Shutdown)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads custom resources one by one. The API server may have stored one under a definition that was
+//! Reads custom resources one by one. The API server may have stored one under a CRD that was
 //! less strict, and a list would fail as a whole. kube's `DeserializeGuard` does not name the field.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -114,11 +114,11 @@ impl Unreadable {
         match unless_changed(requests.write(&action, request).await) {
             // The watch triggers another reconcile.
             Ok(None) => return Ok(()),
-            // The CRD refuses every write of this object, so only the Event reports it.
+            // The CRD rejects every write of this object, so only the Event reports it.
             Err(error) if !matches!(error.refusal(), Some((422, _))) => return Err(error),
             _ => {}
         }
-        tracing::warn!(%kind, namespace, name, message, "refused an object");
+        tracing::warn!(%kind, namespace, name, message, "rejected an object");
         let report = Report::<()> {
             key: short_hash(&[message]),
             ..Report::new(reason, true, message.clone())

@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt as _};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::{sleep, timeout};
 
-use crate::client::describe;
+use crate::client::{describe, retry_after};
 use crate::untrusted::{RawEvent, RawList, RawWatch, Untrusted, decode};
 
 /// Delay before an interrupted watch restarts. Constant, so that caches are fresh soon after a
@@ -71,6 +71,7 @@ enum State {
 impl<K: Untrusted> Watcher<K> {
     async fn next(&mut self) -> Event<K> {
         loop {
+            let mut delay = RESTART_DELAY;
             let error = match timeout(IDLE_TIMEOUT, self.step()).await {
                 Ok(Ok(Some(event))) => return event,
                 Ok(Ok(None)) => continue,
@@ -78,14 +79,19 @@ impl<K: Untrusted> Watcher<K> {
                     self.resource_version = None;
                     status.message
                 }
-                Ok(Err(error)) => describe(&error),
+                Ok(Err(error)) => {
+                    if let kube::Error::Api(status) = &error {
+                        delay = delay.max(retry_after(status).unwrap_or_default());
+                    }
+                    describe(&error)
+                }
                 Err(_) => "the API server has stopped responding".to_owned(),
             };
             let resource = self.api.resource_url();
             tracing::warn!(resource, error, "a watch was interrupted; resuming it");
             self.state = State::Start;
             self.set_out_of_sync(true);
-            sleep(RESTART_DELAY).await;
+            sleep(delay).await;
         }
     }
 

@@ -68,7 +68,7 @@ fn controller_process() {
             // The response is a Lease, and kube logs it because it is not a number.
             let path = "/apis/coordination.k8s.io/v1/namespaces/system/leases/sample-controller";
             let request = http::Request::get(path).body(Vec::new()).unwrap();
-            let client = &runtime.requests.clients.api;
+            let client = &runtime.requests.clients.without_retry;
             client.request::<u8>(request).await.unwrap_err();
             eprintln!("a response could not be parsed");
             runtime.shutdown.cancelled().await;
@@ -303,6 +303,20 @@ fn no_response_body_is_logged_at_any_level() {
             return;
         }
     }
+}
+
+#[test]
+fn without_leader_election_and_identity_a_controller_works_without_a_lease() {
+    // This server fails every request, so no Lease can be acquired.
+    let file = kubeconfig(&Server::start());
+    let mut controller = Controller::start(&format!(
+        "--log-format=json --admin-address=127.0.0.1:0 --leader-elect=false --kubeconfig={}",
+        file.path().display()
+    ));
+    wait_until_ready(&admin_address(&controller.line_with("starting")));
+    controller.signal("-TERM");
+    controller.line_with("the running work is finished");
+    assert_eq!(controller.exit_code(), Some(0));
 }
 
 #[test]

@@ -31,6 +31,10 @@ const ASKED_BY_THE_API_SERVER: [&str; 1] = [
     "upgrade-controller update nodeopupgrades/finalizers.operator.kairos.io",
 ];
 
+/// A request that the shared runtime makes for any controller that repeats an Event. One controller
+/// that makes it shows that all need the permission.
+const UPDATE_OF_EVENT_SERIES: &str = " patch events.events.k8s.io";
+
 /// Beginning of the users as whom the controllers send their requests.
 const ACCOUNTS: &str = "system:serviceaccount:kairos-operator:";
 /// Resources with rights for single names. Their requests end in the name.
@@ -256,7 +260,11 @@ fn compare<'a>(
     rights: &'a BTreeSet<Right>,
     requests: &'a BTreeSet<String>,
 ) -> (Vec<&'a Right>, Vec<&'a String>) {
+    let updates_series = |request: &String| request.ends_with(UPDATE_OF_EVENT_SERIES);
     let used = |right: &Right| {
+        if updates_series(&right.request) {
+            return requests.iter().any(updates_series);
+        }
         ASKED_BY_THE_API_SERVER.contains(&&*right.request)
             || requests.iter().any(|request| right.allows(request))
     };

@@ -80,7 +80,7 @@ impl Server {
     }
 
     pub(crate) fn candidate(&self, identity: &str) -> (Leadership, LeaseHolder) {
-        let lease = |name| SeenLease::new(self.api.client(), "system", name, LIMIT);
+        let lease = |name| ObservedLease::new(self.api.client(), "system", name, LIMIT);
         let metrics = Metrics::new("sample-controller", "1.2.3");
         let (own, others) = (lease("own"), vec![lease("former")]);
         let readiness = Readiness::default();
@@ -122,12 +122,12 @@ async fn a_standby_takes_over_when_the_leader_is_dead_or_releases_the_lease() {
         } else {
             drop(first);
         }
-        let begun = Instant::now();
+        let start = Instant::now();
         tokio::select! {
             loss = second.hold() => panic!("{loss}"),
             () = leadership.acquired() => {}
         }
-        assert!(begun.elapsed() <= longest, "{:?}", begun.elapsed());
+        assert!(start.elapsed() <= longest, "{:?}", start.elapsed());
         assert_eq!(server.holder(), "b");
         assert_eq!(server.get()["spec"]["leaseTransitions"], 1);
     }
@@ -139,11 +139,11 @@ async fn a_leader_stops_after_three_quarters_of_the_lease_without_a_renewal() {
     let (leadership, mut holder) = server.candidate("a");
     assert_eq!(run(&mut holder, SECOND).await, None);
     server.set(Network::Down);
-    let begun = Instant::now();
+    let start = Instant::now();
     let frozen = leadership.clone();
     let loss = run(&mut holder, 2 * DURATION).await.unwrap();
     assert_eq!(loss, "the API server has accepted no renewal in time");
-    assert_eq!(begun.elapsed() + SECOND, DURATION * 3 / 4);
+    assert_eq!(start.elapsed() + SECOND, DURATION * 3 / 4);
     assert!(!leadership.is_leading());
     // The next controller of this process goes on at once, also if answers get lost meanwhile.
     server.set(Network::LosesAnswers);

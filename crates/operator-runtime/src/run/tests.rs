@@ -9,7 +9,7 @@ const GRACE: Duration = Duration::from_secs(50);
 
 /// Runs a controller that works for `work` after SIGTERM. Returns how it ended, after how much time,
 /// and who holds the Lease then.
-async fn end(server: &Server, identity: &str, work: Duration) -> (bool, Duration, String) {
+async fn end(server: &Server, identity: &str, work: Duration) -> (Stopped, Duration, String) {
     let (leadership, lease) = server.candidate(identity);
     let shutdown = CancellationToken::new();
     let controller = async {
@@ -21,7 +21,7 @@ async fn end(server: &Server, identity: &str, work: Duration) -> (bool, Duration
         Ok(())
     };
     let begun = Instant::now();
-    let ended = supervise(controller, lease, &leadership, &shutdown, GRACE).await;
+    let ended = supervise(controller, Some(lease), &leadership, &shutdown, GRACE).await;
     (ended.unwrap(), begun.elapsed(), server.holder())
 }
 
@@ -29,7 +29,7 @@ async fn end(server: &Server, identity: &str, work: Duration) -> (bool, Duration
 async fn running_work_is_finished_within_the_grace_period_before_the_lease_is_released() {
     for (work, time) in [(GRACE / 2, GRACE / 2 + SECOND), (2 * GRACE, GRACE + SECOND)] {
         let ended = end(&Server::start(), "a", work).await;
-        assert_eq!(ended, (true, time, String::new()));
+        assert_eq!(ended, (Stopped::Shutdown, time, String::new()));
     }
 }
 
@@ -42,7 +42,7 @@ async fn a_standby_ends_at_once_and_leaves_the_lease_alone() {
         () = leadership.acquired() => {}
     }
     let ended = end(&server, "b", GRACE).await;
-    assert_eq!(ended, (true, SECOND, "a".to_owned()));
+    assert_eq!(ended, (Stopped::Shutdown, SECOND, "a".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -55,7 +55,7 @@ async fn a_controller_that_ends_by_itself_is_an_error() {
         leadership.acquired().await;
         Ok(())
     };
-    let ended = supervise(controller, lease, &leadership, &shutdown, GRACE).await;
+    let ended = supervise(controller, Some(lease), &leadership, &shutdown, GRACE).await;
     assert_eq!(
         ended.unwrap_err().to_string(),
         "the controller ended by itself"
