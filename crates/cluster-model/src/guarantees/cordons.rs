@@ -105,8 +105,10 @@ impl World {
     fn check_remaining_cordon(&mut self, name: &str) {
         let records = || self.history.operations.values();
         let is_named = records().any(|record| {
-            let entry = record.entry(name);
-            record.exists && text(&entry["message"]).contains("cordon")
+            let mut clauses = text(&record.object["status"]["message"]).split(';');
+            let in_summary = clauses.any(|it| it.contains("cordon") && it.contains(name));
+            let in_entry = text(&record.entry(name)["message"]).contains("cordon");
+            record.exists && (in_summary || in_entry)
         });
         let mut others = self.machines.iter().filter(|(other, _)| *other != name);
         let is_only_place = !self.machines[name].is_tainted && others.all(|(_, it)| it.is_tainted);
