@@ -47,6 +47,10 @@ pub(crate) struct RollbackArguments {
     /// image of the nodeop-controller, which nodes have since their upgrade.
     #[arg(long, value_name = "IMAGE")]
     agent_image: Option<String>,
+    /// Namespace of the nodeop-controller. Its image runs as root on the nodes, so name only a
+    /// namespace that you trust.
+    #[arg(long, value_name = "NAMESPACE", default_value = "kairos-operator")]
+    operator_namespace: String,
     #[command(flatten)]
     dry_run: DryRunFlags,
 }
@@ -93,7 +97,7 @@ pub(crate) async fn run(
     let known = connection.nodes().await?;
     let image = match &arguments.agent_image {
         Some(image) => image.clone(),
-        None => agent_image(&connection).await?,
+        None => agent_image(&connection, &arguments.operator_namespace).await?,
     };
     let manifest = node_op(&names, flags.namespace.as_deref(), &image);
     if arguments.dry_run.print(&manifest)? {
@@ -105,16 +109,17 @@ pub(crate) async fn run(
     watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await
 }
 
-/// Returns the image of the nodeop-controller.
-async fn agent_image(connection: &Connection) -> anyhow::Result<String> {
-    let api: Api<Deployment> = Api::all(connection.client().clone());
+/// Returns the image of the nodeop-controller. Anyone can copy its label, so only the operator's
+/// namespace is searched.
+async fn agent_image(connection: &Connection, namespace: &str) -> anyhow::Result<String> {
+    let api: Api<Deployment> = Api::namespaced(connection.client().clone(), namespace);
     let ours = ListParams::default().labels(&format!("app.kubernetes.io/name={CONTROLLER}"));
     let what = format!("find the Deployment {CONTROLLER}");
     let found = connection.call(what, api.list(&ours)).await?;
     image_of(found.items).with_context(|| {
         format!(
-            "failed to find the image of the node agent: there is no Deployment {CONTROLLER}; \
-             name the image with --agent-image"
+            "failed to find the image of the node agent: there is no Deployment {CONTROLLER} in \
+             namespace {namespace}; set --operator-namespace, or name the image with --agent-image"
         )
     })
 }
