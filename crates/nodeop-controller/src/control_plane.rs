@@ -161,6 +161,13 @@ async fn goes_first(
 /// comes sooner. A node without a Lease is judged by its conditions alone.
 async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
     let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
+    if lease
+        .as_ref()
+        .and_then(untrusted::unreadable_reason)
+        .is_some()
+    {
+        return Ok(false);
+    }
     let spec = lease.and_then(|lease| lease.spec).unwrap_or_default();
     let Some(MicroTime(renewed)) = spec.renew_time else {
         return Ok(true);
@@ -177,8 +184,7 @@ async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
 /// Returns the other operation that holds the lock, as `namespace/name`.
 pub async fn other_lock_holder(context: &Context, node_op: &NodeOp) -> Result<Option<String>> {
     let lock = read_lock(context).await?;
-    let other = other_holder(context, lock.as_ref(), &Owner::of(node_op)).await?;
-    Ok(other.map(|other| other.display()))
+    other_holder(context, lock.as_ref(), &Owner::of(node_op)).await
 }
 
 /// Makes sure that `node_op` holds the lock. Returns false if another operation does.
@@ -250,12 +256,18 @@ fn owner_of(lock: Option<&Lease>) -> Option<Owner> {
 }
 
 /// Returns the operation that the lock names, if it is not `owner` and has a control-plane node in
-/// progress.
+/// progress. A lock that cannot be read counts as held.
 async fn other_holder(
     context: &Context,
     lock: Option<&Lease>,
     owner: &Owner,
-) -> Result<Option<Owner>> {
+) -> Result<Option<String>> {
+    if lock.and_then(untrusted::unreadable_reason).is_some() {
+        let namespace = &context.requests.lease_namespace;
+        return Ok(Some(format!(
+            "unknown (the Lease {namespace}/{LOCK} cannot be read; correct or delete it)"
+        )));
+    }
     let Some(other) = owner_of(lock).filter(|other| other != owner) else {
         return Ok(None);
     };
@@ -274,7 +286,7 @@ async fn other_holder(
             })
         }
     };
-    Ok(holds.then_some(other))
+    Ok(holds.then(|| other.display()))
 }
 
 /// The operation that a lock or a claim names.

@@ -64,7 +64,7 @@ pub struct Rules<'a> {
     pub node: String,
     /// The node affinity of each volume, by namespace and name of its claim.
     pub volumes: HashMap<(String, String), NodeSelector>,
-    /// All PodDisruptionBudgets.
+    /// The PodDisruptionBudgets that select a Pod of the node.
     pub budgets: Vec<PodDisruptionBudget>,
     /// All NodeOps and their Jobs, whose Pods work on the node.
     pub own_controllers: BTreeSet<OwnerId>,
@@ -110,67 +110,74 @@ pub struct PodChoice {
     pub forbidden: Vec<Left>,
 }
 
+/// What a drain does with one Pod. See [`PodChoice`].
+enum PodAction {
+    Ignore,
+    Evict,
+    AwaitEnd(Left),
+    Keep(Left),
+    Forbid(Left),
+}
+
 /// Chooses from the Pods of one node.
 pub fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
     let mut choice = PodChoice::default();
     for pod in pods {
-        if let Some(reason) = untrusted::unreadable_reason(&pod) {
-            let why = format!("it cannot be read because {reason}; delete the Pod");
-            choice.ending.push(Left::new(&pod, true, why));
-            continue;
-        }
-        let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
-        if is_ours(&pod, rules) || is_mirror || is_finished(&pod) {
-            continue;
-        }
-        let owner = controller(&pod.metadata);
-        let is_daemon = owner.is_some_and(|owner| owner.kind == "DaemonSet");
-        if is_daemon && rules.options.ignore_daemon_sets {
-            continue;
-        }
-        // It came back after its eviction, and would come back again.
-        let is_new = rules.since.is_some_and(|since| {
-            let created = pod.metadata.creation_timestamp.as_ref();
-            created.is_some_and(|created| created.0 > since)
-        });
-        if is_new && owner.is_some() && placement::tolerates_cordon(&pod) {
-            continue;
-        }
-        if let Some(gone_by) = &pod.metadata.deletion_timestamp {
-            let grace = pod
-                .metadata
-                .deletion_grace_period_seconds
-                .unwrap_or_default();
-            let overdue = rules.now.duration_since(gone_by.0);
-            let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
-            if rules.reboots && has_ended(&pod) && terminating_for >= MAX_AFTER_END {
-                choice.kept.push(Left::new(
-                    &pod,
-                    false,
-                    "it has ended, but stays in Terminating",
-                ));
-            } else {
-                let late = overdue > MAX_TERMINATION_DELAY;
-                choice
-                    .ending
-                    .push(Left::new(&pod, late, ending(&pod, rules.options, late)));
-            }
-            continue;
-        }
-        match protection(&pod, is_daemon, rules.options) {
-            Some(option) if rules.reboots => choice.kept.push(Left::new(&pod, false, option)),
-            Some(option) => choice.forbidden.push(Left::new(&pod, true, option)),
-            None if rules.reboots
-                && !fits_elsewhere(&pod, rules)
-                && !has_storage_budget(&pod, rules) =>
-            {
-                let why = "it fits no other node";
-                choice.kept.push(Left::new(&pod, false, why));
-            }
-            None => choice.evict.push(pod),
+        match action_for(&pod, rules) {
+            PodAction::Ignore => {}
+            PodAction::Evict => choice.evict.push(pod),
+            PodAction::AwaitEnd(left) => choice.ending.push(left),
+            PodAction::Keep(left) => choice.kept.push(left),
+            PodAction::Forbid(left) => choice.forbidden.push(left),
         }
     }
     choice
+}
+
+fn action_for(pod: &Pod, rules: &Rules<'_>) -> PodAction {
+    if let Some(reason) = untrusted::unreadable_reason(pod) {
+        let why = format!("it cannot be read because {reason}; delete the Pod");
+        return PodAction::AwaitEnd(Left::new(pod, true, why));
+    }
+    let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
+    if is_ours(pod, rules) || is_mirror || is_finished(pod) {
+        return PodAction::Ignore;
+    }
+    let owner = controller(&pod.metadata);
+    let is_daemon = owner.is_some_and(|owner| owner.kind == "DaemonSet");
+    if is_daemon && rules.options.ignore_daemon_sets {
+        return PodAction::Ignore;
+    }
+    // It came back after its eviction, and would come back again.
+    let is_new = rules.since.is_some_and(|since| {
+        let created = pod.metadata.creation_timestamp.as_ref();
+        created.is_some_and(|created| created.0 > since)
+    });
+    if is_new && owner.is_some() && placement::tolerates_cordon(pod) {
+        return PodAction::Ignore;
+    }
+    if let Some(gone_by) = &pod.metadata.deletion_timestamp {
+        let grace = pod
+            .metadata
+            .deletion_grace_period_seconds
+            .unwrap_or_default();
+        let overdue = rules.now.duration_since(gone_by.0);
+        let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
+        if rules.reboots && has_ended(pod) && terminating_for >= MAX_AFTER_END {
+            let why = "it has ended, but stays in Terminating";
+            return PodAction::Keep(Left::new(pod, false, why));
+        }
+        let late = overdue > MAX_TERMINATION_DELAY;
+        return PodAction::AwaitEnd(Left::new(pod, late, ending(pod, rules.options, late)));
+    }
+    match protection(pod, is_daemon, rules.options) {
+        Some(option) if rules.reboots => PodAction::Keep(Left::new(pod, false, option)),
+        Some(option) => PodAction::Forbid(Left::new(pod, true, option)),
+        None if rules.reboots && !fits_elsewhere(pod, rules) && !has_storage_budget(pod, rules) => {
+            PodAction::Keep(Left::new(pod, false, "it fits no other node"))
+        }
+        None => PodAction::Evict,
+    }
 }
 
 /// Reports whether the Pod belongs to this operator, so that the drain leaves it alone.
@@ -318,7 +325,7 @@ pub struct DrainPlan {
 }
 
 /// Reads the Pods of a node and plans its drain, which started at `since`. `None` if the operation does
-/// not drain.
+/// not drain. Budgets and volumes are read only if a Pod depends on them.
 pub async fn plan(
     ctx: &ReconcileContext<'_>,
     node: &str,
@@ -327,18 +334,6 @@ pub async fn plan(
     if !ctx.node_op.spec.drains() {
         return Ok(None);
     }
-    let pods = pods(ctx.context, Some(node)).await?;
-    plan_for(ctx, node, pods, since).await.map(Some)
-}
-
-/// Plans the drain of a node that has these Pods. Budgets and volumes are read only if a Pod depends on
-/// them, and once for all nodes of a pass.
-pub async fn plan_for(
-    ctx: &ReconcileContext<'_>,
-    node: &str,
-    pods: Vec<Pod>,
-    since: Option<Timestamp>,
-) -> Result<DrainPlan> {
     let context = ctx.context;
     let spec = &ctx.node_op.spec;
     let options = spec.drain_options.clone().unwrap_or_default();
@@ -354,28 +349,62 @@ pub async fn plan_for(
         since,
         now: ctx.now,
     };
-    let mut choice = choose(pods.clone(), &rules);
-    if !choice.evict.is_empty() || !choice.kept.is_empty() {
-        let all = ListParams::default();
-        let budgets = ctx.budgets.get_or_try_init(|| list(context, &all)).await?;
-        let covers_a_pod =
-            |budget: &&PodDisruptionBudget| pods.iter().any(|pod| budgets::selects(budget, pod));
-        rules.budgets = budgets.iter().filter(covers_a_pod).cloned().collect();
-        if rules.reboots && choice.evict.iter().flat_map(claims).next().is_some() {
-            rules.volumes = volumes_of_cluster(ctx)
-                .await?
-                .iter()
-                .filter_map(node_affinity)
-                .collect();
-        }
-        choice = choose(pods, &rules);
+    let pods = pods(context, node).await?;
+    let depends_on_budgets = |pod: &&Pod| {
+        matches!(
+            action_for(pod, &rules),
+            PodAction::Evict | PodAction::Keep(_)
+        )
+    };
+    let dependent: Vec<&Pod> = pods.iter().filter(depends_on_budgets).collect();
+    let evicts_a_claim = dependent.iter().any(|pod| {
+        claims(pod).next().is_some() && matches!(action_for(pod, &rules), PodAction::Evict)
+    });
+    rules.budgets = budgets_of(ctx, &dependent).await?;
+    if rules.reboots && evicts_a_claim {
+        let volumes = volumes_of_cluster(ctx).await?;
+        rules.volumes = volumes.iter().filter_map(node_affinity).collect();
     }
+    let choice = choose(pods, &rules);
     let budgets = rules.budgets;
-    Ok(DrainPlan {
+    Ok(Some(DrainPlan {
         choice,
         options,
         budgets,
-    })
+    }))
+}
+
+/// Returns the budgets that select one of the Pods. Only the budgets of their namespaces are held in
+/// memory, and the nodes of a pass share them.
+async fn budgets_of(ctx: &ReconcileContext<'_>, pods: &[&Pod]) -> Result<Vec<PodDisruptionBudget>> {
+    if pods.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut known = ctx.budgets.lock().await;
+    let mut missing: BTreeSet<String> = pods.iter().filter_map(|pod| pod.namespace()).collect();
+    missing.retain(|namespace| !known.namespaces.contains(namespace));
+    if !missing.is_empty() {
+        let is_needed =
+            |budget: PodDisruptionBudget| missing.contains(&budget.namespace()?).then_some(budget);
+        let found = list_filtered(ctx.context, &ListParams::default(), is_needed).await?;
+        known.budgets.extend(found);
+        known.namespaces.append(&mut missing);
+    }
+    let selects_a_pod =
+        |budget: &&PodDisruptionBudget| pods.iter().any(|pod| budgets::selects(budget, pod));
+    Ok(known
+        .budgets
+        .iter()
+        .filter(selects_a_pod)
+        .cloned()
+        .collect())
+}
+
+/// The PodDisruptionBudgets of the namespaces that the drains of one pass have needed so far.
+#[derive(Debug, Default)]
+pub struct BudgetCache {
+    namespaces: BTreeSet<String>,
+    budgets: Vec<PodDisruptionBudget>,
 }
 
 /// Returns all NodeOps, and the Jobs that belong to one of them.
@@ -411,12 +440,31 @@ fn node_affinity(volume: &PersistentVolume) -> Option<((String, String), NodeSel
     claim_of(volume).zip(affinity.required.clone())
 }
 
-/// Returns the Pods of a node, or of all nodes.
-pub async fn pods(context: &Context, node: Option<&str>) -> Result<Vec<Pod>> {
-    let fields = node.map_or("spec.nodeName!=".to_owned(), |node| {
-        format!("spec.nodeName={node}")
-    });
-    list(context, &ListParams::default().fields(&fields)).await
+/// Returns the unfinished Pods of a node, with the fields that a drain reads.
+async fn pods(context: &Context, node: &str) -> Result<Vec<Pod>> {
+    let of_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+    list_filtered(context, &of_node, trim_unless_finished).await
+}
+
+/// Drops what a drain does not read. A node runs only so many Pods, but finished ones pile up.
+fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
+    if is_finished(&pod) {
+        return None;
+    }
+    pod.annotations_mut()
+        .retain(|key, _| key == ANNOTATION_MIRROR || key == untrusted::ANNOTATION_UNREADABLE);
+    if let Some(spec) = &mut pod.spec {
+        spec.containers = Vec::new();
+        spec.init_containers = None;
+    }
+    if let Some(status) = &mut pod.status {
+        status.message = None;
+        status.init_container_statuses = None;
+        for container in status.container_statuses.iter_mut().flatten() {
+            container.last_state = None;
+        }
+    }
+    Some(pod)
 }
 
 /// Lists objects in all namespaces.
@@ -424,10 +472,22 @@ pub async fn list<K>(context: &Context, params: &ListParams) -> Result<Vec<K>>
 where
     K: untrusted::Untrusted<DynamicType = ()>,
 {
+    list_filtered(context, params, Some).await
+}
+
+/// Like [`list`], but holds only what `keep` returns for each object.
+async fn list_filtered<K>(
+    context: &Context,
+    params: &ListParams,
+    keep: impl Fn(K) -> Option<K>,
+) -> Result<Vec<K>>
+where
+    K: untrusted::Untrusted<DynamicType = ()>,
+{
     let api: Api<K> = Api::all(context.requests.clients.api.clone());
     let action = format!("list {}", K::plural(&()));
-    let request = untrusted::list(&api, params);
-    context.requests.read(&action, request).await
+    let kept = untrusted::stream(&api, params).try_filter_map(|object| future::ok(keep(object)));
+    context.requests.read(&action, kept.try_collect()).await
 }
 
 /// How far a drain has come.
@@ -643,7 +703,7 @@ pub async fn has_unused_volumes(ctx: &ReconcileContext<'_>, node: &str) -> Resul
     if attached.is_empty() {
         return Ok(false);
     }
-    let pods = pods(context, Some(node)).await?;
+    let pods = pods(context, node).await?;
     let used: BTreeSet<(String, String)> = pods.iter().flat_map(claims).collect();
     Ok(volumes_of_cluster(ctx).await?.iter().any(|volume| {
         attached.contains(name(volume))

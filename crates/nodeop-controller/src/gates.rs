@@ -14,9 +14,10 @@ use operator_runtime::untrusted;
 
 use crate::admission::{self, explain_rejection};
 use crate::blocker::Blocker;
-use crate::cluster::{JobResult, job_result};
+use crate::cluster::{JobResult, is_controlled_by, job_result};
 use crate::context::Context;
 use crate::entry::{has_preflight, has_started};
+use crate::health::{self, Health};
 use crate::objects::{first_job, first_job_name, role_of};
 use crate::reconcile_context::ReconcileContext;
 use crate::selection::{Selection, Stop};
@@ -93,10 +94,14 @@ pub async fn check_gates(
     }
     // The preflight waits for them too: another upgrade may have to complete first.
     let checks = &spec.rollout.health_checks;
-    if let Err(problem) = context.health.result(&context.requests, checks).await {
+    let unhealthy = match context.health.result(&context.requests, checks).await {
+        Health::Passed => None,
+        Health::Pending => Some(Blocker::new(reasons::PENDING, health::PENDING)),
+        Health::Failed(problem) => Some(Blocker::new(reasons::HEALTH_CHECK, problem)),
+    };
+    if let Some(unhealthy) = unhealthy {
         // Outside a window, a failing check holds up nothing and must not raise an alert.
-        let gate = ctx.closed_gates.first().cloned();
-        selection.defer_all(gate.unwrap_or_else(|| Blocker::new(reasons::HEALTH_CHECK, problem)));
+        selection.defer_all(ctx.closed_gates.first().cloned().unwrap_or(unhealthy));
     }
     if selection.start.is_empty() {
         return Ok(());
@@ -143,6 +148,18 @@ async fn follow_pre_rollout_job(
         // A cache proves no absence.
         None => requests.read(&action, untrusted::get(&api, &name)).await?,
     };
+    if let Some(job) = &found
+        && !is_controlled_by(&job.metadata, &ctx.node_op.metadata)
+    {
+        let message = format!(
+            "Job {name} has the name that spec.beforeFirstNode needs, but does not belong to this \
+             operation; delete the Job"
+        );
+        return Ok(Some(Blocker::new(
+            reasons::BEFORE_FIRST_NODE_FAILED,
+            message,
+        )));
+    }
     let failure = match found.as_ref().map(job_result) {
         Some(Some(JobResult::Succeeded)) => {
             rollout.before_first_node = Some(FirstJobState::Succeeded);

@@ -6,18 +6,20 @@
 //!   administrator has granted for health checks.
 //! - Its expression runs in a child process with CPU and memory limits; see [`evaluator`].
 //! - Its messages contain no value of an object other than the object's name.
+//! - It runs in a background task, so that slow checks do not occupy the reconcile workers.
 
 pub mod evaluator;
 mod expression;
 mod read;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::rollout::HealthCheck;
 use operator_runtime::api::Requests;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use evaluator::Evaluator;
 pub use read::USER;
@@ -29,11 +31,32 @@ pub const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVAL_AFTER_LIMIT: Duration = Duration::from_mins(5);
 /// Maximum number of checks that run at once. Their memory counts against the controller's limit.
 const MAX_CONCURRENT_CHECKS: usize = 2;
-/// Deadline of one check, and of its wait for a slot.
+/// Deadline of one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time from the start of a run in which reconciles wait for its result.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// Maximum number of background tasks. Further lists of checks stay pending until one has ended.
+const MAX_RUNS: usize = 64;
+/// Extra validity of a result that no reconcile has read yet. Without it, a slow run could expire
+/// between two reconciles every time.
+const UNREAD_GRACE: Duration = Duration::from_secs(20);
+/// Minimum validity after the first read, so that a node gets from the gate to its cordon.
+const READ_GRACE: Duration = Duration::from_secs(5);
+/// How long an expired run is kept, so that its failure can be shown during the next one.
+const RETENTION: Duration = Duration::from_mins(2);
+/// The message for [`Health::Pending`].
+pub const PENDING: &str = "waiting for the results of spec.healthChecks";
 
-/// Result of health checks. An error says why no further node may start, with the remedy.
-pub type CheckResult = Result<(), String>;
+/// The state of an operation's health checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// All checks pass.
+    Passed,
+    /// The checks are still running.
+    Pending,
+    /// A check does not pass. The message has the cause and the remedy.
+    Failed(String),
+}
 
 /// Returns the first validation error in `checks`. This needs no object, so the error is reported
 /// before a maintenance window opens.
@@ -41,17 +64,55 @@ pub fn mistake(checks: &[HealthCheck]) -> Option<String> {
     checks.iter().find_map(|check| read::validate(check).err())
 }
 
-/// Runs health checks, and shares their results among all NodeOps.
+/// Runs health checks, and shares the results among NodeOps with the same checks.
 pub struct HealthChecks {
     evaluator: Evaluator,
-    slots: Semaphore,
-    results: Mutex<Vec<CachedResult>>,
+    slots: Arc<Semaphore>,
+    runs: Mutex<Vec<Run>>,
 }
 
-struct CachedResult {
-    check: HealthCheck,
+/// The latest run of one list of checks.
+struct Run {
+    checks: Vec<HealthCheck>,
+    started: Instant,
+    /// What is reported until the run ends: the previous failure, or else [`Health::Pending`].
+    meanwhile: Health,
+    outcome: watch::Receiver<Option<Outcome>>,
+    first_read: Option<Instant>,
+}
+
+#[derive(Clone)]
+struct Outcome {
+    health: Health,
     expires: Instant,
-    result: CheckResult,
+}
+
+impl Run {
+    fn outcome(&self) -> Option<Outcome> {
+        self.outcome.borrow().clone()
+    }
+
+    /// Reports whether the task still has to send its outcome.
+    fn is_running(&self) -> bool {
+        self.outcome.has_changed().is_ok() && self.outcome().is_none()
+    }
+
+    /// Reports whether the run is in progress, or its result is still valid.
+    fn is_current(&self, now: Instant) -> bool {
+        self.is_running()
+            || self.outcome().is_some_and(|outcome| match self.first_read {
+                Some(read) => now < outcome.expires.max(read + READ_GRACE),
+                None => now < outcome.expires + UNREAD_GRACE,
+            })
+    }
+
+    fn read(&mut self) -> Health {
+        let Some(outcome) = self.outcome() else {
+            return self.meanwhile.clone();
+        };
+        self.first_read.get_or_insert_with(Instant::now);
+        outcome.health
+    }
 }
 
 impl Default for HealthChecks {
@@ -65,61 +126,106 @@ impl HealthChecks {
     pub fn new(evaluator: Evaluator) -> Self {
         Self {
             evaluator,
-            slots: Semaphore::new(MAX_CONCURRENT_CHECKS),
-            results: Mutex::default(),
+            slots: Arc::new(Semaphore::new(MAX_CONCURRENT_CHECKS)),
+            runs: Mutex::default(),
         }
     }
 
-    /// Returns the failure of the first check that does not pass. The checks run one after the
-    /// other, so that one operation occupies at most one slot.
-    pub async fn result(&self, requests: &Requests, checks: &[HealthCheck]) -> CheckResult {
-        for check in checks {
-            match self.cached(check) {
-                Some(result) => result?,
-                None => self.run(requests, check).await?,
+    /// Returns the state of the checks, and starts them if they have no valid result. Waits for at
+    /// most two seconds.
+    pub async fn result(&self, requests: &Requests, checks: &[HealthCheck]) -> Health {
+        if checks.is_empty() {
+            return Health::Passed;
+        }
+        if let Some((mut outcome, started)) = self.ensure_run(requests, checks) {
+            let has_ended = async { outcome.wait_for(Option::is_some).await.is_ok() };
+            if timeout_at(started + MAX_WAIT, has_ended).await.is_err() {
+                tracing::debug!("health checks continue in the background");
+            }
+            let mut runs = self.runs.lock();
+            if let Some(run) = runs.iter_mut().find(|run| run.checks == checks) {
+                return run.read();
             }
         }
-        Ok(())
+        Health::Pending
     }
 
-    async fn run(&self, requests: &Requests, check: &HealthCheck) -> CheckResult {
-        let target = describe_target(check);
-        let Ok(_slot) = timeout(CHECK_TIMEOUT, self.slots.acquire()).await else {
-            return Err(format!(
-                "health check of {target}: waiting for other checks"
-            ));
+    /// Returns the outcome and the start of the current run. `None` if too many others are running.
+    fn ensure_run(
+        &self,
+        requests: &Requests,
+        checks: &[HealthCheck],
+    ) -> Option<(watch::Receiver<Option<Outcome>>, Instant)> {
+        let now = Instant::now();
+        let mut runs = self.runs.lock();
+        runs.retain(|run| {
+            run.is_running()
+                || run
+                    .outcome()
+                    .is_some_and(|ended| now < ended.expires + RETENTION)
+        });
+        let latest = runs.iter().find(|run| run.checks == checks);
+        if let Some(run) = latest.filter(|run| run.is_current(now)) {
+            return Some((run.outcome.clone(), run.started));
+        }
+        if runs.iter().filter(|run| run.is_running()).count() >= MAX_RUNS {
+            return None;
+        }
+        let meanwhile = match latest.and_then(Run::outcome).map(|ended| ended.health) {
+            Some(failed @ Health::Failed(_)) => failed,
+            _ => Health::Pending,
         };
-        let run = Box::pin(read::run_check(requests, &self.evaluator, check));
+        let (sender, outcome) = watch::channel(None);
+        runs.retain(|run| run.checks != checks);
+        runs.push(Run {
+            checks: checks.to_vec(),
+            started: now,
+            meanwhile,
+            outcome: outcome.clone(),
+            first_read: None,
+        });
+        let (requests, checks) = (requests.clone(), checks.to_vec());
+        let (evaluator, slots) = (self.evaluator.clone(), Arc::clone(&self.slots));
+        tokio::spawn(async move {
+            let (health, valid_for) = run_checks(&requests, &evaluator, &slots, &checks).await;
+            let expires = Instant::now() + valid_for;
+            sender.send_replace(Some(Outcome { health, expires }));
+        });
+        Some((outcome, now))
+    }
+}
+
+/// Runs the checks one after the other until one fails, so that they occupy at most one slot.
+/// Returns the result, and how long it is valid.
+async fn run_checks(
+    requests: &Requests,
+    evaluator: &Evaluator,
+    slots: &Semaphore,
+    checks: &[HealthCheck],
+) -> (Health, Duration) {
+    for check in checks {
+        // The queue is fair, and every check before this one has a deadline.
+        let _slot = slots.acquire().await;
+        let run = Box::pin(read::run_check(requests, evaluator, check));
         // On a busy machine, this deadline comes before the limit of CPU time.
-        let outcome = timeout(CHECK_TIMEOUT, run).await.unwrap_or_else(|_| {
+        let result = timeout(CHECK_TIMEOUT, run).await.unwrap_or_else(|_| {
             let limit = format!("{} s", CHECK_TIMEOUT.as_secs());
             Err(Failure::LimitExceeded(limit))
         });
-        let (result, valid_for) = match outcome {
-            Ok(()) => (Ok(()), INTERVAL),
-            Err(Failure::NotPassing(message)) => (Err(message), INTERVAL),
+        match result {
+            Ok(()) => {}
+            Err(Failure::NotPassing(message)) => return (Health::Failed(message), INTERVAL),
             Err(Failure::LimitExceeded(limit)) => {
                 let message = format!(
-                    "health check of {target}: the expression needs more than {limit}; simplify \
-                     it, or check fewer objects"
+                    "health check of {}: the expression needs more than {limit}; simplify it, or \
+                     check fewer objects",
+                    describe_target(check)
                 );
-                (Err(message), INTERVAL_AFTER_LIMIT)
+                return (Health::Failed(message), INTERVAL_AFTER_LIMIT);
             }
-        };
-        self.results.lock().push(CachedResult {
-            check: check.clone(),
-            expires: Instant::now() + valid_for,
-            result: result.clone(),
-        });
-        result
+        }
     }
-
-    fn cached(&self, check: &HealthCheck) -> Option<CheckResult> {
-        let mut results = self.results.lock();
-        results.retain(|cached| Instant::now() < cached.expires);
-        let cached = results.iter().find(|cached| cached.check == *check)?;
-        Some(cached.result.clone())
-    }
+    (Health::Passed, INTERVAL)
 }
 
 #[cfg(test)]

@@ -78,10 +78,15 @@ async fn run_step(
     }
 }
 
-/// Turns a rejected request into a wait with a deadline, in the steps that can fail without leaving
-/// anything running. Otherwise a policy could keep a node cordoned forever.
+/// Turns a request that was rejected or timed out into a wait with a deadline, in the steps that can
+/// fail without leaving anything running. Otherwise a policy or a slow list could keep a node cordoned
+/// forever. An outage of the whole API server does not count against the deadline.
 fn rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
-    match (step, explain_error(&error)) {
+    let why = match error {
+        ApiError::TimedOut { .. } => Some(format!("{error}; retrying")),
+        _ => explain_error(&error),
+    };
+    match (step, why) {
         (Some(NodeStep::Draining | NodeStep::AwaitingReboot), Some(why)) => {
             Ok(StepOutcome::Wait(NodeReason::RequestRejected, why))
         }

@@ -11,7 +11,7 @@ use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Resource, ResourceExt as _};
-use operator_runtime::api::{Result, unless_changed};
+use operator_runtime::api::{ApiError, Result, unless_changed};
 use operator_runtime::names::is_object_name;
 use operator_runtime::report::Report;
 use operator_runtime::untrusted;
@@ -298,6 +298,14 @@ async fn update(
 async fn write(context: &Context, node: &Node, owner: &Owner, patch: &Value) -> Result<()> {
     let name = node.name_any();
     let action = format!("patch node {name} for nodeop {}", owner.display());
+    // A placeholder has no `spec.unschedulable`, so the patch would forget whose cordon it is.
+    if let Some(reason) = untrusted::unreadable_reason(node) {
+        let cause = format!("the Node cannot be read because {reason}; correct or delete it");
+        return Err(ApiError::Failed {
+            what: action,
+            source: Box::new(kube::Error::Service(cause.into())),
+        });
+    }
     let requests = &context.requests;
     let request = requests.patch_metadata::<Node>(None, &name, &action, patch);
     request.await

@@ -1,18 +1,19 @@
 //! Says what a paused operation would do, and what would block it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api_types::conditions::reasons;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::nodeop::NodeReason;
 use api_types::rollout::{Preview, PreviewGroup, PreviewObstacle};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
 
 use crate::cluster::{is_control_plane, is_protected, readiness, unsuitable};
 use crate::control_plane::{IF_GONE, is_serialized, other_down};
+use crate::health::{self, Health};
 use crate::objects::role_of;
 use crate::reconcile_context::ReconcileContext;
 use crate::selection::{View, selected};
@@ -113,13 +114,15 @@ async fn of_operation(
         found.push(obstacle(reasons::BEFORE_FIRST_NODE_FAILED, why));
     }
     let checks = &spec.rollout.health_checks;
-    if let Err(problem) = ctx
+    match ctx
         .context
         .health
         .result(&ctx.context.requests, checks)
         .await
     {
-        found.push(obstacle(reasons::HEALTH_CHECK, problem));
+        Health::Passed => {}
+        Health::Pending => found.push(obstacle(reasons::HEALTH_CHECK, health::PENDING.to_owned())),
+        Health::Failed(problem) => found.push(obstacle(reasons::HEALTH_CHECK, problem)),
     }
     let control_plane = ctx
         .nodes
@@ -175,21 +178,12 @@ async fn of_drains(
     selected: &[(&String, &Node)],
 ) -> Result<Vec<PreviewObstacle>> {
     let context = ctx.context;
-    if !ctx.node_op.spec.drains() {
-        return Ok(Vec::new());
-    }
-    let mut of_nodes: BTreeMap<String, Vec<Pod>> = BTreeMap::new();
-    for pod in drain::pods(context, None).await? {
-        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
-        of_nodes
-            .entry(node.unwrap_or_default())
-            .or_default()
-            .push(pod);
-    }
     let mut found = Vec::new();
+    // One node at a time, so that memory does not grow with the Pods of the cluster.
     for (name, _) in selected {
-        let pods = of_nodes.remove(*name).unwrap_or_default();
-        let plan = drain::plan_for(ctx, name, pods, None).await?;
+        let Some(plan) = drain::plan(ctx, name, None).await? else {
+            break;
+        };
         let kept = plan.kept_pods();
         if let Some((reason, message)) = plan.permanent_blocker(context).await? {
             found.push(PreviewObstacle::on_node(name, reason, message));

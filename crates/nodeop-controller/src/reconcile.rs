@@ -17,7 +17,7 @@ use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::reconcile::{Next, RETRY};
 use operator_runtime::stored;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
@@ -193,7 +193,7 @@ async fn observe<'a>(
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
             outages: context.outages.past(),
         },
-        budgets: OnceCell::new(),
+        budgets: Mutex::default(),
         volumes: OnceCell::new(),
         now,
     };

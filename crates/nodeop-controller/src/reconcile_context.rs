@@ -6,12 +6,12 @@ use std::sync::Arc;
 use api_types::conditions::reasons;
 use api_types::nodeop::{NodeOp, NodeStep};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::blocker::Blocker;
 use crate::context::Context;
+use crate::drain::BudgetCache;
 use crate::nodes::Owner;
 use crate::other_operations::OtherOperations;
 use crate::timeouts::{Observed, Position, Timeouts};
@@ -37,8 +37,8 @@ pub struct ReconcileContext<'a> {
     pub is_replaced: bool,
     /// The time that counts against timeouts.
     pub observed: Observed,
-    /// All PodDisruptionBudgets, once a drain has needed them.
-    pub budgets: OnceCell<Vec<PodDisruptionBudget>>,
+    /// The PodDisruptionBudgets that drains have needed.
+    pub budgets: Mutex<BudgetCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
     /// The time at the start of the pass.

@@ -61,6 +61,7 @@ pub fn requeue(
     let of_nodes = unfinished.map(|entry| of_node(spec, entry, now));
     let of_blocker = blocker.map(|blocker| match blocker.reason {
         reasons::HEALTH_CHECK => health::INTERVAL,
+        reasons::PENDING => POLL,
         reasons::PAUSED => Duration::from_mins(1),
         reasons::WINDOW_CLOSED | reasons::INVALID_SPEC => RESYNC,
         _ => IN_PROGRESS,

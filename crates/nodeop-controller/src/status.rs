@@ -149,7 +149,7 @@ fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
         Some(reasons::PAUSED) => "waiting until spec.paused is false",
         Some(reasons::WINDOW_CLOSED) => "waiting for the next maintenance window",
         Some(reasons::INVALID_SPEC) => "waiting until the spec is corrected",
-        Some(reasons::HEALTH_CHECK) => "waiting for the health checks to pass",
+        Some(reasons::HEALTH_CHECK | reasons::PENDING) => "waiting for the health checks to pass",
         Some(reasons::BEFORE_FIRST_NODE | reasons::BEFORE_FIRST_NODE_FAILED) => {
             "waiting for the Job of spec.beforeFirstNode"
         }

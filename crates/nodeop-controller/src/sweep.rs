@@ -11,7 +11,7 @@ use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::nodeop::{NodeOp, NodePhase};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
-use operator_runtime::stored;
+use operator_runtime::{stored, untrusted};
 use tokio::time::Instant;
 
 use crate::cleanup::has_finalizer;
@@ -67,6 +67,9 @@ fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
     };
     let mut found = BTreeSet::new();
     for node in context.caches.nodes.state() {
+        if untrusted::unreadable_reason(&*node).is_some() {
+            continue;
+        }
         let leftover = match (claimed_by(&node), cordoned_by(&node)) {
             // The operation with the claim takes care of the cordon too.
             (Some(owner), _) => Some(owner).filter(|owner| !is_active(owner)),

@@ -50,7 +50,7 @@ pub enum Timer {
     Pull,
     /// A Pod is rejected or cannot start.
     PodStart,
-    /// Another request is rejected.
+    /// Another request is rejected or times out.
     Request,
     /// The preflight or the verification runs.
     Check,
@@ -404,6 +404,16 @@ pub fn restart_preflight(entry: &mut NodeStatus) {
     }
 }
 
+/// Resets the timer of a drain that has not begun.
+pub fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
+    if let Some(timers) = &mut entry.timers {
+        timers.elapsed_seconds.remove(Timer::Drain.as_ref());
+        if timers.running.as_deref() == Some(Timer::Drain.as_ref()) {
+            timers.updated = Time(after(now, 0).unwrap_or(now));
+        }
+    }
+}
+
 /// A node can move back and forth between some steps. Those share their timers, so that such a loop
 /// cannot reset a timeout.
 fn first_step_of_loop(step: NodeStep) -> NodeStep {
@@ -435,7 +445,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
     match (timer, result) {
         (Timer::Pull, _) | (_, NodeReason::ImagePullFailed) => "an image was not pulled within",
         (Timer::PodStart, _) => "no Pod of the operation started within",
-        (Timer::Request, _) => "the API server rejected a request for",
+        (Timer::Request, _) => "the API server rejected or did not answer a request for",
         (Timer::Check, NodeReason::PreflightFailed) => "the preflight did not finish within",
         (Timer::Check, _) => "no Pod succeeded on the node within",
         (Timer::NodeReady, _) => "the node was not Ready for",

@@ -23,8 +23,8 @@ use kube::core::Request;
 use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 
+pub use decode::{ANNOTATION_UNREADABLE, Untrusted, unreadable_reason};
 pub(crate) use decode::{UNREADABLE_OBJECTS, decode};
-pub use decode::{Untrusted, unreadable_reason};
 pub use fields::Fields;
 pub use kinds::METADATA;
 pub use response::RawList;

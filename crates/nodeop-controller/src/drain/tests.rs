@@ -288,3 +288,15 @@ fn a_drain_names_the_pods_that_block_it_first() {
     drain.left.pop();
     assert_eq!(drain.wait_reason().0, NodeReason::Draining);
 }
+
+#[test]
+fn a_drain_holds_no_finished_pod_and_only_the_annotations_that_it_reads() {
+    let finished = pod(&json!({"status": {"phase": "Succeeded"}}));
+    assert_eq!(trim_unless_finished(finished), None);
+    let annotations =
+        json!({"large": "x", ANNOTATION_MIRROR: "m", untrusted::ANNOTATION_UNREADABLE: "why"});
+    let annotated = pod(&json!({"metadata": {"annotations": annotations}}));
+    let trimmed = trim_unless_finished(annotated).unwrap();
+    let keys: Vec<&String> = trimmed.annotations().keys().collect();
+    assert_eq!(keys, [untrusted::ANNOTATION_UNREADABLE, ANNOTATION_MIRROR]);
+}

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use cel::common::ast::IdedExpr;
+use cel::common::ast::{EntryExpr, Expr, IdedEntryExpr, IdedExpr, operators};
 use cel::parser::PrattParser;
 use cel::{Context, Env, ExecutionError, Value};
 use serde_json::Value as Json;
@@ -68,7 +68,9 @@ impl Expression {
                 "the expression uses {name}, which is unknown here; fields begin with object, as \
                  in {EXAMPLE}"
             ),
-            ExecutionError::NoSuchKey(key) if self.names_key(&key) => {
+            ExecutionError::NoSuchKey(key)
+                if self.names_key(&key) && !has_computed_index(&self.tree) =>
+            {
                 format!("the object has no field {key}; {remedy}")
             }
             // The key was computed, so it may be a value of the object.
@@ -87,6 +89,41 @@ impl Expression {
         let identifiers = self.text.split(is_separator);
         let literals = self.text.split(['\'', '"']);
         identifiers.chain(literals).any(|word| word == key)
+    }
+}
+
+/// Reports whether any index in the expression is not a literal. The error does not say which index
+/// failed, so its key could then be a value of the object, even if the expression has the same word.
+fn has_computed_index(tree: &IdedExpr) -> bool {
+    let in_entry = |entry: &IdedEntryExpr| match &entry.expr {
+        EntryExpr::StructField(field) => has_computed_index(&field.value),
+        EntryExpr::MapEntry(pair) => {
+            has_computed_index(&pair.key) || has_computed_index(&pair.value)
+        }
+    };
+    match &tree.expr {
+        Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => false,
+        Expr::Call(call) => {
+            let is_index = [operators::INDEX, operators::OPT_INDEX].contains(&&*call.func_name);
+            let is_literal = |key: &IdedExpr| matches!(key.expr, Expr::Literal(_));
+            (is_index && !call.args.last().is_some_and(is_literal))
+                || call.target.as_deref().is_some_and(has_computed_index)
+                || call.args.iter().any(has_computed_index)
+        }
+        Expr::Comprehension(of) => {
+            let parts = [
+                &of.iter_range,
+                &of.accu_init,
+                &of.loop_cond,
+                &of.loop_step,
+                &of.result,
+            ];
+            parts.into_iter().any(has_computed_index)
+        }
+        Expr::List(list) => list.elements.iter().any(has_computed_index),
+        Expr::Map(map) => map.entries.iter().any(in_entry),
+        Expr::Select(select) => has_computed_index(&select.operand),
+        Expr::Struct(fields) => fields.entries.iter().any(in_entry),
     }
 }
 
@@ -203,6 +240,8 @@ mod tests {
             "{1:1}[V] == 1",
             "{'a':1}[V] == 1",
             "object[string(V)] == 1",
+            "{'a':1}[V] == 'hunter2'",
+            "[1].all(x, {'a':1}[V] == 'hunter2')",
             "[1][V] == 1",
             "{V:1, V:2}.x == 1",
             "int(V) / 0 == 1",

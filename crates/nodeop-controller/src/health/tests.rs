@@ -3,8 +3,6 @@ use k8s_openapi::api::rbac::v1::ClusterRole;
 use serde_json::{Value, json};
 use simulation::{ApiServer, Call, Reply};
 
-use std::sync::Arc;
-
 use super::*;
 
 const HEALTHY: &str = "object.status.ceph.health == 'HEALTH_OK'";
@@ -13,6 +11,14 @@ const CLUSTER: &str = "/apis/ceph.rook.io/v1/namespaces/rook-ceph/cephclusters/m
 
 /// Returns requests to a mocked API server that serves the kinds of Rook and `answer`.
 fn server(answer: impl Fn(&Call) -> (u16, Value) + Send + 'static) -> (Requests, ApiServer) {
+    slow_server(Duration::ZERO, answer)
+}
+
+/// The same with a delay before each response.
+fn slow_server(
+    delay: Duration,
+    answer: impl Fn(&Call) -> (u16, Value) + Send + 'static,
+) -> (Requests, ApiServer) {
     let server = ApiServer::start(move |call| {
         let (code, body) = if call.path == KIND {
             let kind = |kind: &str, name: &str, namespaced: bool| {
@@ -26,7 +32,11 @@ fn server(answer: impl Fn(&Call) -> (u16, Value) + Send + 'static) -> (Requests,
         } else {
             answer(call)
         };
-        Reply::Json(code, body)
+        if delay.is_zero() {
+            Reply::Json(code, body)
+        } else {
+            Reply::Later(delay, code, body)
+        }
     });
     (crate::testing::requests(server.client()), server)
 }
@@ -57,7 +67,51 @@ fn main_cluster() -> HealthCheck {
 
 /// Reads the objects, and returns the message about the first problem.
 async fn problem(checks: &HealthChecks, requests: &Requests, read: &[HealthCheck]) -> String {
-    checks.result(requests, read).await.unwrap_err()
+    match settled(checks, requests, read).await {
+        Health::Failed(message) => message,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Asks every second until the checks have a result.
+async fn settled(checks: &HealthChecks, requests: &Requests, read: &[HealthCheck]) -> Health {
+    for _ in 0..1000 {
+        match checks.result(requests, read).await {
+            Health::Pending => tokio::time::sleep(Duration::from_secs(1)).await,
+            health => return health,
+        }
+    }
+    Health::Pending
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_checks_run_once_in_the_background_and_pass() {
+    let delay = Duration::from_secs(3);
+    let (requests, server) = slow_server(delay, |_| (200, cluster("main", "HEALTH_OK")));
+    let checks = HealthChecks::default();
+    let many = vec![main_cluster(); 16];
+    let started = Instant::now();
+    for _ in 0..3 {
+        assert_eq!(checks.result(&requests, &many).await, Health::Pending);
+    }
+    assert!(started.elapsed() < delay);
+    assert_eq!(settled(&checks, &requests, &many).await, Health::Passed);
+    assert_eq!(checks.result(&requests, &many).await, Health::Passed);
+    assert_eq!(server.paths().len(), 2 * many.len());
+    // An expired pass is not reused.
+    tokio::time::advance(INTERVAL).await;
+    assert_eq!(checks.result(&requests, &many).await, Health::Pending);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_is_reported_until_the_next_run_has_ended() {
+    let delay = Duration::from_secs(3);
+    let (requests, _server) = slow_server(delay, |_| (200, cluster("main", "HEALTH_ERR")));
+    let checks = HealthChecks::default();
+    let one = [main_cluster()];
+    let failed = Health::Failed(problem(&checks, &requests, &one).await);
+    tokio::time::advance(INTERVAL).await;
+    assert_eq!(checks.result(&requests, &one).await, failed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,7 +129,7 @@ async fn an_object_is_read_once_per_interval_for_all_operations() {
     *health.lock() = "HEALTH_OK";
     assert_eq!(problem(&checks, &requests, &one).await, first);
     tokio::time::advance(INTERVAL).await;
-    assert_eq!(checks.result(&requests, &one).await, Ok(()));
+    assert_eq!(settled(&checks, &requests, &one).await, Health::Passed);
     assert_eq!(server.paths(), [KIND, CLUSTER, KIND, CLUSTER]);
 }
 
@@ -97,7 +151,7 @@ async fn without_a_name_every_object_must_pass() {
     let unhealthy = problem(&checks, &requests, &all).await;
     assert!(unhealthy.contains("CephCluster rook-ceph/c"), "{unhealthy}");
     let none = [check("CephCluster", Some("empty"), None)];
-    assert_eq!(checks.result(&requests, &none).await, Ok(()));
+    assert_eq!(settled(&checks, &requests, &none).await, Health::Passed);
 }
 
 #[tokio::test]

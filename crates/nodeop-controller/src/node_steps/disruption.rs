@@ -10,10 +10,11 @@ use super::pods::node_not_ready;
 use crate::cluster::is_cordoned;
 use crate::drain::{self, DrainPlan};
 use crate::entry::{StepOutcome, role, set_warning};
+use crate::health::Health;
 use crate::nodes::{self, Cordon, claimed_by};
 use crate::preconditions::{self, Action, Check, Unmet};
 use crate::reconcile_context::ReconcileContext;
-use crate::{admission, control_plane};
+use crate::{admission, control_plane, timeouts};
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
 const MAX_CHECKS: usize = 3;
@@ -123,15 +124,17 @@ async fn check_before_cordon(
     let spec = &ctx.node_op.spec;
     let name = node.name_any();
     let checks = &spec.rollout.health_checks;
-    if context
-        .health
-        .result(&context.requests, checks)
-        .await
-        .is_err()
-    {
-        return give_up_slot(ctx, &name, entry, NodeStep::Waiting)
-            .await
-            .map(Some);
+    match context.health.result(&context.requests, checks).await {
+        Health::Passed => {}
+        // The node keeps its slot. Its drain has not begun, so the time does not count against it.
+        Health::Pending => {
+            timeouts::restart_drain(entry, ctx.now);
+            return Ok(Some(StepOutcome::InProgress));
+        }
+        Health::Failed(_) => {
+            let outcome = give_up_slot(ctx, &name, entry, NodeStep::Waiting).await?;
+            return Ok(Some(outcome));
+        }
     }
     if let Some(plan) = drain::plan(ctx, &name, None).await?
         && let Some((_, why)) = plan.permanent_blocker(context).await?

@@ -774,3 +774,81 @@ async fn the_sweep_leaves_the_mark_of_an_operation_whose_finalizer_no_cache_show
     world.sweep_for(90).await;
     assert_eq!(world.claim_and_cordon("a"), (true, false));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_keeps_timing_out_during_a_drain_has_a_deadline() {
+    let mut world = blocked_drain(&drain()).await;
+    world.reject("/poddisruptionbudgets", 0);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+    world.reconcile_after(600).await;
+    assert_failed(&world, "a", NodeReason::RequestRejected, "no answer");
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_node_keeps_the_annotation_of_its_cordon() {
+    let mut world = World::new(&cordon(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.are_caches_stale = true;
+    world.end_jobs("Complete");
+    world.fill_caches();
+    world.patch(&node_path("a"), json!({"spec": {"providerID": 5}}));
+    drop(world.reconcile().await);
+    let node = world.get(&node_path("a"));
+    assert!(node["metadata"]["annotations"][ANNOTATION_CORDONED_BY].is_string());
+    world.patch(&node_path("a"), json!({"spec": {"providerID": null}}));
+    world.are_caches_stale = false;
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_lock_or_heartbeat_holds_the_control_plane() {
+    for (namespace, name) in [
+        ("kairos-operator", "nodeop-control-plane"),
+        ("kube-node-lease", "server-2"),
+    ] {
+        let mut world = World::new(&cordon(), &["server-1", "server-2"]);
+        world.put(
+            &format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"),
+            json!({"metadata": {"name": name, "namespace": namespace, "resourceVersion": "1"},
+                "spec": {"holderIdentity": 5}}),
+        );
+        world.reconcile_after(100).await;
+        world.end_pods("-preflight", 0, "");
+        world.reconcile().await.unwrap();
+        world.reconcile().await.unwrap();
+        assert_eq!(world.claim_and_cordon("server-1"), (false, false), "{name}");
+        let status = json!(world.status()).to_string();
+        assert!(status.contains("Lease"), "{status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_foreign_job_does_not_open_the_gate_before_the_first_node() {
+    let mut spec = plain();
+    spec["beforeFirstNode"] = json!({"cronJob": "backup"});
+    let mut world = World::new(&spec, &["a"]);
+    let name = crate::objects::first_job_name(&crate::testing::node_op(&spec));
+    world.put(
+        &format!("/apis/batch/v1/namespaces/shop/jobs/{name}"),
+        json!({"metadata": {"name": name, "namespace": "shop", "uid": "foreign"},
+            "status": {"conditions": [{"type": "Complete", "status": "True"}]}}),
+    );
+    world.reconcile().await.unwrap();
+    assert_progressing(&world, reasons::BEFORE_FIRST_NODE_FAILED, "does not belong");
+    assert!(world.status().node_statuses.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_health_check_holds_nodes_without_a_problem() {
+    let mut spec = plain();
+    spec["healthChecks"] = json!([{"apiVersion": "slow.io/v1", "kind": "A", "expression": "true"}]);
+    let mut world = World::new(&spec, &["a"]);
+    world.reject("/apis/slow.io", 0);
+    world.reconcile().await.unwrap();
+    assert_progressing(&world, reasons::PENDING, "spec.healthChecks");
+    assert!(world.status().node_statuses.is_empty());
+}

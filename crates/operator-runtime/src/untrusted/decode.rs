@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::fields::{Fields, fields, project};
 
 /// Annotation that marks a placeholder. The API server rejects this key, so it cannot be forged.
-const ANNOTATION_UNREADABLE: &str = "(unreadable)";
+pub const ANNOTATION_UNREADABLE: &str = "(unreadable)";
 /// Fields that every placeholder has. The API server limits their size.
 const IDENTITY: Fields = fields! {
     "apiVersion",

@@ -25,7 +25,7 @@ pub const METADATA: Fields = fields! {
     "deletionTimestamp", "deletionGracePeriodSeconds", "labels", "annotations", "ownerReferences",
     "finalizers", "generateName",
 };
-/// For kinds that are listed across all namespaces and whose labels and annotations are not used.
+/// For kinds whose labels and annotations are not used.
 const SHORT_METADATA: Fields = fields! {
     "name", "namespace", "uid", "resourceVersion", "generation", "creationTimestamp",
     "deletionTimestamp", "ownerReferences",
@@ -162,7 +162,7 @@ impl Untrusted for events::Event {
 }
 
 impl Untrusted for Lease {
-    const FIELDS: Fields = fields! {"metadata": METADATA, "spec"};
+    const FIELDS: Fields = fields! {"metadata": SHORT_METADATA, "spec"};
 
     /// It is held by someone else, who renews it whenever the object changes.
     fn assume_least_safe(&mut self, _reason: &str) {
