@@ -16,6 +16,8 @@ use crate::pod_status;
 
 /// A Pod that has been idle for less than this is starting normally.
 const NORMAL_START: SignedDuration = SignedDuration::from_secs(5);
+/// Set by Kubernetes on a claim once it has been bound.
+const ANNOTATION_BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 
 /// An OSArtifact and its objects, as the API server had them at `now`.
 pub(crate) struct Observed<'a> {
@@ -94,7 +96,7 @@ impl Observed<'_> {
         claim.filter(|claim| claim.metadata.deletion_timestamp.is_none())
     }
 
-    /// Returns the claim, if it has never had a volume. One that has lost it is in phase `Lost`.
+    /// Returns the claim, if it is waiting for a volume. One that has lost its volume is in phase `Lost`.
     pub(crate) fn unbound_claim(&self) -> Option<&PersistentVolumeClaim> {
         self.live_claim().filter(|claim| {
             let phase = claim
@@ -103,6 +105,19 @@ impl Observed<'_> {
                 .and_then(|status| status.phase.as_deref());
             // The placeholder of an unreadable claim has no phase either.
             matches!(phase, None | Some("Pending")) && unreadable_reason(*claim).is_none()
+        })
+    }
+
+    /// Reports whether the claim certainly holds no data. The phase alone does not show that: it is
+    /// written after the binding, and a claim restored from a backup starts as `Pending`.
+    pub(crate) fn is_claim_never_bound(&self) -> bool {
+        self.unbound_claim().is_some_and(|claim| {
+            let volume = claim
+                .spec
+                .as_ref()
+                .and_then(|spec| spec.volume_name.as_deref());
+            volume.is_none_or(str::is_empty)
+                && !claim.annotations().contains_key(ANNOTATION_BIND_COMPLETED)
         })
     }
 

@@ -32,7 +32,7 @@ pub(super) fn state<'a>(observed: &'a Observed<'_>, plan: &Plan) -> ClaimState<'
         None => ClaimState::Missing,
         Some(claim) if observed.live_claim().is_none() => ClaimState::Terminating(claim),
         Some(claim) if !is_ours(claim, artifact) => ClaimState::Foreign(claim),
-        Some(claim) if observed.unbound_claim().is_some() && is_outdated(claim, artifact) => {
+        Some(claim) if observed.is_claim_never_bound() && is_outdated(claim, artifact) => {
             ClaimState::Outdated(claim)
         }
         Some(_) => ClaimState::Usable,
@@ -73,7 +73,7 @@ pub(super) fn warn_if_not_updated(
     let artifact = observed.artifact;
     let stale = observed.live_claim().filter(|claim| {
         plan.files.volume.is_none()
-            && observed.unbound_claim().is_none()
+            && !observed.is_claim_never_bound()
             && is_outdated(claim, artifact)
             && !contains(&json!(claim.spec), &json!(build::claim(artifact).spec))
     });

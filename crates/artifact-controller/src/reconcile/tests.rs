@@ -433,6 +433,26 @@ async fn a_corrected_storage_class_replaces_a_claim_that_was_never_bound() {
 }
 
 #[tokio::test]
+async fn an_edit_never_replaces_a_pending_claim_that_has_had_a_volume() {
+    let bindings: [fn(&mut Value); 2] = [
+        |claim| claim["spec"]["volumeName"] = json!("pv-1"),
+        |claim| claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"] = json!("yes"),
+    ];
+    for bind in bindings {
+        let world = World::new("{imageName: a, iso: true, volume: {storageClassName: slow}}");
+        world.settle().await;
+        world.change(CLAIM, bind);
+        world.change(CLAIM, |claim| claim["status"] = json!({"phase": "Pending"}));
+        let claim = world.object(CLAIM);
+        world.edit(|artifact| artifact["spec"]["volume"]["storageClassName"] = json!("fast"));
+        for _ in 0..3 {
+            world.settle().await;
+        }
+        assert_eq!(world.object(CLAIM), claim);
+    }
+}
+
+#[tokio::test]
 async fn an_edit_never_replaces_a_bound_claim_and_the_status_says_so() {
     let (world, _) = ready(ISO).await;
     let claim = world.object(CLAIM);
