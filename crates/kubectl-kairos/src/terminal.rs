@@ -6,8 +6,6 @@ use std::io::{self, Write as _};
 use console::{Term, colors_enabled, colors_enabled_stderr, strip_ansi_codes};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-use crate::view::Viewport;
-
 /// Writes lines to stdout.
 pub(crate) fn print(lines: &[String]) -> io::Result<()> {
     let mut output = io::stdout().lock();
@@ -34,6 +32,11 @@ pub(crate) fn width() -> usize {
     Term::stdout().size().1.into()
 }
 
+/// Returns the number of rows of the terminal.
+pub(crate) fn height() -> usize {
+    Term::stdout().size().0.into()
+}
+
 /// Lines on stdout that are redrawn in place, and erased when this is dropped. It changes no
 /// terminal mode, so nothing has to be restored after a signal.
 pub(crate) struct LiveView(ProgressBar);
@@ -45,15 +48,6 @@ impl LiveView {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
         let bar = bar.with_style(style).with_finish(ProgressFinish::AndClear);
         is_interactive().then_some(Self(bar))
-    }
-
-    /// Returns the current size of the terminal, which the user may change at any time.
-    pub(crate) fn viewport() -> Viewport {
-        let (height, width) = Term::stdout().size();
-        Viewport::Live {
-            width: width.into(),
-            height: height.into(),
-        }
     }
 
     /// Replaces the lines on the screen.

@@ -104,7 +104,9 @@ async fn draw(
     let mut footer = Severity::Inactive.paint(hint);
     let result = loop {
         let redraw = |inventory: &Inventory| {
-            let (viewport, now) = (LiveView::viewport(), Timestamp::now());
+            // The user may resize the terminal at any time.
+            let (width, height) = (terminal::width(), terminal::height());
+            let (viewport, now) = (Viewport::Live { width, height }, Timestamp::now());
             live.draw(&view::frame(&object, inventory, &footer, viewport, now));
         };
         if let Object::Operation(operation) = &object
