@@ -12,7 +12,7 @@ rules:
   verbs: [create, delete, get, list, patch, watch]
 - apiGroups: [build.kairos.io]
   resources: [osartifacts]
-  verbs: [create, delete, get, list, watch]
+  verbs: [create, delete, get, list, patch, watch]
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [list]
