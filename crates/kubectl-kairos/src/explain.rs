@@ -1,6 +1,7 @@
 //! Adds a remedy to API errors. Pure.
 
 use std::error::Error;
+use std::fmt;
 use std::io;
 use std::iter::successors;
 
@@ -9,6 +10,18 @@ use kube::core::Status;
 use operator_runtime::client::ApiError;
 
 use crate::rbac::Permissions;
+
+/// A resource is forbidden or not installed, which says nothing about other resources.
+#[derive(Debug)]
+pub(crate) struct Inaccessible(String);
+
+impl fmt::Display for Inaccessible {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl Error for Inaccessible {}
 
 /// Returns the error followed by its remedy. `server` is the address of the API server.
 pub(crate) fn explain(
@@ -26,10 +39,11 @@ pub(crate) fn explain(
         401 => {
             anyhow!("{error}; log in again, or choose another user with --user or --context")
         }
-        403 => anyhow!("{error}; {}", permissions.remedy(namespace)),
-        404 if !is_missing_object(status) => {
-            anyhow!("{error}; install kairos-operator in this cluster first")
-        }
+        403 => Inaccessible(format!("{error}; {}", permissions.remedy(namespace))).into(),
+        404 if !is_missing_object(status) => Inaccessible(format!(
+            "{error}; install kairos-operator in this cluster first"
+        ))
+        .into(),
         _ if status.is_already_exists() => {
             anyhow!("{error}; choose another name with --name, or delete the object first")
         }

@@ -6,6 +6,7 @@ use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 
 use crate::connection::Connection;
+use crate::explain::Inaccessible;
 use crate::inventory::Inventory;
 use crate::object::{Object, ObjectKind};
 use crate::operation::{Kind, Operation};
@@ -41,7 +42,8 @@ pub(crate) async fn by_kind(
     found.map(|object| Object::new(kind, object)).transpose()
 }
 
-/// Returns the first object of `kinds` that has this name.
+/// Returns the first object of `kinds` that has this name. Skips kinds that the user may not read,
+/// or that are not installed.
 pub(crate) async fn object(
     connection: &Connection,
     text: &str,
@@ -49,18 +51,26 @@ pub(crate) async fn object(
 ) -> anyhow::Result<Object> {
     let (kinds, name) = parse(text, kinds)?;
     anyhow::ensure!(!name.is_empty(), "the name must not be empty");
-    for &kind in &kinds {
-        if let Some(found) = by_kind(connection, kind, name).await? {
-            return Ok(found);
+    let (mut searched, mut skipped) = (Vec::new(), None);
+    for kind in kinds {
+        match by_kind(connection, kind, name).await {
+            Ok(Some(found)) => return Ok(found),
+            Ok(None) => searched.push(kind.resource()),
+            Err(error) if error.is::<Inaccessible>() => skipped = skipped.or(Some(error)),
+            Err(error) => return Err(error),
         }
     }
-    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.resource()).collect();
-    anyhow::bail!(
+    let not_found = format!(
         "no {} named {name} in namespace {}; list them with {}",
-        kinds.join(" or "),
+        searched.join(" or "),
         connection.namespace(),
         connection.command("kubectl kairos status --all-namespaces")
-    )
+    );
+    match skipped {
+        None => anyhow::bail!(not_found),
+        Some(error) if searched.is_empty() => Err(error),
+        Some(error) => anyhow::bail!("{not_found}\n{error}"),
+    }
 }
 
 /// Returns the NodeOpUpgrade or, failing that, the NodeOp with this name.
@@ -177,6 +187,22 @@ mod tests {
         for text in ["pod/a", "osartifact/a"] {
             let error = parse(text, ObjectKind::OPERATIONS).unwrap_err().to_string();
             assert!(error.contains("nodeop/NAME"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_forbidden_or_missing_kind_is_skipped() {
+        for (code, is_found) in [(403, true), (404, true), (500, false)] {
+            let connection = testing::connection_to(PERMISSIONS, move |_, request| {
+                if request.contains("/osartifacts/") {
+                    ("200 OK".to_owned(), r#"{"metadata": {}}"#.to_owned())
+                } else {
+                    (format!("{code} -"), String::new())
+                }
+            })
+            .await;
+            let found = object(&connection, "a", ObjectKind::ALL).await;
+            assert_eq!(found.is_ok(), is_found, "{code}");
         }
     }
 }

@@ -11,7 +11,9 @@ use clap_complete::engine::{self, ArgValueCandidates, CompletionCandidate};
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::config::Kubeconfig;
+use kube::core::PartialObjectMeta;
 use kube::{Api, ResourceExt};
+use operator_runtime::untrusted;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -155,7 +157,9 @@ async fn look_up(names: Names, typed: &ArgMatches) -> anyhow::Result<Vec<String>
         Names::Objects(kinds) => {
             let (connection, mut names) = (connect().await?, Vec::new());
             for kind in kinds {
-                let listed = list_names(connection.dynamic(&kind.api_resource())).await;
+                let (client, resource) = (connection.client().clone(), kind.api_resource());
+                let api = Api::namespaced_with(client, connection.namespace(), &resource);
+                let listed = list_names(api).await;
                 names.extend(listed.unwrap_or_default());
             }
             names.sort();
@@ -194,8 +198,8 @@ async fn look_up(names: Names, typed: &ArgMatches) -> anyhow::Result<Vec<String>
     })
 }
 
-async fn list_names(api: Api<DynamicObject>) -> anyhow::Result<Vec<String>> {
-    let objects = api.list_metadata(&ListParams::default()).await?;
+async fn list_names(api: Api<PartialObjectMeta<DynamicObject>>) -> anyhow::Result<Vec<String>> {
+    let objects = untrusted::list(&api, &ListParams::default()).await?;
     Ok(objects.iter().map(ResourceExt::name_any).collect())
 }
 
@@ -234,5 +238,18 @@ mod tests {
         ] {
             assert_eq!(offered(line), [format!("{expected:?}")], "{line}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_time_that_our_types_cannot_represent_hides_no_name() {
+        let response = r#"{"metadata": {}, "items": [
+            {"metadata": {"name": "a", "deletionTimestamp": "9999-12-31T23:59:59Z"}},
+            {"metadata": {"name": "b"}}]}"#;
+        let connection = crate::testing::connection(OVERVIEW_PERMISSIONS, 200, response).await;
+        let api = Api::all_with(
+            connection.client().clone(),
+            &ApiResource::erase::<Node>(&()),
+        );
+        assert_eq!(list_names(api).await.unwrap(), ["a", "b"]);
     }
 }
