@@ -21,6 +21,7 @@ use crate::explain::{explain, is_missing_object, may_have_succeeded};
 use crate::flags::ConnectionFlags;
 use crate::operation::Operation;
 use crate::rbac::Permissions;
+use crate::terminal::note;
 
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -184,7 +185,19 @@ impl Connection {
             () = interrupt.cancelled() => Ok(ExitCode::from(INTERRUPTED)),
             result = work(&object) => result,
         };
-        let name = object.name_any();
+        let deleted = self.delete_temporary::<K>(&object.name_any()).await;
+        // Only one error can be returned, and the user has to act on both.
+        if let (Err(_), Err(error)) = (&result, &deleted) {
+            note(&format!("warning: {error:#}"));
+        }
+        result.and_then(|code| deleted.map(|()| code))
+    }
+
+    /// Deletes an object. The error includes the command that deletes it by hand.
+    async fn delete_temporary<K: Resource<DynamicType = ()>>(
+        &self,
+        name: &str,
+    ) -> anyhow::Result<()> {
         let (api, parameters) = (
             self.dynamic(&ApiResource::erase::<K>(&())),
             DeleteParams::background(),
@@ -192,9 +205,13 @@ impl Connection {
         let what = format!("delete {} {name}", K::kind(&()));
         // Another client may have deleted it.
         let deleted = self
-            .call_if_exists(what, api.delete(&name, &parameters))
+            .call_if_exists(what, api.delete(name, &parameters))
             .await;
-        result.and_then(|code| deleted.map(|_| code))
+        deleted.map(drop).map_err(|error| {
+            let object = format!("{}/{name}", K::kind(&()).to_lowercase());
+            let delete = self.command(&format!("kubectl delete {object}"));
+            anyhow!("{object} was left behind, so run {delete}: {error}")
+        })
     }
 
     /// Formats a command to suggest to the user. It includes the connection flags, without which it
@@ -281,5 +298,13 @@ mod tests {
         let error = closed.create::<api_types::NodeOp>(&manifest).await;
         let error = error.unwrap_err().to_string();
         assert!(error.contains("is reachable"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_failed_cleanup_names_the_command_that_deletes_the_object() {
+        let connection = crate::testing::connection(PERMISSIONS, 500, "").await;
+        let error = connection.delete_temporary::<api_types::NodeOp>("a").await;
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("`kubectl delete nodeop/a`"), "{error}");
     }
 }

@@ -7,7 +7,7 @@ mod transfer;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use api_types::names::DEFAULT_NODEOP_IMAGE;
 use api_types::osartifact::{ArtifactFile, ArtifactPhase};
 use indicatif::HumanBytes;
@@ -84,6 +84,7 @@ pub(crate) async fn run(
         if transfer::has_checksum(&path, file).await? {
             print(&[format!("{}: already downloaded", path.display())])?;
         } else {
+            transfer::ensure_replaceable(directory, file)?;
             missing.push(file);
         }
     }
@@ -104,6 +105,14 @@ pub(crate) async fn run(
         };
         for file in missing {
             let downloaded = transfer::download(&exec, pod::MOUNT_PATH, file, directory).await;
+            let downloaded = downloaded.map_err(|error| {
+                // kubectl's exit code does not tell a missing permission from other failures.
+                if error.is::<transfer::ExecFailed>() {
+                    anyhow!("{error}; {}", PERMISSIONS.remedy(connection.namespace()))
+                } else {
+                    error
+                }
+            });
             downloaded.with_context(|| format!("failed to download {}", file.file))?;
             let (path, size) = (
                 directory.join(&file.file),

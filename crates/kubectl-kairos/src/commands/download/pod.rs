@@ -42,6 +42,11 @@ pub(super) fn manifest(artifact: &Artifact, image: &str) -> anyhow::Result<Value
         "name": CONTAINER,
         "image": image,
         "command": ["sleep", MAX_SECONDS.to_string()],
+        // A ResourceQuota rejects a Pod without the requests and limits that it counts.
+        "resources": {
+            "limits": {"cpu": "500m", "memory": "128Mi"},
+            "requests": {"cpu": "50m", "memory": "32Mi"},
+        },
         "securityContext": {
             "allowPrivilegeEscalation": false,
             "capabilities": {"drop": ["ALL"]},

@@ -1,6 +1,7 @@
 //! Copies files out of a Pod and verifies them. Data goes to `NAME.part`, which is renamed only once
 //! its checksum matches.
 
+use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,38 @@ const MAX_TAR_OVERHEAD_BYTES: u64 = 64 * 1024 * 1024;
 /// Returns a command that runs its remaining arguments in the Pod.
 type Exec<'a> = &'a dyn Fn() -> Command;
 
+/// `kubectl exec` has failed. Contains its stderr.
+#[derive(Debug)]
+pub(super) struct ExecFailed(String);
+
+impl fmt::Display for ExecFailed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "kubectl exec failed: {}", self.0)
+    }
+}
+
+impl std::error::Error for ExecFailed {}
+
+/// Fails if the finished download could not be renamed to its place in `local`. A file may replace
+/// a file, and a directory only an empty directory.
+pub(super) fn ensure_replaceable(local: &Path, file: &ArtifactFile) -> anyhow::Result<()> {
+    let target = local.join(file.file.trim_end_matches('/'));
+    let Ok(existing) = fs::symlink_metadata(&target) else {
+        return Ok(());
+    };
+    let is_replaceable = if file.file.ends_with('/') {
+        existing.is_dir() && fs::read_dir(&target).is_ok_and(|mut found| found.next().is_none())
+    } else {
+        !existing.is_dir()
+    };
+    ensure!(
+        is_replaceable,
+        "{} exists and has other content; remove it, or set --output-dir",
+        target.display()
+    );
+    Ok(())
+}
+
 /// Downloads a file or directory from the directory `remote` in the Pod into `local`.
 pub(super) async fn download(
     exec: Exec<'_>,
@@ -45,7 +78,12 @@ pub(super) async fn download(
         if file.file.ends_with('/') {
             copy_directory(exec, &source, file, &partial).await?;
         } else {
-            copy_file(exec, &source, file, &partial).await?;
+            let copied = copy_file(exec, &source, file, &partial).await;
+            if copied.is_err() && file_length(&partial) == 0 {
+                // There is nothing to resume, and the error of the copy matters more.
+                fs::remove_file(&partial).ok();
+            }
+            copied?;
         }
         if has_checksum(&partial, file).await? {
             break;
@@ -166,7 +204,7 @@ async fn receive(
     let exited = timeout(IDLE_TIMEOUT, child.wait_with_output()).await;
     let exited = exited.ok().with_context(stalled)??;
     let error = one_line(String::from_utf8_lossy(&exited.stderr).trim());
-    ensure!(exited.status.success(), "kubectl exec failed: {error}");
+    ensure!(exited.status.success(), ExecFailed(error));
     Ok(())
 }
 
@@ -368,10 +406,13 @@ mod tests {
         let result = directories
             .download(forbidden, &file("my.iso", b"hello"))
             .await;
+        let error = result.unwrap_err();
         assert_eq!(
-            result.unwrap_err().to_string(),
+            error.to_string(),
             "kubectl exec failed: pods/exec is forbidden"
         );
+        assert!(error.is::<ExecFailed>());
+        assert!(directories.downloaded().is_empty());
     }
 
     #[tokio::test]
@@ -388,5 +429,14 @@ mod tests {
         uki.sha256 = "3c731a0a9a375e7385695a8fc784eec2dd324b31df1aece94cb504e2b2411746".into();
         directories.download(RELIABLE, &uki).await.unwrap();
         assert_eq!(directories.downloaded(), ["my-uki"]);
+    }
+
+    #[test]
+    fn a_target_that_cannot_be_replaced_is_found_before_the_transfer() {
+        let existing = Directories::new(&[("full/a", b"a"), ("file", b"a")]).remote;
+        fs::create_dir(existing.path().join("empty")).unwrap();
+        let is_ok = |name| ensure_replaceable(existing.path(), &file(name, b"")).is_ok();
+        assert_eq!(["new", "new/", "file", "empty/"].map(is_ok), [true; 4]);
+        assert_eq!(["full/", "full", "file/", "empty"].map(is_ok), [false; 4]);
     }
 }
