@@ -3,6 +3,8 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use api_types::conditions::reasons;
+use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETRY};
 use api_types::osartifact::{ArtifactPhase, OSArtifactStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
@@ -22,19 +24,34 @@ impl Artifact {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
-    /// Returns the phase, or `None` until the controller has seen the current spec. Right after an
-    /// edit, the status still describes the previous build.
+    /// Returns the phase, or `None` until the controller has seen the latest edit, retry or rebuild.
     pub(crate) fn phase(&self) -> Option<ArtifactPhase> {
-        let observed = self.status.observed_generation;
-        let is_stale = observed.is_some() && observed < self.metadata.generation;
-        self.status.phase.filter(|_| !is_stale)
+        self.status.phase.filter(|_| !self.is_superseded())
     }
 
-    /// Returns the status message, or an empty string if it only repeats the step.
+    /// Reports whether the status still describes the previous build.
+    fn is_superseded(&self) -> bool {
+        let status = &self.status;
+        let is_new = |annotation: &str, handled: Option<&String>| {
+            let annotations = self.metadata.annotations.as_ref();
+            let value = annotations.and_then(|all| all.get(annotation));
+            value.is_some() && value != handled
+        };
+        let is_requested = is_new(ANNOTATION_RETRY, status.last_handled_retry.as_ref())
+            || is_new(ANNOTATION_REBUILD, status.rebuild.as_ref());
+        // The controller does not acknowledge annotations while the spec is invalid.
+        let mut conditions = status.conditions.iter();
+        let is_invalid = conditions.any(|condition| condition.reason == reasons::INVALID_SPEC);
+        let observed = status.observed_generation;
+        observed.is_some() && (observed < self.metadata.generation || is_requested && !is_invalid)
+    }
+
+    /// Returns the status message, or an empty string if it is outdated or only repeats the step.
     pub(crate) fn message(&self) -> &str {
         let message = self.status.message.as_deref();
         message
             .filter(|_| message != self.status.step.as_deref())
+            .filter(|_| !self.is_superseded())
             .unwrap_or_default()
     }
 
@@ -80,7 +97,8 @@ impl Artifact {
 
     /// Returns the phase, followed by the current step until the build is finished.
     pub(crate) fn headline(&self) -> String {
-        match self.status.step.as_ref().filter(|_| !self.is_finished()) {
+        let is_running = !self.is_finished() && !self.is_superseded();
+        match self.status.step.as_ref().filter(|_| is_running) {
             Some(step) => format!("{self}: {}, {step}", self.phase_label()),
             None => format!("{self}: {}", self.phase_label()),
         }
@@ -97,7 +115,8 @@ impl fmt::Display for Artifact {
 mod tests {
     use serde_json::json;
 
-    use crate::testing::artifact;
+    use super::*;
+    use crate::testing::{artifact, at};
 
     #[test]
     fn the_result_of_the_previous_build_does_not_count_after_an_edit() {
@@ -105,5 +124,25 @@ mod tests {
         assert!(edited.is_finished());
         edited.metadata.generation = Some(2);
         assert!(!edited.is_finished());
+    }
+
+    #[test]
+    fn the_result_of_the_previous_build_does_not_count_after_a_retry_or_a_rebuild() {
+        let invalid = json!([{
+            "type": "Ready", "status": "False", "reason": reasons::INVALID_SPEC, "message": "",
+            "lastTransitionTime": at(0).to_string(),
+        }]);
+        for (annotation, field, value, is_finished) in [
+            (ANNOTATION_RETRY, "lastHandledRetry", json!("1"), false),
+            (ANNOTATION_RETRY, "lastHandledRetry", json!("2"), true),
+            (ANNOTATION_REBUILD, "rebuild", json!("1"), false),
+            (ANNOTATION_REBUILD, "rebuild", json!("2"), true),
+            (ANNOTATION_RETRY, "conditions", invalid, true),
+        ] {
+            let status = json!({"phase": "Error", "observedGeneration": 1, field: value});
+            let mut failed = artifact(&status);
+            failed.metadata.annotations = Some([(annotation.to_owned(), "2".to_owned())].into());
+            assert_eq!(failed.is_finished(), is_finished, "{status}");
+        }
     }
 }

@@ -102,7 +102,7 @@ impl Object {
     /// Reports whether the controller has written a status for the object.
     pub(crate) fn is_reconciled(&self) -> bool {
         match self {
-            Self::Operation(operation) => operation.status.phase.is_some(),
+            Self::Operation(operation) => operation.phase().is_some(),
             Self::Artifact(artifact) => artifact.phase().is_some(),
         }
     }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::process::ExitCode;
 
 use api_types::conditions::{reasons, types};
-use api_types::names::LABEL_NODEOPUPGRADE;
-use api_types::nodeop::{NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus};
+use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::nodeop::{NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -73,9 +73,34 @@ impl Operation {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
+    /// Returns the phase, or `None` until the controller has written a status that still applies.
+    pub(crate) fn phase(&self) -> Option<UpgradePhase> {
+        self.status.phase.filter(|_| !self.is_superseded())
+    }
+
+    /// Reports whether the status has a result or a blocker that predates an edit or a retry. The
+    /// status of an operation in progress stays valid, and so does the result of a NodeOp.
+    pub(crate) fn is_superseded(&self) -> bool {
+        let observed = self.status.observed_generation;
+        let is_edited = observed.is_some() && observed < self.metadata.generation;
+        let annotations = self.metadata.annotations.as_ref();
+        let retry = annotations.and_then(|all| all.get(ANNOTATION_RETRY_NODES));
+        let accepted = self.status.accepted.as_ref();
+        let is_retried = retry.is_some() && accepted.is_some_and(|it| it.retry.as_ref() != retry);
+        match self.status.phase {
+            Some(UpgradePhase::Completed | UpgradePhase::Failed) => {
+                self.kind == Kind::Upgrade && (is_edited || is_retried)
+            }
+            _ => is_edited && self.reported_blocker().is_some(),
+        }
+    }
+
     /// Returns the current state, as a human-readable sentence.
     pub(crate) fn message(&self) -> &str {
-        self.status.message.as_deref().unwrap_or_default()
+        let message = self.status.message.as_deref();
+        message
+            .filter(|_| !self.is_superseded())
+            .unwrap_or_default()
     }
 
     /// Returns the number of nodes in each state.
@@ -106,29 +131,39 @@ impl Operation {
     /// Returns the next step after a failure. `retry` is the command that retries the operation. If
     /// no node has failed, only the message of the operation says what did.
     pub(crate) fn advice(&self, retry: &str) -> Option<String> {
-        if self.status.phase != Some(UpgradePhase::Failed) {
+        if self.phase() != Some(UpgradePhase::Failed) {
             return None;
         }
         Some(match self.counts().failed {
             0 => self.message().to_owned(),
+            // The status of an upgrade advises the annotation, which works without the plugin.
+            _ if self.kind == Kind::Upgrade || self.parent_upgrade().is_some() => format!(
+                "to retry the nodes that did not succeed, set the annotation \
+                 {ANNOTATION_RETRY_NODES} of the upgrade to a new value, or let the plugin do \
+                 that: {retry}"
+            ),
             _ => format!("to retry the nodes that did not succeed: {retry}"),
         })
     }
 
     /// Reports whether the operation is finished.
     pub(crate) fn is_finished(&self) -> bool {
-        let phase = self.status.phase;
+        let phase = self.phase();
         matches!(phase, Some(UpgradePhase::Completed | UpgradePhase::Failed))
     }
 
     /// Returns the exit code that shows whether the operation succeeded.
     pub(crate) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(u8::from(self.status.phase != Some(UpgradePhase::Completed)))
+        ExitCode::from(u8::from(self.phase() != Some(UpgradePhase::Completed)))
     }
 
     /// Returns the reason why the operation is blocked until an administrator intervenes. Nodes in
     /// progress continue, for example after an invalid edit.
     pub(crate) fn blocker(&self) -> Option<&str> {
+        self.reported_blocker().filter(|_| !self.is_superseded())
+    }
+
+    fn reported_blocker(&self) -> Option<&str> {
         let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
         let is_blocked =
             progressing.status != "True" && BLOCKING_REASONS.contains(&&*progressing.reason);
@@ -138,7 +173,8 @@ impl Operation {
     /// Returns what the operation waits for, unless it is progressing, finished or blocked.
     pub(crate) fn wait_message(&self) -> Option<&str> {
         let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
-        let is_waiting = progressing.status != "True" && !self.is_finished();
+        let is_waiting =
+            progressing.status != "True" && !self.is_finished() && !self.is_superseded();
         (is_waiting && self.blocker().is_none()).then_some(&*progressing.message)
     }
 
@@ -191,7 +227,7 @@ impl Operation {
 
     /// Returns the phase in one word.
     pub(crate) fn phase_label(&self) -> String {
-        let (severity, word) = match self.status.phase {
+        let (severity, word) = match self.phase() {
             None => (Severity::Warning, "New".to_owned()),
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed".to_owned()),
             Some(UpgradePhase::Completed) => (Severity::Success, "Completed".to_owned()),
@@ -230,11 +266,23 @@ pub(crate) fn node_state(node: &NodeStatus) -> (Severity, String) {
         _ if node.reason == Some(NodeReason::Retrying) => {
             (Severity::Warning, "Retrying".to_owned())
         }
-        (NodePhase::Pending, Some(step)) => (Severity::Inactive, format!("{step:?}")),
         (_, Some(step)) if is_blocked => (Severity::Warning, format!("{step:?}")),
+        (_, Some(step)) if is_queued(node) => (Severity::Inactive, format!("{step:?}")),
         (_, Some(step)) => (Severity::Active, format!("{step:?}")),
         (phase, None) => (Severity::Active, format!("{phase:?}")),
     }
+}
+
+/// Reports whether a node is waiting for a slot. The step `Waiting` has the phase `Preflight`.
+pub(crate) fn is_queued(node: &NodeStatus) -> bool {
+    node.phase == NodePhase::Pending || node.step == Some(NodeStep::Waiting)
+}
+
+/// Returns the warnings of a node. One with the reason of the current wait is already its message.
+pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
+    let warnings = node.warnings.iter();
+    let others = warnings.filter(|warning| Some(warning.reason) != node.reason);
+    others.map(|warning| &*warning.message)
 }
 
 /// Returns the message of a node for a line that has [`node_state`] already. Many messages start
@@ -256,6 +304,8 @@ pub(crate) fn age(since: Option<&Time>, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use api_types::nodeopupgrade::AcceptedRequest;
+
     use super::*;
     use crate::testing::{at, node, operation};
 
@@ -329,5 +379,60 @@ mod tests {
             &[("worker-1".to_owned(), node("Completed", ""))],
         );
         assert_eq!(done.totals(), ["1 of 1 node done"]);
+    }
+
+    fn failed_upgrade() -> Operation {
+        let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
+        failed.kind = Kind::Upgrade;
+        (
+            failed.metadata.generation,
+            failed.status.observed_generation,
+        ) = (Some(1), Some(1));
+        failed.status.accepted = Some(AcceptedRequest::default());
+        failed
+    }
+
+    #[test]
+    fn the_result_of_an_upgrade_does_not_count_until_an_edit_or_a_retry_is_seen() {
+        let mut upgrade = failed_upgrade();
+        assert!(upgrade.is_finished());
+        let retry = (ANNOTATION_RETRY_NODES.to_owned(), "1".to_owned());
+        upgrade.metadata.annotations = Some([retry].into());
+        assert_eq!((upgrade.phase(), upgrade.advice("")), (None, None));
+        upgrade.status.accepted.as_mut().unwrap().retry = Some("1".to_owned());
+        assert!(upgrade.is_finished());
+        upgrade.metadata.generation = Some(2);
+        assert!(!upgrade.is_finished());
+        // No edit restarts a NodeOp.
+        upgrade.kind = Kind::NodeOp;
+        assert!(upgrade.is_finished());
+    }
+
+    #[test]
+    fn a_blocker_does_not_count_until_an_edit_is_seen() {
+        let mut edited = operation("Running", &[]);
+        (
+            edited.metadata.generation,
+            edited.status.observed_generation,
+        ) = (Some(2), Some(1));
+        assert_eq!(edited.phase(), Some(UpgradePhase::Running));
+        let (known, reason) = (&mut edited.status.conditions, reasons::INVALID_SPEC);
+        conditions::set(
+            known,
+            types::PROGRESSING,
+            false,
+            reason,
+            "why",
+            Some(1),
+            at(0),
+        );
+        assert_eq!((edited.blocker(), edited.wait_message()), (None, None));
+    }
+
+    #[test]
+    fn the_advice_for_an_upgrade_names_the_command_and_the_annotation() {
+        let advice = failed_upgrade().advice("COMMAND").unwrap();
+        assert!(advice.contains(ANNOTATION_RETRY_NODES), "{advice}");
+        assert!(advice.ends_with("COMMAND"), "{advice}");
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct Source {
     /// Name of the node or step.
     pub label: String,
     pod: String,
+    /// Tells a builder Pod from its replacement, which has the same name.
+    pod_uid: Option<String>,
     container: String,
 }
 
@@ -83,6 +85,7 @@ pub(crate) async fn of_operation(
         .map(|(node, pod)| Source {
             label: node.to_owned(),
             pod,
+            pod_uid: None,
             container: CONTAINER_NAME.to_owned(),
         });
     Ok(sources.collect())
@@ -97,6 +100,7 @@ fn of_artifact(artifact: &Artifact) -> Vec<Source> {
         Some(Source {
             label: step.name.clone(),
             pod: pod?.clone(),
+            pod_uid: artifact.status.builder_pod_uid.clone(),
             container: step.name.clone(),
         })
     });
@@ -113,6 +117,7 @@ pub(crate) async fn print_log(
         label,
         pod,
         container,
+        ..
     } = source;
     let api: Api<Pod> = connection.api();
     let parameters = LogParams {
@@ -194,7 +199,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{node, operation};
+    use crate::testing::{artifact, at, node, operation};
 
     fn pod(name: &str, job: &str, state: &str, second: u8) -> Pod {
         serde_json::from_value(json!({
@@ -225,5 +230,16 @@ mod tests {
         ];
         let expected = ["first", "second"].map(|pod| ("worker-1", pod.to_owned()));
         assert_eq!(logs(&operation("Running", &nodes), &pods), expected);
+    }
+
+    #[test]
+    fn a_builder_pod_that_is_replaced_under_its_name_has_new_logs() {
+        let [first, second] = ["1", "2"].map(|uid| {
+            of_artifact(&artifact(&json!({
+                "phase": "Building", "builderPod": "my-abc", "builderPodUID": uid,
+                "steps": [{"name": "prepare", "startedAt": at(0).to_string()}],
+            })))
+        });
+        assert_ne!(first, second);
     }
 }

@@ -5,7 +5,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::artifact::Artifact;
 use crate::object::Object;
-use crate::operation::{Operation, node_message, node_state};
+use crate::operation::{Operation, is_queued, node_message, node_state, node_warnings};
 
 /// Time that a controller may take to write the first status. Another replica may have to take over
 /// first.
@@ -33,21 +33,24 @@ pub(crate) fn changes(
         return lines;
     }
     let only_problems = verbosity == Verbosity::Problems;
-    for (name, node) in &after.status.node_statuses {
+    let nodes = after.status.node_statuses.iter();
+    for (name, node) in nodes.filter(|_| !after.is_superseded()) {
         let previous = before.and_then(|before| before.status.node_statuses.get(name));
         let current = describe(node);
         let is_shown = if only_problems {
             node.phase != NodePhase::Completed && node.reason.is_some() && !current.1.is_empty()
         } else {
-            is_active(node) || node.phase.is_terminal()
+            !is_queued(node)
         };
-        if !is_shown || previous.map(describe).as_ref() == Some(&current) {
-            continue;
+        if is_shown && previous.map(describe).as_ref() != Some(&current) {
+            lines.push(match current {
+                (word, "") => format!("{name}: {word}"),
+                (word, message) => format!("{name}: {word}: {message}"),
+            });
         }
-        lines.push(match current {
-            (word, "") => format!("{name}: {word}"),
-            (word, message) => format!("{name}: {word}: {message}"),
-        });
+        let known: Vec<&str> = previous.into_iter().flat_map(node_warnings).collect();
+        let new = node_warnings(node).filter(|warning| !known.contains(warning));
+        lines.extend(new.map(|warning| format!("{name}: warning: {warning}")));
     }
     if !only_problems
         && before.is_some_and(|before| finished_nodes(before) != finished_nodes(after))
@@ -75,15 +78,6 @@ fn describe(node: &NodeStatus) -> (String, &str) {
     let drains = node.step == Some(NodeStep::Draining) && node.reason == Some(NodeReason::Draining);
     let message = if drains { "" } else { node_message(node) };
     (word, message)
-}
-
-/// Reports whether the node is in progress, or says what it is waiting for.
-fn is_active(node: &NodeStatus) -> bool {
-    match node.phase {
-        NodePhase::Running | NodePhase::Preflight => true,
-        NodePhase::Pending => node.message.is_some(),
-        NodePhase::Completed | NodePhase::Failed => false,
-    }
 }
 
 /// Returns the number of nodes that are finished.
@@ -125,7 +119,7 @@ mod tests {
     use operator_runtime::conditions;
 
     use super::*;
-    use crate::testing::{artifact, at, node, operation, plain};
+    use crate::testing::{artifact, at, node, node_with_warning, operation, plain};
 
     fn running_operation() -> Operation {
         let mut nodes = vec![
@@ -257,5 +251,22 @@ mod tests {
             plain(&lines),
             "2027-01-15T08:00:00Z osartifact/my: Building, 2/6 pull"
         );
+    }
+
+    #[test]
+    fn a_log_shows_each_warning_once_and_no_queued_node() {
+        let nodes = [
+            ("worker-1".to_owned(), node_with_warning()),
+            ("worker-2".to_owned(), node("Waiting", "")),
+        ];
+        let running = operation("Running", &nodes);
+        assert_eq!(
+            changes(None, &running, Verbosity::Steps, at(60))[1..],
+            [
+                "worker-1: Completed",
+                "worker-1: warning: the host was reset"
+            ]
+        );
+        assert!(changes(Some(&running), &running, Verbosity::Steps, at(60)).is_empty());
     }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-use crate::operation::{Operation, node_message, node_state};
+use crate::operation::{Operation, node_message, node_state, node_warnings};
 use crate::text::{Severity, plural};
 
 /// Maximum number of node names in a line. The rest are counted.
@@ -11,6 +11,7 @@ const MAX_NAMES: usize = 8;
 
 /// Returns one line per result of a finished operation, failures first: number of nodes, result,
 /// reason and names. Names every failed node, because `kubectl kairos run` deletes the NodeOp.
+/// A line for each warning follows.
 pub(crate) fn groups(operation: &Operation) -> Vec<String> {
     let mut groups: BTreeMap<(Severity, String, &str), Vec<&str>> = BTreeMap::new();
     for (name, node) in &operation.status.node_statuses {
@@ -38,7 +39,24 @@ pub(crate) fn groups(operation: &Operation) -> Vec<String> {
     });
     let left = operation.unfinished_nodes();
     let not_started = (left > 0).then(|| format!("{left} not started"));
-    lines.chain(not_started).collect()
+    lines
+        .chain(not_started)
+        .chain(warnings(operation))
+        .collect()
+}
+
+/// Returns one line per warning, with the nodes that have it.
+fn warnings(operation: &Operation) -> impl Iterator<Item = String> {
+    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, node) in &operation.status.node_statuses {
+        for warning in node_warnings(node) {
+            groups.entry(warning).or_default().push(name);
+        }
+    }
+    groups.into_iter().map(|(warning, names)| {
+        let names = abbreviate_names(&names, names.len());
+        format!("{} {names}: {warning}", Severity::Warning.paint("warning:"))
+    })
 }
 
 /// Joins the first few names, followed by how many of `total` are omitted.
@@ -53,7 +71,7 @@ pub(crate) fn abbreviate_names<T: Borrow<str>>(names: &[T], total: usize) -> Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, operation, plain};
+    use crate::testing::{node, node_with_warning, operation, plain};
 
     #[test]
     fn nodes_with_the_same_result_share_a_line_and_failures_come_first() {
@@ -86,5 +104,14 @@ mod tests {
         for (name, _) in &nodes {
             assert!(lines[0].contains(name), "{name}");
         }
+    }
+
+    #[test]
+    fn warnings_follow_the_results() {
+        let nodes = ["a", "b"].map(|name| (name.to_owned(), node_with_warning()));
+        assert_eq!(
+            plain(&groups(&operation("Completed", &nodes))),
+            "2 nodes Completed (a, b)\nwarning: a, b: the host was reset"
+        );
     }
 }

@@ -20,12 +20,12 @@ pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds).unwrap()
 }
 
-/// Returns a node with a result or a step, and with a reason if there is a message.
+/// Returns a node with a result or a step, and with a reason if there is a message. The fields
+/// follow the nodeop-controller's `entry` module.
 pub(crate) fn node(state: &str, message: &str) -> NodeStatus {
     let (phase, step) = match state {
         "Completed" | "Failed" => (state, None),
-        "Waiting" => ("Pending", Some(state)),
-        "Preflight" => ("Preflight", Some(state)),
+        "Preflight" | "Waiting" => ("Preflight", Some(state)),
         _ => ("Running", Some(state)),
     };
     let mut node = json!({"phase": phase, "lastUpdated": at(60).to_string()});
@@ -33,6 +33,9 @@ pub(crate) fn node(state: &str, message: &str) -> NodeStatus {
     if let Some(step) = step {
         node["since"] = json!(at(60).to_string());
         node["step"] = json!(step);
+    }
+    if state == "Waiting" {
+        node["message"] = json!("waiting for earlier nodes");
     }
     if !message.is_empty() {
         node["message"] = json!(message);
@@ -45,6 +48,14 @@ pub(crate) fn node(state: &str, message: &str) -> NodeStatus {
     serde_json::from_value(node).unwrap()
 }
 
+/// Returns a completed node with a warning.
+pub(crate) fn node_with_warning() -> NodeStatus {
+    let mut completed = node("Completed", "");
+    let warnings = json!([{"reason": "RebootForced", "message": "the host was reset"}]);
+    completed.warnings = serde_json::from_value(warnings).unwrap();
+    completed
+}
+
 /// Returns a NodeOp in this phase with these nodes.
 pub(crate) fn operation(phase: &str, nodes: &[(String, NodeStatus)]) -> Operation {
     let count = |wanted: &str| {
@@ -53,7 +64,7 @@ pub(crate) fn operation(phase: &str, nodes: &[(String, NodeStatus)]) -> Operatio
     };
     let summary = json!({
         "total": nodes.len(),
-        "pending": count("Pending"),
+        "pending": count("Preflight"),
         "running": count("Running"),
         "completed": count("Completed"),
         "failed": count("Failed"),

@@ -14,7 +14,7 @@ use operator_runtime::conditions;
 use crate::artifact::Artifact;
 use crate::inventory::{Inventory, has_control_plane_label, is_ready, kairos_version};
 use crate::object::Object;
-use crate::operation::{Operation, age, node_message, node_state};
+use crate::operation::{Operation, age, is_queued, node_message, node_state, node_warnings};
 use crate::preview;
 use crate::text::{Severity, Wrap, duration, plural, table, wrapped_table};
 
@@ -105,6 +105,8 @@ pub(crate) fn frame(
 enum Progress {
     Failed,
     Active,
+    Preflight,
+    DoneWithWarnings,
     Queued,
     Done,
 }
@@ -119,11 +121,16 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn progress(&self) -> Progress {
-        match self.status.map(|status| status.phase) {
-            Some(NodePhase::Failed) => Progress::Failed,
-            Some(NodePhase::Running | NodePhase::Preflight) => Progress::Active,
-            Some(NodePhase::Pending) | None => Progress::Queued,
-            Some(NodePhase::Completed) => Progress::Done,
+        let Some(status) = self.status else {
+            return Progress::Queued;
+        };
+        match status.phase {
+            NodePhase::Failed => Progress::Failed,
+            NodePhase::Running => Progress::Active,
+            NodePhase::Preflight if !is_queued(status) => Progress::Preflight,
+            NodePhase::Preflight | NodePhase::Pending => Progress::Queued,
+            NodePhase::Completed if status.warnings.is_empty() => Progress::Done,
+            NodePhase::Completed => Progress::DoneWithWarnings,
         }
     }
 
@@ -189,7 +196,7 @@ fn render_operation(
         }
     }
     rows.sort_by_key(Row::progress);
-    let important = rows.partition_point(|row| row.progress() <= Progress::Active);
+    let important = rows.partition_point(|row| row.progress() < Progress::Queued);
     let mut candidates = (0..=important.min(height))
         .rev()
         .map(|shown| table(&rows, shown));
@@ -276,6 +283,8 @@ fn node_table(
     let counts = [
         (count(Progress::Failed), "failed"),
         (count(Progress::Active), "in progress"),
+        (count(Progress::Preflight), "in preflight"),
+        (count(Progress::DoneWithWarnings), "done with warnings"),
         (count(Progress::Queued) + unnamed, "not started"),
         (count(Progress::Done), "done"),
     ];
@@ -294,12 +303,7 @@ fn node_table(
 /// Returns the message of a node, followed by its warnings and the time until its wait times out.
 fn row_message(status: &NodeStatus, now: Timestamp) -> String {
     let message = Some(node_message(status).to_owned()).filter(|message| !message.is_empty());
-    // A warning with the reason of the current wait is already its message.
-    let warnings = status
-        .warnings
-        .iter()
-        .filter(|warning| Some(warning.reason) != status.reason);
-    let warnings = warnings.map(|warning| format!("warning: {}", warning.message));
+    let warnings = node_warnings(status).map(|warning| format!("warning: {warning}"));
     let message = message
         .into_iter()
         .chain(warnings)
@@ -390,7 +394,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{artifact, at, cluster_node, node, operation, plain};
+    use crate::testing::{artifact, at, cluster_node, node, node_with_warning, operation, plain};
 
     const BLOCKED: &str = "PodDisruptionBudget team/web allows no eviction of team/web-0, and has \
                            not for five minutes; scale the Deployment up";
@@ -553,5 +557,28 @@ mod tests {
         prepare       Completed   5s
         build-image   Failed      1m5s
         ");
+    }
+
+    #[test]
+    fn a_collapsed_table_prefers_the_working_node_and_omits_queued_ones() {
+        let mut states = [[("Waiting", ""); 30], [("Preflight", ""); 30]].concat();
+        states.push(("Rebooting", ""));
+        let (width, height) = (160, 12);
+        let shown = show(
+            &cluster("Running", &states, 61),
+            Viewport::Live { width, height },
+        );
+        assert!(shown.contains("Rebooting"), "{shown}");
+        assert!(shown.ends_with(" in preflight, 30 not started"), "{shown}");
+    }
+
+    #[test]
+    fn a_collapsed_table_keeps_nodes_with_warnings() {
+        let mut done = cluster("Completed", &[("Completed", ""); 30], 30);
+        let nodes = &mut done.0.status.node_statuses;
+        nodes.insert("worker-7".to_owned(), node_with_warning());
+        let shown = show(&done, Viewport::Final { width: 160 });
+        assert!(shown.contains("warning: the host was reset"), "{shown}");
+        assert!(shown.ends_with("29 nodes not shown: 29 done"), "{shown}");
     }
 }
