@@ -244,6 +244,8 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
         modified(&path).with_context(|| format!("{} is missing: {remedy}", path.display()))?;
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
     for part in [
+        "kairos-host/src",
+        "kairos-host/src/boot_loader",
         "node-agent/src",
         "node-agent/src/reboot",
         "nodeop-controller/src/bin",

@@ -4,7 +4,6 @@
 pub mod boot;
 pub mod chroot;
 pub mod enter;
-pub mod host;
 pub mod image;
 pub mod power;
 pub mod reboot;
@@ -12,6 +11,7 @@ pub mod reboot;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+pub use kairos_host::root as host;
 
 /// Checks and reboots a node.
 #[derive(Clone, Debug, Parser)]

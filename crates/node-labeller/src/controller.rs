@@ -7,6 +7,7 @@ use anyhow::{anyhow, bail};
 use futures::{StreamExt as _, future};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
+use kairos_host::boot::BootState;
 use kube::api::{DeleteParams, ListParams};
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::{WatchStreamExt as _, reflector, watcher};
@@ -20,7 +21,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::args::Args;
-use crate::detect::{UNKNOWN, Values};
+use crate::detect::Values;
 use crate::metrics::Metrics;
 use crate::node::{BOOT_STATE, is_switched_off, next_detection, patch, result, trim};
 use crate::pod;
@@ -176,7 +177,10 @@ impl Context {
     /// with trusted boot, a second Pod also reads the marker files.
     async fn detect(&self, node: &Node) -> anyhow::Result<Values> {
         let values = self.run_pod(node, false).await?;
-        if values.get(BOOT_STATE).is_some_and(|state| state == UNKNOWN) {
+        if values
+            .get(BOOT_STATE)
+            .is_some_and(|state| state == BootState::Unknown.as_ref())
+        {
             return self.run_pod(node, true).await;
         }
         Ok(values)

@@ -2,13 +2,11 @@
 //! folder.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read as _;
 
-use anyhow::{Context as _, ensure};
-use node_agent::host::HostRoot;
-use rustix::fs::OFlags;
-use rustix::io::Errno;
+use anyhow::ensure;
+use kairos_host::boot::Boot;
+use kairos_host::release::{KAIROS_RELEASE, Release};
+use kairos_host::root::HostRoot;
 
 use crate::node::{ANNOTATIONS, BOOT_STATE, RELEASE_LABELS};
 
@@ -16,94 +14,32 @@ use crate::node::{ANNOTATIONS, BOOT_STATE, RELEASE_LABELS};
 /// if the node does not run Kairos.
 pub type Values = BTreeMap<String, String>;
 
-/// The boot state if nothing tells it.
-pub const UNKNOWN: &str = "unknown";
-
-/// Parts of the kernel command line, and the boot state that each means. The first match counts.
-const COMMAND_LINE: [(&str, &str); 9] = [
-    // A system that runs in memory is active, whatever it was loaded from.
-    ("kairos.ram", "active"),
-    ("COS_ACTIVE", "active"),
-    ("COS_PASSIVE", "passive"),
-    ("COS_RECOVERY", "recovery"),
-    ("COS_SYSTEM", "recovery"),
-    ("recovery-mode", "recovery"),
-    ("live:LABEL", "livecd"),
-    ("live:CDLABEL", "livecd"),
-    ("netboot", "livecd"),
-];
-
-/// Files in /run/cos, and the boot state that each means. With trusted boot, only they tell it.
-const MARKERS: [(&str, &str); 3] = [
-    ("run/cos/active_mode", "active"),
-    ("run/cos/passive_mode", "passive"),
-    ("run/cos/recovery_mode", "recovery"),
-];
-
 /// Maximum characters of a value. All values together must fit into a termination message, which
 /// has 4 KiB.
 const MAX_VALUE_CHARACTERS: usize = 150;
 
 /// Returns what the files of the host say about its system.
 pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
-    let kairos_release = read(host, "etc/kairos-release")?;
-    let mut values = release_values(kairos_release.as_deref().unwrap_or_default());
-    if values.is_empty() {
-        // Before version 3.0, Kairos had its keys in this file.
-        values = release_values(&read(host, "etc/os-release")?.unwrap_or_default());
-    }
-    // Only Kairos has this file. Without labels, the node would silently drop out of upgrades.
-    ensure!(
-        !values.is_empty() || kairos_release.is_none(),
-        "failed to read /etc/kairos-release of the node: it has no KAIROS_ keys; restore the file, \
-         or remove it if the node does not run Kairos"
-    );
-    if !values.is_empty() {
-        let command_line = read(host, "proc/cmdline")?.unwrap_or_default();
-        let boot_state = COMMAND_LINE
-            .iter()
-            .find(|(part, _)| command_line.contains(part))
-            .or_else(|| {
-                let exists = |path| host.open_file(path, OFlags::PATH).is_ok();
-                MARKERS.iter().find(|(path, _)| exists(path))
-            })
-            .map_or(UNKNOWN, |(_, state)| state);
-        values.insert(BOOT_STATE.to_owned(), boot_state.to_owned());
-    }
-    Ok(values)
-}
-
-/// Returns the values of the known keys in a release file, which has shell assignments, see
-/// os-release(5). Other lines are ignored.
-fn release_values(release: &str) -> Values {
-    let mut assignments = BTreeMap::new();
-    for line in release.lines() {
-        let word = shlex::split(line).and_then(|mut words| words.pop());
-        if let Some((key, value)) = word.as_deref().and_then(|word| word.split_once('=')) {
-            let value: String = value.chars().take(MAX_VALUE_CHARACTERS).collect();
-            assignments.insert(key.to_owned(), value);
-        }
-    }
+    let release = Release::read(host)?;
     let names = RELEASE_LABELS.into_iter().chain(ANNOTATIONS);
-    let values = names.filter_map(|name| {
-        let key = format!("KAIROS_{}", name.to_uppercase().replace('-', "_"));
-        Some((name.to_owned(), assignments.remove(&key)?))
-    });
-    values.collect()
-}
-
-/// Returns the text of a file, or `None` if there is no such file.
-fn read(host: &HostRoot, path: &str) -> anyhow::Result<Option<String>> {
-    let failed = || format!("failed to read /{path} of the node");
-    let file = match host.open_file(path, OFlags::RDONLY) {
-        Err(Errno::NOENT) => return Ok(None),
-        opened => opened.with_context(failed)?,
-    };
-    let mut content = Vec::new();
-    File::from(file)
-        .read_to_end(&mut content)
-        .with_context(failed)?;
-    Ok(Some(String::from_utf8_lossy(&content).into_owned()))
+    let mut values: Values = names
+        .filter_map(|name| {
+            let value = release.assigned(&name.to_uppercase().replace('-', "_"))?;
+            let value = value.chars().take(MAX_VALUE_CHARACTERS).collect();
+            Some((name.to_owned(), value))
+        })
+        .collect();
+    if values.is_empty() {
+        // Only Kairos has this file. Without labels, the node would silently drop out of upgrades.
+        ensure!(
+            !host.exists(KAIROS_RELEASE),
+            "failed to read /etc/kairos-release of the node: it has no KAIROS_ keys; restore the \
+             file, or remove it if the node does not run Kairos"
+        );
+        return Ok(values);
+    }
+    values.insert(BOOT_STATE.to_owned(), Boot::read(host)?.state.to_string());
+    Ok(values)
 }
 
 #[cfg(test)]

@@ -40,18 +40,30 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
         .collect()
 }
 
-pub(super) fn check(layers: &[Layer]) -> Vec<String> {
-    // Every crate can use a crate that needs at most the wire names, such as node-agent.
-    let is_leaf = |name: &str| {
+/// Reports whether a crate needs at most the wire names and crates without any dependency in this
+/// workspace, such as node-agent and kairos-host. Every crate outside the foundation can use it.
+fn is_leaf(layers: &[Layer], name: &str) -> bool {
+    let dependencies = |name: &str| {
         let found = layers.iter().find(|layer| layer.name == name);
-        let needs_no_other = |layer: &Layer| layer.depends_on.iter().all(|name| name == WIRE_NAMES);
-        ![SIMULATION, MODEL].contains(&name) && found.is_some_and(needs_no_other)
+        found
+            .filter(|_| ![SIMULATION, MODEL].contains(&name))
+            .map(|layer| &layer.depends_on)
     };
+    let is_allowed = |name: &String| {
+        name == WIRE_NAMES
+            || !FOUNDATION.contains(&&**name) && dependencies(name).is_some_and(Vec::is_empty)
+    };
+    dependencies(name).is_some_and(|names| names.iter().all(is_allowed))
+}
+
+pub(super) fn check(layers: &[Layer]) -> Vec<String> {
     let mut findings = Vec::new();
     for layer in layers {
         let is_foundation = layer.name == SIMULATION || FOUNDATION.contains(&&*layer.name);
         for dependency in &layer.depends_on {
-            if !is_foundation && (FOUNDATION.contains(&&**dependency) || is_leaf(dependency)) {
+            if !is_foundation
+                && (FOUNDATION.contains(&&**dependency) || is_leaf(layers, dependency))
+            {
                 continue;
             }
             let remedy = if is_foundation {
@@ -93,7 +105,7 @@ mod tests {
     fn every_crate_except_the_foundation_may_depend_on_a_leaf_crate() {
         let layers = [
             layer("leaf", &[]),
-            layer("node-agent", &["api-types"]),
+            layer("node-agent", &["api-types", "leaf"]),
             layer("carrot-controller", &["leaf", "node-agent"]),
             layer("operator-runtime", &["leaf"]),
         ];

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use node_agent::host::HostRoot;
+use kairos_host::root::HostRoot;
 use node_labeller::detect::detect;
 
 fn main() -> anyhow::Result<()> {

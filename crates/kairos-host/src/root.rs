@@ -15,6 +15,8 @@ use rustix::io::Errno;
 const BOOT_ID: &str = "proc/sys/kernel/random/boot_id";
 /// Maximum bytes of a boot ID. A UUID has 36.
 const MAX_BOOT_ID_BYTES: u64 = 128;
+/// Maximum bytes that are read of a text file. Release files and command lines are far smaller.
+const MAX_TEXT_BYTES: u64 = 65_536;
 /// Attempts to resolve a path. The kernel gives up an attempt if anything on the machine is renamed
 /// or mounted meanwhile.
 const MAX_RESOLUTIONS: usize = 1000;
@@ -41,6 +43,37 @@ impl HostRoot {
     /// Returns a path of the host as this process sees it, for messages.
     pub fn display(&self, path: &str) -> String {
         self.path.join(path).display().to_string()
+    }
+
+    /// Returns where this process finds `path` of the host, to write it or to pass it to a command.
+    /// Unlike with the other methods, an absolute symlink there leads out of the host.
+    pub fn join(&self, path: &str) -> PathBuf {
+        self.path.join(path.trim_start_matches('/'))
+    }
+
+    /// Reports whether anything exists at `path`.
+    pub fn exists(&self, path: &str) -> bool {
+        self.open_file(path, OFlags::PATH).is_ok()
+    }
+
+    /// Reads the first 64 KiB of a text file, without NUL bytes. Returns `None` if `path` does not
+    /// lead to a regular file.
+    pub fn read_text(&self, path: &str) -> anyhow::Result<Option<String>> {
+        let failed = || format!("failed to read {}", self.display(path));
+        // Opening a FIFO would block without NONBLOCK.
+        let file = match self.open_file(path, OFlags::RDONLY | OFlags::NONBLOCK) {
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
+            opened => File::from(opened.with_context(failed)?),
+        };
+        if !file.metadata().with_context(failed)?.is_file() {
+            return Ok(None);
+        }
+        let mut content = Vec::new();
+        file.take(MAX_TEXT_BYTES)
+            .read_to_end(&mut content)
+            .with_context(failed)?;
+        content.retain(|byte| *byte != 0);
+        Ok(Some(String::from_utf8_lossy(&content).into_owned()))
     }
 
     /// Reads the ID of the boot that the host is in.

@@ -1,0 +1,174 @@
+//! GRUB as Kairos configures it. docs/decisions/guard.md explains why a fallback uses its boot
+//! assessment.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+
+use anyhow::Context as _;
+
+use super::{BootLoader, ImageId, Slot};
+use crate::programs::Programs;
+use crate::root::HostRoot;
+
+/// Where a host mounts the partition with the active and the passive image, read-only. A host that
+/// has booted its recovery image mounts the recovery partition there.
+pub const STATE: &str = "run/initramfs/cos-state";
+/// The environment block to which kairos-agent writes the entry for the next boot.
+pub const OEM_ENVIRONMENT: &str = "oem/grubenv";
+/// The name of the only menu entry that boots the active image.
+pub const ACTIVE_ENTRY: &str = "cos";
+
+/// GRUB reads only the first of these environment blocks that exists.
+const ENVIRONMENTS: [&str; 3] = [
+    "usr/local/grubenv",
+    "run/initramfs/cos-state/grubenv",
+    OEM_ENVIRONMENT,
+];
+/// The environment block in which GRUB records a boot that has not succeeded.
+const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
+/// The part of the GRUB configuration that reads [`ASSESSMENT`]. Old versions of Kairos lack it.
+const ASSESSMENT_CONFIG: &str = "run/initramfs/cos-state/grub_boot_assessment";
+/// With both variables set to `yes`, GRUB boots the passive image.
+const ASSESSMENT_VARIABLES: [&str; 2] = ["enable_boot_assessment", "boot_assessment_tentative"];
+/// Offset of the UUID in an ext2, ext3 or ext4 file system.
+const UUID_OFFSET: u64 = 1128;
+
+/// Returns the path of the file with the image of a slot, relative to the root of the host.
+pub fn image_path(slot: Slot) -> String {
+    format!("{STATE}/cOS/{slot}.img")
+}
+
+/// The GRUB installation of a host.
+#[derive(Debug)]
+pub struct Grub<'a> {
+    host: &'a HostRoot,
+}
+
+impl<'a> Grub<'a> {
+    pub(super) fn new(host: &'a HostRoot) -> Self {
+        Self { host }
+    }
+
+    fn environment(&self) -> anyhow::Result<String> {
+        for path in ENVIRONMENTS {
+            if let Some(block) = self.host.read_text(path)? {
+                return Ok(block);
+            }
+        }
+        Ok(String::new())
+    }
+
+    fn is_state_writable(&self) -> bool {
+        let mounts = fs::read_to_string(self.host.join("proc/mounts")).unwrap_or_default();
+        mounts.lines().any(|mount| {
+            let fields: Vec<&str> = mount.split(' ').collect();
+            matches!(fields[..], [_, path, _, options, ..]
+                if path.ends_with(STATE) && options.starts_with("rw"))
+        })
+    }
+
+    /// Writes what GRUB itself writes after a failed boot. `saved_entry` would outlive an upgrade.
+    fn mark_as_failed(&self, programs: &Programs, editor: &str) -> anyhow::Result<()> {
+        let [enabled, tentative] = ASSESSMENT_VARIABLES.map(|name| format!("{name}=yes"));
+        let assessment = self.host.join(ASSESSMENT);
+        programs.run(editor, &[&assessment, &"set", &enabled, &tentative])?;
+        // An entry for the next boot would take precedence over the assessment.
+        for path in ENVIRONMENTS.map(|path| self.host.join(path)) {
+            if path.is_file() {
+                programs.run(editor, &[&path, &"set", &"next_entry="])?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl BootLoader for Grub<'_> {
+    fn next_boot(&self) -> anyhow::Result<Slot> {
+        let environment = self.environment()?;
+        let entry = match variable(&environment, "next_entry") {
+            Some(entry) => Some(entry),
+            None if self.has_fallen_back()? => return Ok(Slot::Passive),
+            None => variable(&environment, "saved_entry"),
+        };
+        Ok(match entry {
+            Some("fallback") => Slot::Passive,
+            Some("recovery" | "statereset") => Slot::Recovery,
+            _ => Slot::Active,
+        })
+    }
+
+    fn image_id(&self, slot: Slot) -> Option<ImageId> {
+        let image = File::open(self.host.join(&image_path(slot))).ok()?;
+        let mut uuid = vec![0; 16];
+        image.read_exact_at(&mut uuid, UUID_OFFSET).ok()?;
+        Some(ImageId(uuid))
+    }
+
+    fn can_fall_back(&self) -> bool {
+        self.host.exists(ASSESSMENT_CONFIG)
+    }
+
+    fn has_fallen_back(&self) -> anyhow::Result<bool> {
+        let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
+        let mut names = ASSESSMENT_VARIABLES.iter();
+        Ok(names.all(|name| variable(&assessment, name) == Some("yes")))
+    }
+
+    fn fall_back(&self, programs: &Programs) -> anyhow::Result<()> {
+        // Alpine has the second name.
+        let editor = ["grub2-editenv", "grub-editenv"]
+            .into_iter()
+            .find(|name| programs.find(name).is_some())
+            .context("neither grub2-editenv nor grub-editenv is installed")?;
+        let state = self.host.join(STATE);
+        // If an upgrade has made the partition writable, it still needs that.
+        let is_read_only = !self.is_state_writable();
+        if is_read_only {
+            programs.run("mount", &[&"-o", &"remount,rw", &state])?;
+        }
+        let marked = self.mark_as_failed(programs, editor);
+        // The change must survive a power cut before the reboot.
+        for path in ENVIRONMENTS.into_iter().chain([ASSESSMENT]) {
+            drop(File::open(self.host.join(path)).and_then(|file| file.sync_all()));
+        }
+        if is_read_only && let Err(error) = programs.run("mount", &[&"-o", &"remount,ro", &state]) {
+            programs.log(&format!(
+                "failed to make the state partition read-only again: {error:#}"
+            ));
+        }
+        marked
+    }
+}
+
+/// Returns the value of a variable in an environment block, unless it is unset or empty.
+fn variable<'a>(block: &'a str, name: &str) -> Option<&'a str> {
+    let mut lines = block.lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
+    Some(value).filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::root;
+
+    /// The order is that of the GRUB configuration of Kairos.
+    #[test]
+    fn next_entry_precedes_the_assessment_which_precedes_saved_entry() {
+        let failed = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";
+        for (environment, assessment, expected) in [
+            ("", "", Slot::Active),
+            ("next_entry=statereset\n", "", Slot::Recovery),
+            ("saved_entry=fallback\nnext_entry=\n", "", Slot::Passive),
+            ("saved_entry=fallback\nnext_entry=cos\n", "", Slot::Active),
+            ("saved_entry=cos\n", failed, Slot::Passive),
+            ("next_entry=cos\n", failed, Slot::Active),
+            ("", "enable_boot_assessment=yes\n", Slot::Active),
+        ] {
+            let (_directory, host) =
+                root(&[(OEM_ENVIRONMENT, environment), (ASSESSMENT, assessment)]);
+            let found = Grub::new(&host).next_boot().unwrap();
+            assert_eq!(found, expected, "{environment} {assessment}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Finds and runs external commands with an explicit environment and log.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+
+/// The environment in which commands run. They have no timeout of their own, because the Pod that
+/// runs them has a deadline.
+#[derive(Clone, Debug)]
+pub struct Programs {
+    variables: BTreeMap<OsString, OsString>,
+    log: Arc<File>,
+}
+
+impl Programs {
+    /// Commands get exactly these environment variables, and write their output to `log`.
+    pub fn new(variables: impl IntoIterator<Item = (OsString, OsString)>, log: File) -> Self {
+        let programs = Self {
+            variables: variables.into_iter().collect(),
+            log: Arc::new(log),
+        };
+        // The output of some commands is parsed.
+        programs.with_variable("LC_ALL", "C")
+    }
+
+    /// Returns a copy in which this variable is set.
+    #[must_use]
+    pub fn with_variable(&self, name: &str, value: impl AsRef<OsStr>) -> Self {
+        let mut programs = self.clone();
+        programs
+            .variables
+            .insert(name.into(), value.as_ref().into());
+        programs
+    }
+
+    /// Returns the value of an environment variable, unless it is unset or not UTF-8.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.get(OsStr::new(name))?.to_str()
+    }
+
+    /// Writes a line to the log, in order with the output of commands.
+    pub fn log(&self, line: &str) {
+        // A full log must not interrupt the work on a host.
+        drop(writeln!(&*self.log, "{line}"));
+    }
+
+    /// Searches `PATH` for an executable file.
+    pub fn find(&self, program: &str) -> Option<PathBuf> {
+        let directories = std::env::split_paths(self.variables.get(OsStr::new("PATH"))?);
+        let mut candidates = directories.map(|directory| directory.join(program));
+        candidates.find(|path| {
+            let metadata = path.metadata();
+            metadata.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+        })
+    }
+
+    /// Runs a command, and returns its exit status. Fails only if it cannot be started.
+    pub fn status(&self, program: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<ExitStatus> {
+        let mut command = self.command(program, args)?;
+        let status = command.stdout(self.log.try_clone()?).status();
+        status.with_context(|| format!("failed to run {program}"))
+    }
+
+    /// Runs a command that must succeed.
+    pub fn run(&self, program: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<()> {
+        let status = self.status(program, args)?;
+        ensure!(status.success(), "{program} failed with {status}");
+        Ok(())
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    pub fn output(&self, program: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<String> {
+        let output = self.command(program, args)?.output();
+        let output = output.with_context(|| format!("failed to run {program}"))?;
+        ensure!(
+            output.status.success(),
+            "{program} failed with {}",
+            output.status
+        );
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Runs a command that may fail or be missing. Returns its output, and logs nothing.
+    pub fn probe(&self, program: &str, args: &[&dyn AsRef<OsStr>]) -> Probe {
+        let command = self.command(program, args).ok();
+        let output = command.and_then(|mut command| command.stderr(Stdio::piped()).output().ok());
+        output.map_or_else(Probe::default, |output| Probe {
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        })
+    }
+
+    fn command(&self, program: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<Command> {
+        let path = self.find(program);
+        let mut command =
+            Command::new(path.with_context(|| format!("{program} is not installed"))?);
+        command
+            .args(args.iter().map(|argument| argument.as_ref()))
+            .env_clear()
+            .envs(&self.variables)
+            .stdin(Stdio::null())
+            .stderr(self.log.try_clone()?);
+        Ok(command)
+    }
+}
+
+/// The output of a command that may have failed. Empty if it could not be started.
+#[derive(Clone, Debug, Default)]
+pub struct Probe {
+    /// Its standard output.
+    pub stdout: String,
+    /// Its standard error.
+    pub stderr: String,
+}
+
+impl Probe {
+    /// Reports whether the command has printed this flag or key.
+    pub fn mentions(&self, name: &str) -> bool {
+        self.stdout.contains(name) || self.stderr.contains(name)
+    }
+}

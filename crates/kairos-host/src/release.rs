@@ -1,0 +1,254 @@
+//! Parses the release file of a Kairos system. It consists of shell assignments, see os-release(5),
+//! and is read as data: nothing in it is run or expanded.
+
+use std::collections::BTreeMap;
+
+use crate::root::HostRoot;
+use crate::version::{KubernetesMinor, Version};
+
+/// The file that only Kairos has.
+pub const KAIROS_RELEASE: &str = "etc/kairos-release";
+/// The release files in order of precedence. Before version 3, Kairos had its keys in os-release.
+const FILES: [&str; 3] = [KAIROS_RELEASE, "etc/os-release", "usr/lib/os-release"];
+const KEY_PREFIX: &str = "KAIROS_";
+
+/// The `KAIROS_` keys of a release file. Accessors return `None` for a value that is missing, empty
+/// or not a literal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Release {
+    /// Values by their key without the prefix. `None` if the value is not a literal.
+    values: BTreeMap<String, Option<String>>,
+    /// Whether `ID` names Kairos, which is all that very old images say.
+    has_kairos_id: bool,
+}
+
+impl Release {
+    /// Reads the first release file below `root` that sets a version, or else the first one that
+    /// mentions Kairos. The result is empty if there is none.
+    pub fn read(root: &HostRoot) -> anyhow::Result<Self> {
+        let mut without_version = Self::default();
+        for file in FILES {
+            let release = Self::parse(&root.read_text(file)?.unwrap_or_default());
+            // A version that is not a literal is unknown. Another file must not stand in for it.
+            let version = release.values.get("VERSION");
+            if version.is_some_and(|version| version.as_deref() != Some("")) {
+                return Ok(release);
+            }
+            if without_version.values.is_empty() && release.is_kairos() {
+                without_version = release;
+            }
+        }
+        Ok(without_version)
+    }
+
+    /// Parses the text of a release file. Lines that are not assignments are ignored, and the last
+    /// assignment of a key wins.
+    pub fn parse(text: &str) -> Self {
+        let mut release = Self::default();
+        for line in text.lines() {
+            let Some((key, value)) = assignment(line) else {
+                continue;
+            };
+            if let Some(key) = key.strip_prefix(KEY_PREFIX) {
+                release.values.insert(key.to_owned(), value);
+            } else if key == "ID" {
+                // The name must be a word of its own, as in Kairos-core-ubuntu.
+                let id = value.unwrap_or_default();
+                let mut words = id.split(|character: char| !character.is_ascii_alphanumeric());
+                release.has_kairos_id = words.any(|word| word.eq_ignore_ascii_case("kairos"));
+            }
+        }
+        release
+    }
+
+    /// Reports whether the system is Kairos.
+    pub fn is_kairos(&self) -> bool {
+        self.has_kairos_id || !self.values.is_empty()
+    }
+
+    /// Returns the value of `KAIROS_{key}` as it was assigned, also if it is empty.
+    pub fn assigned(&self, key: &str) -> Option<&str> {
+        self.values.get(key)?.as_deref()
+    }
+
+    fn value(&self, key: &str) -> Option<&str> {
+        self.assigned(key).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the version of Kairos, which is free text of whoever built the image.
+    pub fn version(&self) -> Option<Version<'_>> {
+        self.value("VERSION").map(Version)
+    }
+
+    /// Returns the version of the kairos-init that built the image.
+    pub fn init_version(&self) -> Option<Version<'_>> {
+        self.value("INIT_VERSION").map(Version)
+    }
+
+    /// Returns the Kubernetes distribution, such as `k3s`.
+    pub fn kubernetes_distribution(&self) -> Option<&str> {
+        self.value("SOFTWARE_VERSION_PREFIX")
+    }
+
+    /// Returns the Kubernetes version, such as `v1.36.4+k3s1`.
+    pub fn kubernetes_version(&self) -> Option<Version<'_>> {
+        self.value("SOFTWARE_VERSION").map(Version)
+    }
+
+    /// Returns the Kubernetes minor version.
+    pub fn kubernetes_minor(&self) -> Option<KubernetesMinor> {
+        KubernetesMinor::parse(self.kubernetes_version()?.0)
+    }
+
+    /// Returns both versions as one text, such as `v4.1.0-k3sv1.36.4+k3s1`. Two systems have the
+    /// same version exactly if these texts are equal.
+    pub fn full_version(&self) -> Option<String> {
+        let version = self.version()?;
+        let distribution = self.kubernetes_distribution().unwrap_or_default();
+        Some(match self.kubernetes_version() {
+            Some(kubernetes) => format!("{version}-{distribution}{kubernetes}"),
+            None => version.to_string(),
+        })
+    }
+
+    /// Reports whether replacing this system with `other` would downgrade Kairos or Kubernetes.
+    pub fn is_newer_than(&self, other: &Self) -> bool {
+        let kairos = self.version().zip(other.version());
+        let kubernetes = self.kubernetes_version().zip(other.kubernetes_version());
+        let is_same_distribution =
+            self.kubernetes_distribution() == other.kubernetes_distribution();
+        kairos.is_some_and(|(own, other)| own.is_newer_than(other))
+            || is_same_distribution
+                && kubernetes.is_some_and(|(own, other)| own.is_newer_build_than(other))
+    }
+
+    /// Returns the CPU architecture as Kubernetes names it.
+    pub fn architecture(&self) -> Option<&str> {
+        let architecture = self.value("TARGETARCH").or_else(|| self.value("ARCH"))?;
+        Some(match architecture {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        })
+    }
+
+    /// Returns the Linux distribution, such as `hadron` or `ubuntu-22-lts`.
+    pub fn flavor(&self) -> Option<&str> {
+        self.value("FLAVOR")
+    }
+
+    /// Returns the variant: `core` without Kubernetes, `standard` with it.
+    pub fn variant(&self) -> Option<&str> {
+        self.value("VARIANT")
+    }
+
+    /// Returns the hardware model, such as `generic` or `rpi4`.
+    pub fn model(&self) -> Option<&str> {
+        self.value("MODEL")
+    }
+
+    /// Reports whether the image was built with FIPS support.
+    pub fn has_fips(&self) -> bool {
+        self.value("FIPS") == Some("true")
+    }
+
+    /// Reports whether the image was built for Trusted Boot.
+    pub fn is_for_trusted_boot(&self) -> bool {
+        self.value("TRUSTED_BOOT") == Some("true")
+    }
+}
+
+/// Returns the key that a line assigns, and the value if it is a literal: one word in which a shell
+/// would neither expand nor run anything.
+fn assignment(line: &str) -> Option<(&str, Option<String>)> {
+    let line = line.trim_start_matches('\u{feff}').trim();
+    let line = match line.split_once([' ', '\t']) {
+        Some(("export", rest)) => rest.trim_start(),
+        _ => line,
+    };
+    let (key, source) = line.split_once('=')?;
+    let words = shlex::split(line).unwrap_or_default();
+    let value = match words.as_slice() {
+        [word] => word.split_once('=').map(|(_, value)| value.to_owned()),
+        _ => None,
+    };
+    Some((key, value.filter(|value| is_literal(source, value))))
+}
+
+/// Reports whether `source` means to a shell just `value`. shlex only removes quotes and escapes.
+fn is_literal(source: &str, value: &str) -> bool {
+    const EXPANSIONS: [char; 2] = ['$', '`'];
+    const OPERATORS: [char; 8] = [';', '&', '|', '<', '>', '(', ')', '\r'];
+    match source.chars().next() {
+        Some('\'') => true,
+        Some('"') => {
+            let escapes = ["\\\\", "\\$", "\\`"].iter();
+            let unescaped = escapes.fold(source.to_owned(), |text, pair| text.replace(pair, ""));
+            !(value.contains(EXPANSIONS) && unescaped.contains(EXPANSIONS))
+        }
+        _ => !value.contains(EXPANSIONS) && !value.contains(OPERATORS),
+    }
+}
+
+/// `tests/data/versions.yaml` of the node-agent has many more release files.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::root;
+
+    fn system(kairos: &str, distribution: &str, kubernetes: &str) -> Release {
+        Release::parse(&format!(
+            "KAIROS_VERSION={kairos}\nKAIROS_SOFTWARE_VERSION_PREFIX={distribution}\n\
+             KAIROS_SOFTWARE_VERSION={kubernetes}\n"
+        ))
+    }
+
+    #[test]
+    fn kairos_and_kubernetes_versions_are_compared_separately() {
+        let image = system("v4.1.0", "k3s", "v1.36.4+k3s1");
+        for (node, is_newer) in [
+            (system("v4.1.0", "k3s", "v1.36.4+k3s1"), false),
+            (system("v4.1.0-rc1", "k3s", "v1.36.4+k3s1"), false),
+            (system("v4.10.0", "k3s", "v1.35.0+k3s1"), true),
+            (system("v4.0.0", "k3s", "v1.36.10+k3s1"), true),
+            (system("v4.1.0", "k3s", "v1.36.4+k3s2"), true),
+            (system("v4.1.0", "k0s", "v1.37.0+k0s.0"), false),
+            (system("nightly", "", ""), false),
+        ] {
+            assert_eq!(node.is_newer_than(&image), is_newer, "{node:?}");
+        }
+    }
+
+    #[test]
+    fn equality_includes_the_kubernetes_build() {
+        let [first, second] = ["v1.36.4+k3s1", "v1.36.4+k3s2"]
+            .map(|kubernetes| system("v4.1.0", "k3s", kubernetes).full_version());
+        assert_eq!(first.as_deref(), Some("v4.1.0-k3sv1.36.4+k3s1"));
+        assert_ne!(first, second);
+    }
+
+    #[test]
+    fn a_file_without_a_version_counts_if_no_other_has_one() {
+        let (_directory, root) = root(&[
+            ("etc/kairos-release", "KAIROS_MODEL=rpi4\n"),
+            ("etc/os-release", "-> /usr/lib/os-release"),
+            ("usr/lib/os-release", "ID=kairos\n"),
+        ]);
+        assert_eq!(Release::read(&root).unwrap().model(), Some("rpi4"));
+    }
+
+    #[test]
+    fn quotes_protect_what_a_shell_would_act_on() {
+        for (source, expected) in [
+            ("'$HOME; (x)'", Some("$HOME; (x)")),
+            ("\"a (b); c\" # costs $5", Some("a (b); c")),
+            ("\"\\\\$HOME\"", None),
+            ("a&b", None),
+            (" a", None),
+            ("#a", Some("#a")),
+        ] {
+            let release = Release::parse(&format!("KAIROS_NAME={source}"));
+            assert_eq!(release.assigned("NAME"), expected, "{source}");
+        }
+    }
+}

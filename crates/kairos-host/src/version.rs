@@ -1,0 +1,152 @@
+//! Compares versions. A version that is not semver is only equal or different, never newer.
+
+use std::fmt;
+
+/// A version as a release file has it. Equality is exact, including build metadata such as `+k3s1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Version<'a>(pub &'a str);
+
+impl Version<'_> {
+    fn semver(self) -> Option<semver::Version> {
+        self.0.strip_prefix('v').unwrap_or(self.0).parse().ok()
+    }
+
+    /// Reports whether this version has a higher precedence, which ignores build metadata.
+    pub fn is_newer_than(self, other: Self) -> bool {
+        let both = self.semver().zip(other.semver());
+        both.is_some_and(|(own, other)| own.cmp_precedence(&other).is_gt())
+    }
+
+    /// Like [`Self::is_newer_than`], but build metadata breaks a tie, because Kubernetes
+    /// distributions number their builds there: `+k3s2` follows `+k3s1`.
+    pub fn is_newer_build_than(self, other: Self) -> bool {
+        let both = self.semver().zip(other.semver());
+        both.is_some_and(|(own, other)| own > other)
+    }
+
+    /// Compares versions of kairos-init as kairos-agent does. They come from `git describe`, so
+    /// `v4.4.0-2-gabc` and `v4.4.0+2.gabc` are two commits after `v4.4.0`, not a pre-release.
+    pub fn is_newer_commit_than(self, other: Self) -> bool {
+        let both = self.described().zip(other.described());
+        both.is_some_and(|((own, own_commits), (other, other_commits))| {
+            let by_tag = own.cmp_precedence(&other);
+            by_tag.then(own_commits.cmp(&other_commits)).is_gt()
+        })
+    }
+
+    /// Returns the tag, and the number of commits after it.
+    fn described(self) -> Option<(semver::Version, u32)> {
+        let clean = self.0.strip_suffix("-dirty").unwrap_or(self.0);
+        let after_tag =
+            [("-g", '-'), (".g", '+')]
+                .into_iter()
+                .find_map(|(before_hash, before_count)| {
+                    let (rest, hash) = clean.rsplit_once(before_hash)?;
+                    let (tag, commits) = rest.rsplit_once(before_count)?;
+                    let is_hash = hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+                    is_hash.then_some((tag, commits.parse().ok()?))
+                });
+        let (tag, commits) = after_tag.unwrap_or((self.0, 0));
+        Some((Version(tag).semver()?, commits))
+    }
+}
+
+impl fmt::Display for Version<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.0)
+    }
+}
+
+/// The minor version of Kubernetes 1.x, on which the version skew policy is based.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KubernetesMinor(pub u16);
+
+impl KubernetesMinor {
+    /// Returns 36 for `v1.36.4+k3s1` and `1.36`.
+    pub fn parse(version: &str) -> Option<Self> {
+        let rest = version.trim_start_matches('v').strip_prefix("1.")?;
+        let mut numbers = rest.split(|character: char| !character.is_ascii_digit());
+        numbers.next()?.parse().ok().map(Self)
+    }
+
+    /// Returns the version that is this many minor versions older or, if positive, newer.
+    #[must_use]
+    pub fn offset(self, versions: i16) -> Self {
+        Self(self.0.saturating_add_signed(versions))
+    }
+}
+
+impl fmt::Display for KubernetesMinor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "1.{}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks that each version is newer than exactly those before it.
+    fn assert_ascending(
+        versions: &[&'static str],
+        is_newer: fn(Version<'static>, Version<'static>) -> bool,
+    ) {
+        for (index, own) in versions.iter().enumerate() {
+            for (other_index, other) in versions.iter().enumerate() {
+                let found = is_newer(Version(own), Version(other));
+                assert_eq!(found, index > other_index, "{own} and {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_release_is_newer_than_its_release_candidates() {
+        let versions = ["v4.0.9", "v4.1.0-rc1", "v4.1.0", "4.2.0", "v4.10.0"];
+        assert_ascending(&versions, Version::is_newer_than);
+    }
+
+    #[test]
+    fn a_version_that_is_not_semver_is_neither_newer_nor_older() {
+        for odd in ["v5", "v5.1", "nightly", "20261225"].map(Version) {
+            assert!(!odd.is_newer_than(Version("v4.1.0")), "{odd}");
+            assert!(!Version("v9.1.0").is_newer_than(odd), "{odd}");
+        }
+    }
+
+    #[test]
+    fn build_metadata_orders_only_kubernetes_builds() {
+        let versions = ["v1.36.4+k3s1", "v1.36.4+k3s2", "v1.36.10+k3s1"];
+        assert_ascending(&versions, Version::is_newer_build_than);
+        assert!(!Version("v4.1.0+b").is_newer_than(Version("v4.1.0+a")));
+    }
+
+    #[test]
+    fn builds_of_kairos_init_between_two_tags_follow_their_tag() {
+        let versions = [
+            "v0.17.3",
+            "v4.4.0-rc1",
+            "v4.4.0",
+            "v4.4.0-2-g8c24a22",
+            "v4.4.0+3.gabc-dirty",
+            "v4.4.0-10-g1",
+            "v4.4.1",
+        ];
+        assert_ascending(&versions, Version::is_newer_commit_than);
+    }
+
+    #[test]
+    fn only_kubernetes_1_has_a_minor_version() {
+        for (text, minor) in [
+            ("v1.36.4+k3s1", Some(36)),
+            ("1.9", Some(9)),
+            ("v1", None),
+            ("v2.1", None),
+        ] {
+            assert_eq!(
+                KubernetesMinor::parse(text),
+                minor.map(KubernetesMinor),
+                "{text}"
+            );
+        }
+    }
+}
