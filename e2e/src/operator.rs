@@ -248,6 +248,7 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
         "kairos-host/src/boot_loader",
         "node-agent/src",
         "node-agent/src/reboot",
+        "node-agent/src/upgrade",
         "nodeop-controller/src/bin",
     ] {
         let folder = crates.join(part);

@@ -1,8 +1,26 @@
 //! The interface between the controllers and the commands that they run on nodes.
+//!
+//! A NodeOp pins the image of the node agent, so a newer controller or plugin may start an older
+//! agent. Subcommands and codes must keep their meaning.
+
+use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use strum::{AsRefStr, EnumString};
+use strum::{AsRefStr, Display, EnumString};
+
+use crate::nodeopupgrade::Refusal;
+
+/// Path of the node agent in its own image.
+pub const AGENT_PATH: &str = "/node-agent";
+
+/// Directory at which `spec.mountAgent` mounts the node agent. `kairos-agent upgrade --source dir:/`
+/// copies the root file system of its container into the new system. It never copies /tmp, and older
+/// versions cannot exclude any other path.
+pub const MOUNTED_AGENT_DIRECTORY: &str = "/tmp/kairos-node-agent";
+
+/// Path of the node agent in [`MOUNTED_AGENT_DIRECTORY`].
+pub const MOUNTED_AGENT_PATH: &str = "/tmp/kairos-node-agent/node-agent";
 
 /// The role of a node. In kebab case, this is the value of the environment variable `NODE_ROLE`.
 #[derive(
@@ -14,4 +32,168 @@ pub enum NodeRole {
     ControlPlane,
     /// Any other node.
     Worker,
+}
+
+/// A step of an upgrade or a rollback. Each is a subcommand of the node agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub enum Step {
+    /// Checks the node before anything is changed.
+    Preflight,
+    /// Changes the node.
+    Apply,
+    /// Checks the node after its reboot.
+    Verify,
+}
+
+/// What an upgrade does on a node. The node agent gets it as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct UpgradeOptions {
+    /// Upgrade the system that the node boots.
+    pub active: bool,
+    /// Upgrade the recovery system.
+    pub recovery: bool,
+    /// The nodes whose active system is left alone.
+    pub skip: SkipPolicy,
+    /// Checks whose failure does not stop the upgrade.
+    pub allow: Vec<Refusal>,
+    /// Make kairos-agent write detailed logs.
+    pub debug: bool,
+    /// Arm the rollback watchdog with this timeout. `None` arms no watchdog.
+    pub fallback_after_seconds: Option<u32>,
+}
+
+/// The versions with which a node keeps its active system.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SkipPolicy {
+    /// Every node is upgraded.
+    Never,
+    /// The node runs the version of the image, and boots it next.
+    #[default]
+    SameVersion,
+    /// The same, or the node has a newer version.
+    SameOrNewerVersion,
+}
+
+impl UpgradeOptions {
+    /// Returns the container command for one step, in which the kubelet expands nothing.
+    /// `exclude_paths` are separate arguments, because Linux limits each argument to 128 KiB.
+    pub fn command(&self, step: Step, exclude_paths: &[String]) -> Vec<String> {
+        // Serializing plain values cannot fail.
+        let options = serde_json::to_string(self).unwrap_or_default();
+        let mut command = vec![
+            MOUNTED_AGENT_PATH.to_owned(),
+            "upgrade".to_owned(),
+            step.to_string(),
+            format!("--options={options}"),
+        ];
+        // The kubelet expands `$(NAME)`, and turns `$$` into `$`.
+        let paths = exclude_paths.iter().map(|path| path.replace('$', "$$"));
+        command.extend(paths.map(|path| format!("--exclude-path={path}")));
+        command
+    }
+}
+
+impl FromStr for UpgradeOptions {
+    type Err = serde_json::Error;
+
+    fn from_str(json: &str) -> Result<Self, Self::Err> {
+        serde_json::from_str(json)
+    }
+}
+
+/// Returns the container command for one step of a rollback, in the image of the node agent.
+pub fn rollback_command(step: Step) -> Vec<String> {
+    vec![
+        AGENT_PATH.to_owned(),
+        "rollback".to_owned(),
+        step.to_string(),
+    ]
+}
+
+/// Returns the code in the `report` of a node's status, if it is a `Code`. The termination message
+/// of an upgrade step is `CODE [VERSION][; EXPLANATION]`, and the report is the part before the
+/// semicolon. The code is an [`UpgradeCode`], a [`Refusal`] or a [`WatchdogBlocker`].
+pub fn code_of<Code: FromStr>(report: &str) -> Option<Code> {
+    report.split(' ').next()?.parse().ok()
+}
+
+/// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md have the remedies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+pub enum UpgradeCode {
+    /// Skipped: the node runs the version of the image, and boots it next.
+    UpToDate,
+    /// Skipped: the node has a newer version.
+    NewerVersion,
+    /// Skipped: the node does not run Kairos.
+    NotKairos,
+
+    /// Rejected: the node uses Trusted Boot.
+    TrustedBoot,
+    /// Rejected: the image is built for Trusted Boot, and the node boots by GRUB.
+    TrustedBootImage,
+    /// Rejected: the image is for another CPU architecture.
+    WrongArchitecture,
+    /// Rejected: the node is not installed on a disk.
+    LiveMedia,
+    /// Rejected: the recovery system is to be upgraded, and the node has none.
+    NoRecoveryPartition,
+    /// Rejected: the image has no kairos-agent.
+    NoAgent,
+    /// Rejected: no cloud config of the node has an admin user.
+    NoAdminUser,
+    /// Rejected: the kairos-agent of the image does not support `excludePaths`.
+    NoExclusion,
+    /// Rejected: the image does not fit into a partition.
+    NoSpace,
+
+    /// Applied, and the rollback watchdog is armed.
+    Guarded,
+
+    /// Verified: the node runs the new system.
+    Upgraded,
+    /// Not verified: the node runs another system than its active one.
+    FellBack,
+    /// Not verified: the node runs another version than that of the image.
+    WrongVersion,
+    /// Not verified: the control-plane node does not reach its gateway.
+    NoNetwork,
+    /// Not verified: nothing tells which system the node runs.
+    Unproven,
+}
+
+/// Why an upgrade was applied without the rollback watchdog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+pub enum WatchdogBlocker {
+    /// A control-plane node gets another minor version of Kubernetes.
+    KubernetesChange,
+    /// The node or the image has another init system.
+    NoSystemd,
+    /// GRUB has no configuration for the boot assessment.
+    OldKairos,
+    /// The image has no curl.
+    NoCurl,
+    /// In its trial before the reboot, the watchdog did not see that the node is Ready.
+    NodeUnreadable,
+    /// The cloud config that starts the watchdog cannot be written.
+    OemReadOnly,
+}
+
+impl WatchdogBlocker {
+    /// Returns the cause as a clause about the node, for messages.
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::KubernetesChange => {
+                "its previous Kubernetes minor version may not read the datastore after the new one"
+            }
+            Self::NoSystemd => "it does not run systemd",
+            Self::OldKairos => "its version of Kairos can boot the former system only once",
+            Self::NoCurl => "the image has no curl",
+            Self::NodeUnreadable => {
+                "the certificate of its kubelet does not show whether it is Ready"
+            }
+            Self::OemReadOnly => "its folder /oem is not writable",
+        }
+    }
 }

@@ -128,6 +128,10 @@ pub const ENV_WORKER_VERSIONS: &str = "WORKER_VERSIONS";
 /// its Pods.
 pub const ENV_NODE_IS_DRAINED: &str = "NODE_IS_DRAINED";
 
+/// Environment variable that `kubectl kairos upgrade --preview` sets for the preflight of an upgrade,
+/// which then also reports on a node that passes.
+pub const ENV_PREVIEW: &str = "PREVIEW";
+
 /// Image of a NodeOp without an image, unless the controller has another default.
 pub const DEFAULT_NODEOP_IMAGE: &str = "busybox:1.37";
 

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use strum::AsRefStr;
+use strum::{Display, EnumIter, EnumString};
 
 use crate::nodeop::default_reboot_timeout_seconds;
 use crate::resources::PodResources;
@@ -185,7 +185,19 @@ impl NodeOpUpgradeSpec {
 }
 
 /// A reason to refuse an image for a node, before anything is changed there.
-#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, AsRefStr)]
+#[derive(
+    JsonSchema,
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    Display,
+    EnumIter,
+    EnumString,
+)]
 pub enum Refusal {
     /// The image has no Kubernetes, and the node runs it.
     NoKubernetes,

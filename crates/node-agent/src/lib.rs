@@ -1,12 +1,15 @@
-//! The program `node-agent`, which runs on nodes for NodeOps that check, cordon, drain or reboot
-//! them.
+//! The program `node-agent`, which runs on nodes for NodeOps that check, cordon, drain, reboot,
+//! upgrade or roll back them. It is linked statically, so containers of other images can run it.
 
 pub mod boot;
 pub mod chroot;
+pub mod container;
 pub mod enter;
 pub mod image;
 pub mod power;
 pub mod reboot;
+pub mod rollback;
+pub mod upgrade;
 
 use std::process::ExitCode;
 
@@ -33,6 +36,10 @@ pub enum Step {
     Copy(image::CopyArgs),
     /// Fails if the image of this container is made for another architecture than the node.
     Image(image::ImageArgs),
+    /// Runs one step of an upgrade to the image of this container.
+    Upgrade(upgrade::UpgradeArgs),
+    /// Runs one step of a rollback to the passive image of the host.
+    Rollback(rollback::RollbackArgs),
     /// Replaces this process by a program of the host, below the mounted root of the host.
     Chroot(chroot::ChrootArgs),
     /// Replaces this process by a program of the host, in the host's namespaces.
@@ -47,6 +54,8 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
         Step::Reboot(args) => reboot::run(args)?,
         Step::Copy(args) => image::copy(args)?,
         Step::Image(args) => image::check(args)?,
+        Step::Upgrade(args) => return container::run(|container| upgrade::run(args, container)),
+        Step::Rollback(args) => return container::run(|container| rollback::run(args, container)),
         Step::Chroot(args) => chroot::run(args)?,
         Step::Enter(args) => enter::run(args)?,
     }

@@ -139,6 +139,7 @@ fn commands(
     let paths: Vec<String> = excluded.map(pattern).collect();
 
     let allowed = upgrade.allow.iter().flatten();
+    let allowed: Vec<String> = allowed.map(ToString::to_string).collect();
     let words: Vec<(&str, bool)> = [
         ("any-version", !recheck),
         ("keep-newer", recheck && keeps_newer),
@@ -146,7 +147,7 @@ fn commands(
         ("active", active),
     ]
     .into_iter()
-    .chain(allowed.map(|refusal| (refusal.as_ref(), true)))
+    .chain(allowed.iter().map(|refusal| (refusal.as_str(), true)))
     .chain([("--", !paths.is_empty())])
     .collect();
     let mut preflight = script("preflight", &words);

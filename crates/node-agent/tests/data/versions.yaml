@@ -1,5 +1,5 @@
 # What the preflight does with an image of version v2 and a node with these files. `Case` in
-# tests/script/versions.rs explains the fields.
+# tests/upgrade/versions.rs explains the fields.
 - {name: another version, text: "KAIROS_VERSION=v1\n", go: v1}
 - {name: the same version, text: "KAIROS_VERSION=v2\n", skip: UpToDate v2}
 - {name: the last line without an end, text: "KAIROS_ID=kairos\nKAIROS_VERSION=v2", skip: UpToDate v2}

@@ -22,13 +22,13 @@ fn node(node_release: &str, image_release: &str) -> TestNode {
     node
 }
 
-/// Runs the preflight with each shell, with the variables that the nodeop-controller sets.
+/// Runs the preflight with the variables that the nodeop-controller sets.
 fn preflight(node: &mut TestNode, cluster: [&str; 3], words: &[&str]) -> Outcome {
     node.variables = ["NODE_ROLE", "API_SERVER_VERSIONS", "WORKER_VERSIONS"]
         .into_iter()
         .zip(cluster.map(str::to_owned))
         .collect();
-    crate::run(node, &[&["preflight", "active"][..], words].concat())
+    node.run(&[&["preflight", "active"][..], words].concat())
 }
 
 /// Expects that the node is refused with this message, unless its code is permitted.
@@ -44,7 +44,7 @@ fn refuses(mut node: TestNode, cluster: [&str; 3], message: &str) {
         "{} bytes: {expected}",
         expected.len()
     );
-    let outcome = preflight(&mut node, cluster, &["TrustedBoot", code]);
+    let outcome = preflight(&mut node, cluster, &["ImageDiskFull", code]);
     assert_eq!((outcome.status, &*outcome.termination), (0, ""), "{code}");
 }
 
@@ -53,7 +53,7 @@ fn accepts(mut node: TestNode, cluster: [&str; 3]) {
     assert_eq!((outcome.status, &*outcome.termination), (0, ""));
 }
 
-const UNKNOWN: [&str; 3] = ["", "", ""];
+const UNKNOWN: [&str; 3] = ["worker", "", ""];
 
 #[test]
 fn an_image_without_the_kubernetes_of_the_node_is_refused() {
@@ -100,8 +100,7 @@ fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_refuse
     };
     let refuse = |mut node: TestNode, is_drained: &str| {
         node.variables = vec![("NODE_IS_DRAINED", is_drained.to_owned())];
-        // busybox prefers its own df.
-        let outcome = node.run(&crate::test_node::shells()[0], &["preflight", "active"]);
+        let outcome = node.run(&["preflight", "active"]);
         outcome.termination
     };
     let message = "ImageDiskFull; the disk of the images is 91 % full; from 85 %, the kubelet deletes those of drained \
@@ -137,7 +136,7 @@ fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_refuse
 
 /// Each row: role of the node, API servers, workers, Kubernetes of the node and of the image, and
 /// the refusal.
-const VERSIONS: [(&str, &str, &str, &str, &str, &str); 12] = [
+const VERSIONS: [(&str, &str, &str, &str, &str, &str); 11] = [
     (
         "control-plane",
         "1.36",
@@ -189,7 +188,6 @@ const VERSIONS: [(&str, &str, &str, &str, &str, &str); 12] = [
     ),
     ("worker", "1.36", "1.36", "36", "33", ""),
     ("worker", "", "", "36", "26", ""),
-    ("", "", "", "36", "26", ""),
 ];
 
 #[test]
@@ -250,4 +248,21 @@ fn a_node_whose_former_system_has_the_refused_version_says_how_to_boot_it() {
             .termination
             .ends_with("allow: [KubernetesDowngrade]")
     );
+}
+
+/// With a default, a control-plane node would be treated as a worker.
+#[test]
+fn a_missing_role_is_an_error_and_nothing_is_written() {
+    let mut node = TestNode::new();
+    node.is_intended_difference = true;
+    node.variables = vec![("NODE_ROLE", String::new())];
+    for words in [&["preflight", "active"][..], &["run", "active", "--"]] {
+        let outcome = node.run(words);
+        assert_eq!((outcome.status, outcome.agent), (1, vec![]));
+        assert!(
+            outcome
+                .termination
+                .starts_with("NODE_ROLE has the unknown value")
+        );
+    }
 }

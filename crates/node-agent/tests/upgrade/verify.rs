@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 
-use crate::run;
 use crate::test_node::TestNode;
 
 #[derive(Debug, Deserialize)]
@@ -28,7 +27,7 @@ fn verify_passes_only_the_new_system() {
         if !case.marker.is_empty() {
             node.write(&format!("host/run/cos/{}", case.marker), "1");
         }
-        let outcome = run(&node, &["verify"]);
+        let outcome = node.run(&["verify"]);
         assert_eq!(
             (outcome.status, &outcome.termination),
             (case.status, &case.words),

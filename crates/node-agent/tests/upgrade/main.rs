@@ -1,4 +1,4 @@
-//! Runs the upgrade script with every shell that images have, on root folders made for the test.
+//! Runs the steps of an upgrade and a rollback on root directories made for the test.
 
 #![allow(
     clippy::panic,
@@ -7,46 +7,19 @@
 )]
 
 mod cluster;
-mod guard;
-mod machine;
+mod differential;
 mod preflight;
+mod rollback;
 mod space;
 mod test_node;
 mod verify;
 mod versions;
+mod watchdog;
 
-use test_node::{Outcome, TestNode, read, shells};
+use api_types::agent::Step;
+use test_node::{TestNode, read};
 
 const HEAD: &str = "image: v2; node: ";
-
-/// Runs the script with each shell, and returns the outcome, which must be the same for all.
-fn run(node: &TestNode, arguments: &[&str]) -> Outcome {
-    let mut outcomes: Vec<Outcome> = shells()
-        .iter()
-        .map(|shell| node.run(shell, arguments))
-        .collect();
-    let first = outcomes.swap_remove(0);
-    for other in outcomes {
-        assert_eq!(
-            (
-                &other.status,
-                &other.termination,
-                &other.agent,
-                &other.mounts
-            ),
-            (
-                &first.status,
-                &first.termination,
-                &first.agent,
-                &first.mounts
-            ),
-            "{}\n{}",
-            other.output,
-            first.output
-        );
-    }
-    first
-}
 
 /// Returns a call as the fake agent logs it.
 fn call(arguments: &[&str]) -> String {
@@ -81,7 +54,7 @@ fn each_choice_makes_its_calls_of_the_agent_in_order() {
         (&["active", "debug"], vec![debug]),
         (&["active", "recheck"], vec![active]),
     ] {
-        let outcome = run(&node, &[&["run"][..], words, &["--"]].concat());
+        let outcome = node.run(&[&["run"][..], words, &["--"]].concat());
         assert_eq!(outcome.status, 0, "{words:?}: {}", outcome.output);
         assert_eq!(outcome.agent, calls, "{words:?}");
         assert_eq!(outcome.termination, "");
@@ -93,7 +66,7 @@ fn each_choice_makes_its_calls_of_the_agent_in_order() {
 #[test]
 fn the_devices_and_the_run_folder_of_the_host_are_mounted_before_the_agent_runs() {
     let node = TestNode::new();
-    let outcome = run(&node, &["run", "recovery", "active", "--"]);
+    let outcome = node.run(&["run", "recovery", "active", "--"]);
     let mount = |folder: &str| {
         let path = |root: &str| node.path(&format!("{root}/{folder}")).display().to_string();
         format!("-o rbind {} {}", path("host"), path("image"))
@@ -101,7 +74,7 @@ fn the_devices_and_the_run_folder_of_the_host_are_mounted_before_the_agent_runs(
     assert_eq!(outcome.mounts, [mount("dev"), mount("run")]);
     let variables = "sys/firmware/efi/efivars";
     std::fs::create_dir_all(node.path("host").join(variables)).unwrap();
-    let outcome = run(&node, &["run", "active", "--"]);
+    let outcome = node.run(&["run", "active", "--"]);
     assert_eq!(
         outcome.mounts,
         [mount("dev"), mount("run"), mount(variables)]
@@ -117,16 +90,14 @@ fn the_agents_choice_of_the_next_boot_entry_reaches_the_node() {
         ),
         (None, "next_entry=cos\n"),
     ] {
-        for shell in shells() {
-            let node = TestNode::new();
-            node.write("image/oem/grubenv", "of the image\n");
-            if let Some(before) = before {
-                node.write("host/oem/grubenv", before);
-            }
-            let outcome = node.run(&shell, &["run", "active", "--"]);
-            assert_eq!(outcome.status, 0, "{}", outcome.output);
-            assert_eq!(read(&node.path("host/oem/grubenv")), after, "{shell:?}");
+        let node = TestNode::new();
+        node.write("image/oem/grubenv", "of the image\n");
+        if let Some(before) = before {
+            node.write("host/oem/grubenv", before);
         }
+        let outcome = node.run(&["run", "active", "--"]);
+        assert_eq!(outcome.status, 0, "{}", outcome.output);
+        assert_eq!(read(&node.path("host/oem/grubenv")), after);
     }
 }
 
@@ -137,15 +108,13 @@ fn after_a_fallback_the_next_boot_tries_the_new_system() {
         ("root=LABEL=COS_PASSIVE", "next_entry=cos\n"),
         ("root=LABEL=COS_ACTIVE", ""),
     ] {
-        for shell in shells() {
-            let node = TestNode::new();
-            node.boots(command_line);
-            node.program("kairos-agent", "#!/bin/sh\n");
-            node.program("grub2-editenv", "#!/bin/sh\necho \"$3\" >> \"$1\"\n");
-            let outcome = node.run(&shell, &["run", "active", "--"]);
-            assert_eq!(outcome.status, 0, "{}", outcome.output);
-            assert_eq!(read(&node.path("host/oem/grubenv")), chosen, "{shell:?}");
-        }
+        let node = TestNode::new();
+        node.boots(command_line);
+        node.program("kairos-agent", "#!/bin/sh\n");
+        node.program("grub2-editenv", "#!/bin/sh\necho \"$3\" >> \"$1\"\n");
+        let outcome = node.run(&["run", "active", "--"]);
+        assert_eq!(outcome.status, 0, "{}", outcome.output);
+        assert_eq!(read(&node.path("host/oem/grubenv")), chosen);
     }
 }
 
@@ -166,8 +135,7 @@ fn the_node_gets_the_files_of_the_image_and_not_those_of_the_pod() {
             node.write(&format!("image/etc/{name}.own"), own);
         }
         node.write("image/proc/mounts", &mounts.concat());
-        // Not busybox, which prefers its own umount.
-        let outcome = node.run(&shells()[0], &["run", "active", "--"]);
+        let outcome = node.run(&["run", "active", "--"]);
         assert_eq!(outcome.agent, [call(&[upgrade, excluded].concat())]);
         assert_eq!(read(&node.path("image/etc/hosts")), hosts);
     }
@@ -178,7 +146,7 @@ fn resolv_conf_is_kept_if_it_is_a_link() {
     let node = TestNode::new();
     let target = "../run/systemd/resolve/stub-resolv.conf";
     node.link("image/etc/resolv.conf", target);
-    let outcome = run(&node, &["run", "active", "--"]);
+    let outcome = node.run(&["run", "active", "--"]);
     let upgrade = &["upgrade", "--source", "dir:/"][..];
     assert_eq!(outcome.agent, [call(&[upgrade, &ALWAYS[..4]].concat())]);
 }
@@ -200,7 +168,7 @@ case $* in *--help*) exit ;; esac
 rsync --archive --exclude=/opt/* --exclude=/mnt --exclude=/run / /target/
 ";
         node.program("kairos-agent", agent);
-        let outcome = run(&node, &["run", "active", "--"]);
+        let outcome = node.run(&["run", "active", "--"]);
         assert_eq!(outcome.status, 0, "{}", outcome.output);
         assert_eq!(
             read(&node.path("fake/rsync")),
@@ -215,7 +183,7 @@ rsync --archive --exclude=/opt/* --exclude=/mnt --exclude=/run / /target/
 fn a_node_without_an_oem_partition_is_upgraded() {
     let node = TestNode::new();
     std::fs::remove_dir(node.path("host/oem")).unwrap();
-    let outcome = run(&node, &["run", "active", "--"]);
+    let outcome = node.run(&["run", "active", "--"]);
     assert_eq!((outcome.status, outcome.agent.len()), (0, 1));
     assert!(!node.path("host/oem").exists());
 }
@@ -238,7 +206,7 @@ fn excluded_paths_reach_the_agent_unchanged() {
         "",
         "/back\\slash\\n",
     ];
-    let outcome = run(&node, &[&["run", "active", "--"][..], &paths].concat());
+    let outcome = node.run(&[&["run", "active", "--"][..], &paths].concat());
     assert_eq!(outcome.status, 0, "{}", outcome.output);
     let mut expected = vec!["upgrade", "--source", "dir:/"];
     expected.extend(ALWAYS);
@@ -252,9 +220,9 @@ fn excluded_paths_reach_the_agent_unchanged() {
 fn an_agent_that_cannot_leave_out_paths_is_called_without_them_unless_the_user_named_some() {
     let node = TestNode::new();
     node.agent_help("--source value  --recovery");
-    let usual = run(&node, &["run", "active", "--"]);
+    let usual = node.run(&["run", "active", "--"]);
     assert_eq!(usual.agent, [call(&["upgrade", "--source", "dir:/"])]);
-    let refused = run(&node, &["run", "active", "--", "/opt"]);
+    let refused = node.run(&["run", "active", "--", "/opt"]);
     assert_eq!((refused.status, refused.agent), (1, vec![]));
     assert!(
         refused.termination.contains("remove excludePaths"),
@@ -268,7 +236,7 @@ fn an_agent_that_cannot_leave_out_paths_is_called_without_them_unless_the_user_n
 fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
     let node = TestNode::new();
     node.agent_fails();
-    let outcome = run(&node, &["run", "recovery", "active", "--"]);
+    let outcome = node.run(&["run", "recovery", "active", "--"]);
     assert_eq!((outcome.status, outcome.agent.len()), (7, 1));
     assert!(
         outcome
@@ -282,7 +250,7 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
     assert_eq!(outcome.termination, "");
     // The agent refuses some older images.
     node.program("debugfs", "#!/bin/sh\necho KAIROS_VERSION=v2\n");
-    let outcome = run(&node, &["run", "active", "--"]);
+    let outcome = node.run(&["run", "active", "--"]);
     let advice = "no space left on device\nits former system has this version: kubectl kairos rollback NODE boots it\n";
     assert_eq!(outcome.status, 7);
     assert!(outcome.output.ends_with(advice), "{}", outcome.output);
@@ -292,15 +260,15 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
 fn a_retried_pod_does_not_upgrade_the_new_system_unless_forced() {
     let node = TestNode::new();
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-    let retried = run(&node, &["run", "active", "recheck", "--"]);
+    let retried = node.run(&["run", "active", "recheck", "--"]);
     assert_eq!(
         (retried.status, retried.agent, retried.mounts),
         (0, vec![], vec![])
     );
-    let with_recovery = run(&node, &["run", "recovery", "active", "recheck", "--"]);
+    let with_recovery = node.run(&["run", "recovery", "active", "recheck", "--"]);
     assert_eq!(with_recovery.agent.len(), 1, "only the recovery system");
     assert!(with_recovery.agent[0].contains("--recovery"));
-    let forced = run(&node, &["run", "recovery", "active", "--"]);
+    let forced = node.run(&["run", "recovery", "active", "--"]);
     assert_eq!(forced.agent.len(), 2);
 }
 
@@ -317,7 +285,7 @@ case $* in *--help*) exit ;; esac
 for program in reboot shutdown poweroff; do dash -c \"$program\"; done
 ";
     node.program("kairos-agent", agent);
-    let outcome = run(&node, &["run", "recovery", "active", "--"]);
+    let outcome = node.run(&["run", "recovery", "active", "--"]);
     assert_eq!(outcome.status, 0, "{}", outcome.output);
     assert_eq!(read(&node.path("fake/ended")), "");
 }
@@ -325,36 +293,32 @@ for program in reboot shutdown poweroff; do dash -c \"$program\"; done
 /// Otherwise the agent replaces the running system, to which the node falls back.
 #[test]
 fn a_second_run_in_one_boot_writes_nothing_again() {
-    for shell in shells() {
-        let node = TestNode::new();
-        let upgrade = ["run", "active", "--"];
-        assert_eq!(node.run(&shell, &upgrade).agent.len(), 1);
-        let second = node.run_again(&shell, &upgrade);
-        assert_eq!((second.status, second.agent), (0, vec![]), "{shell:?}");
-        // The node still boots the new system next.
-        assert_eq!(read(&node.path("host/oem/grubenv")), "next_entry=cos\n");
-        assert_eq!(node.run(&shell, &upgrade).agent.len(), 1, "after a boot");
-    }
+    let node = TestNode::new();
+    let upgrade = ["run", "active", "--"];
+    assert_eq!(node.run(&upgrade).agent.len(), 1);
+    let second = node.run_again(&upgrade);
+    assert_eq!((second.status, second.agent), (0, vec![]));
+    // The node still boots the new system next.
+    assert_eq!(read(&node.path("host/oem/grubenv")), "next_entry=cos\n");
+    assert_eq!(node.run(&upgrade).agent.len(), 1, "after a boot");
 }
 
 #[test]
 fn another_image_is_written_in_the_same_boot() {
-    for shell in shells() {
-        let node = TestNode::new();
-        let writes = |layers: &str, container: &str, paths: &[&str]| {
-            let root = format!("overlay / overlay rw,lowerdir={layers},upperdir={container}/fs");
-            let mounts = format!("{root},workdir={container}/work 0 0\nproc /proc proc rw 0 0\n");
-            node.write("image/proc/mounts", &mounts);
-            let arguments = [&["run", "active", "--"][..], paths].concat();
-            !node.run_again(&shell, &arguments).agent.is_empty()
-        };
-        assert!(writes("7/fs:3/fs", "20", &[]));
-        assert!(!writes("7/fs:3/fs", "21", &[]), "the same image");
-        assert!(writes("8/fs:3/fs", "22", &[]), "new content of a tag");
-        assert!(writes("8/fs:3/fs", "23", &["/opt"]), "without a path");
-        node.write("image/etc/kairos-release", "KAIROS_VERSION=v3\n");
-        assert!(writes("8/fs:3/fs", "24", &["/opt"]), "another version");
-    }
+    let node = TestNode::new();
+    let writes = |layers: &str, container: &str, paths: &[&str]| {
+        let root = format!("overlay / overlay rw,lowerdir={layers},upperdir={container}/fs");
+        let mounts = format!("{root},workdir={container}/work 0 0\nproc /proc proc rw 0 0\n");
+        node.write("image/proc/mounts", &mounts);
+        let arguments = [&["run", "active", "--"][..], paths].concat();
+        !node.run_again(&arguments).agent.is_empty()
+    };
+    assert!(writes("7/fs:3/fs", "20", &[]));
+    assert!(!writes("7/fs:3/fs", "21", &[]), "the same image");
+    assert!(writes("8/fs:3/fs", "22", &[]), "new content of a tag");
+    assert!(writes("8/fs:3/fs", "23", &["/opt"]), "without a path");
+    node.write("image/etc/kairos-release", "KAIROS_VERSION=v3\n");
+    assert!(writes("8/fs:3/fs", "24", &["/opt"]), "another version");
 }
 
 /// The upgrade before has made the running system the passive one, which the agent would replace.
@@ -368,7 +332,7 @@ fn another_image_does_not_replace_the_running_system() {
             "image/sys/block/loop3/loop/backing_file",
             &format!("/run/initramfs/cos-state/cOS/{system}.img\n"),
         );
-        let outcome = run(&node, &["run", "active", "--"]);
+        let outcome = node.run(&["run", "active", "--"]);
         assert_eq!(outcome.agent.len(), 1, "{}", outcome.output);
         assert_eq!(outcome.mounts.contains(&shown), is_shown, "{system}");
     }
@@ -380,17 +344,15 @@ fn another_image_does_not_replace_the_running_system() {
 
 #[test]
 fn after_a_failed_run_every_image_is_written_again() {
-    for shell in shells() {
-        let node = TestNode::new();
-        let calls = || node.run_again(&shell, &["run", "active", "--"]).agent.len();
-        assert_eq!(calls(), 1);
-        node.write("image/etc/kairos-release", "KAIROS_VERSION=v3\n");
-        node.agent_fails();
-        assert_eq!([calls(), calls()], [1, 1], "{shell:?}");
-        node.remove("fake/fails");
-        node.write("image/etc/kairos-release", "KAIROS_VERSION=v2\n");
-        assert_eq!([calls(), calls()], [1, 0], "{shell:?}");
-    }
+    let node = TestNode::new();
+    let calls = || node.run_again(&["run", "active", "--"]).agent.len();
+    assert_eq!(calls(), 1);
+    node.write("image/etc/kairos-release", "KAIROS_VERSION=v3\n");
+    node.agent_fails();
+    assert_eq!([calls(), calls()], [1, 1]);
+    node.remove("fake/fails");
+    node.write("image/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    assert_eq!([calls(), calls()], [1, 0]);
 }
 
 #[test]
@@ -398,7 +360,7 @@ fn a_missing_agent_fails_before_the_node_is_touched() {
     let node = TestNode::new();
     node.remove("bin/kairos-agent");
     for arguments in [&["preflight"][..], &["run", "active", "--"]] {
-        let outcome = run(&node, arguments);
+        let outcome = node.run(arguments);
         assert_eq!(
             (outcome.status, &*outcome.mounts),
             (1, &[][..]),
@@ -413,19 +375,23 @@ fn a_missing_agent_fails_before_the_node_is_touched() {
 }
 
 #[test]
-fn a_node_without_its_root_mounted_and_unknown_words_are_errors() {
+fn unknown_steps_and_options_are_errors() {
+    use clap::Parser as _;
+    let mut command = api_types::agent::UpgradeOptions::default().command(Step::Apply, &[]);
+    assert!(node_agent::Args::try_parse_from(&command).is_ok());
+    let mut unknown_step = command.clone();
+    "perhaps".clone_into(&mut unknown_step[2]);
+    assert!(node_agent::Args::try_parse_from(unknown_step).is_err());
+    command[3] = command[3].replace('{', r#"{"passive":true,"#);
+    assert!(node_agent::Args::try_parse_from(command).is_err());
+}
+
+#[test]
+fn a_node_without_its_root_mounted_is_an_error() {
     let node = TestNode::new();
-    for (arguments, words) in [
-        (&["perhaps"][..], "unknown mode perhaps"),
-        (&[], "unknown mode "),
-        (&["run", "passive", "--"], "unknown word passive"),
-    ] {
-        let outcome = run(&node, arguments);
-        assert_eq!((outcome.status, &*outcome.termination), (1, words));
-    }
     std::fs::remove_dir_all(node.path("host")).unwrap();
     for mode in ["preflight", "verify"] {
-        let outcome = run(&node, &[mode]);
+        let outcome = node.run(&[mode]);
         assert_eq!(outcome.status, 1);
         assert!(
             outcome.termination.contains("not mounted at"),

@@ -1,21 +1,20 @@
-//! Runs the script of `kubectl kairos rollback` on played nodes.
-
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+//! Tests the steps of `kubectl kairos rollback`.
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
-use operator_runtime::former_system::FORMER_SYSTEM;
+use api_types::agent::rollback_command;
 
-const SCRIPT: &str = include_str!("../src/commands/rollback.sh");
-/// Acts like the programs of the node. A mount of the former system shows its release file.
-const PROGRAMS: &str = r#"#!/bin/sh
-host=$1
-shift
+use crate::test_node::{TestNode, read};
+
+/// Acts like each command of the node, and logs the call with the paths that the node sees. A mount
+/// of the passive image shows its release file.
+const PROGRAM: &str = r#"#!/bin/sh
+PATH=/usr/bin:/bin host=$HOST_DIR
+for word; do shift; set -- "$@" "${word#"$host"}"; done
+set -- "${0##*/}" "$@"
 echo "$*" >> "$host/calls"
 case $* in
-sh*) echo grub-editenv ;;
 *loop*) mkdir "$host/tmp/etc" && cp "$host/former" "$host/tmp/etc/kairos-release" ;;
 umount*) rm -r "$host/tmp/etc" ;;
 grub-editenv*) file=$host$2 && shift 3 && printf '%s\n' "$@" >> "$file" ;;
@@ -25,12 +24,15 @@ const STATE: &str = "run/initramfs/cos-state";
 const ACTIVE: &str = "root=LABEL=COS_ACTIVE cos-img/filename=/cOS/active.img";
 const PASSIVE: &str = "root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure";
 
-struct Node(tempfile::TempDir);
+struct Node(TestNode);
 
 impl Node {
     /// Creates a worker that was upgraded from Kubernetes 1.35 to 1.36.
     fn upgraded() -> Self {
-        let node = Self(tempfile::tempdir().unwrap());
+        let node = Self(TestNode::new());
+        for name in ["mount", "umount", "grub-editenv"] {
+            node.0.executable(&format!("host/bin/{name}"), PROGRAM);
+        }
         node.write("proc/cmdline", ACTIVE);
         node.write("tmp/file", "");
         node.write("former", "KAIROS_SOFTWARE_VERSION=\"v1.35.8+k3s1\"\n");
@@ -45,36 +47,25 @@ impl Node {
     }
 
     fn path(&self, path: &str) -> PathBuf {
-        self.0.path().join(path)
+        self.0.path("host").join(path)
     }
 
     fn write(&self, path: &str, text: &str) {
-        let path = self.path(path);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
+        self.0.write(&format!("host/{path}"), text);
     }
 
     fn read(&self, path: &str) -> String {
-        fs::read_to_string(self.path(path)).unwrap_or_default()
+        read(&self.path(path))
     }
 
-    /// Runs the script. Returns its message as an error if it fails.
-    fn run(&self, mode: &str) -> Result<String, String> {
-        self.write("programs", PROGRAMS);
-        let root = self.0.path();
-        let run = format!("sh {} {}", self.path("programs").display(), root.display());
-        let output = Command::new("sh")
-            .args(["-c", &[FORMER_SYSTEM, SCRIPT].concat(), "rollback", mode])
-            .env("KAIROS_ROLLBACK_ROOT", root)
-            .env("KAIROS_ROLLBACK_RUN", run)
-            .output()
-            .unwrap();
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
-        let message = String::from_utf8(output.stdout).unwrap();
-        if output.status.success() {
-            Ok(message)
+    /// Runs a step. Returns its message as an error if it fails.
+    fn run(&self, step: &str) -> Result<String, String> {
+        let command = rollback_command(step.parse().unwrap());
+        let outcome = crate::differential::rollback(&self.0, step, || self.0.run_agent(&command));
+        if outcome.status == 0 {
+            Ok(outcome.termination)
         } else {
-            Err(message)
+            Err(outcome.termination)
         }
     }
 }
@@ -131,7 +122,7 @@ fn a_node_that_runs_its_former_system_is_refused_only_if_it_goes_on_to_boot_it()
     let node = Node::upgraded();
     node.write("proc/cmdline", PASSIVE);
     assert_eq!(node.run("preflight"), Ok(String::new()));
-    assert_eq!(node.run("run"), Ok(String::new()));
+    assert_eq!(node.run("apply"), Ok(String::new()));
     let refusal = node.run("preflight").unwrap_err();
     assert!(
         refusal.contains("runs its former system already"),
@@ -143,7 +134,7 @@ fn a_node_that_runs_its_former_system_is_refused_only_if_it_goes_on_to_boot_it()
 fn grub_is_told_that_the_new_system_has_failed_and_no_other_entry_goes_first() {
     let node = Node::upgraded();
     node.write("oem/grubenv", "next_entry=cos\n");
-    assert_eq!(node.run("run"), Ok(String::new()));
+    assert_eq!(node.run("apply"), Ok(String::new()));
     assert_eq!(
         node.read(&format!("{STATE}/boot_assessment")),
         "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n"

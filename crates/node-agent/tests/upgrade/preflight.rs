@@ -1,11 +1,10 @@
 //! Tests for the preflight, which runs before the node is cordoned.
 
-use crate::run;
-use crate::test_node::{TestNode, shells};
+use crate::test_node::TestNode;
 
 /// Expects that the preflight fails with this message and upgrades nothing.
 fn fails(node: &TestNode, arguments: &[&str], words: &str) {
-    let outcome = run(node, arguments);
+    let outcome = node.run(arguments);
     assert_eq!(
         (outcome.status, &*outcome.termination),
         (1, words),
@@ -19,7 +18,7 @@ fn fails(node: &TestNode, arguments: &[&str], words: &str) {
 
 /// Expects that the preflight lets the upgrade continue.
 fn passes(node: &TestNode, arguments: &[&str]) {
-    let outcome = run(node, arguments);
+    let outcome = node.run(arguments);
     assert_eq!(
         (outcome.status, &*outcome.termination),
         (0, ""),
@@ -32,7 +31,7 @@ fn passes(node: &TestNode, arguments: &[&str]) {
 fn a_skip_says_how_to_upgrade_anyway() {
     let node = TestNode::new();
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-    let outcome = run(&node, &["preflight", "active"]);
+    let outcome = node.run(&["preflight", "active"]);
     assert_eq!(
         (outcome.status, &*outcome.termination),
         (
@@ -53,7 +52,7 @@ fn a_node_that_has_the_version_in_its_passive_or_recovery_system_is_upgraded() {
     for label in ["COS_PASSIVE", "COS_SYSTEM"] {
         node.boots(&format!("root=LABEL={label}"));
         passes(&node, &["preflight", "active"]);
-        let outcome = run(&node, &["run", "active", "recheck", "--"]);
+        let outcome = node.run(&["run", "active", "recheck", "--"]);
         assert_eq!(outcome.agent.len(), 1, "{label}: {}", outcome.output);
     }
 }
@@ -114,41 +113,49 @@ fn a_node_that_runs_the_version_and_boots_another_system_next_is_upgraded() {
         ),
     ];
     for (files, is_skipped) in cases {
-        for shell in shells() {
-            let node = TestNode::new();
-            node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-            for (path, text) in *files {
-                node.write(path, text);
-            }
-            let outcome = node.run_again(&shell, &["preflight", "active"]);
-            assert_eq!(outcome.status, 0, "{files:?}: {}", outcome.output);
-            assert_eq!(
-                outcome.termination.starts_with("UpToDate v2"),
-                *is_skipped,
-                "{files:?}"
-            );
-            // The command asks again.
-            let outcome = node.run_again(&shell, &["run", "active", "recheck", "--"]);
-            let calls = usize::from(!is_skipped);
-            assert_eq!(outcome.agent.len(), calls, "{files:?}: {}", outcome.output);
+        let node = TestNode::new();
+        node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+        for (path, text) in *files {
+            node.write(path, text);
         }
+        let outcome = node.run_again(&["preflight", "active"]);
+        assert_eq!(outcome.status, 0, "{files:?}: {}", outcome.output);
+        assert_eq!(
+            outcome.termination.starts_with("UpToDate v2"),
+            *is_skipped,
+            "{files:?}"
+        );
+        // The command asks again.
+        let outcome = node.run_again(&["run", "active", "recheck", "--"]);
+        let calls = usize::from(!is_skipped);
+        assert_eq!(outcome.agent.len(), calls, "{files:?}: {}", outcome.output);
     }
 }
 
 #[test]
 fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another() {
-    for (version, keeps) in [("v3", true), ("v2.10", true), ("v1", false), ("", false)] {
-        let node = TestNode::new();
+    for (version, keeps) in [
+        ("v3.0.0", true),
+        ("v2.10.0", true),
+        ("v1.0.0", false),
+        ("", false),
+        ("v2.9.0-rc1", false),
+        // Not semver.
+        ("v3", false),
+    ] {
+        let mut node = TestNode::new();
+        node.is_intended_difference = ["v2.9.0-rc1", "v3"].contains(&version);
         let release = format!("KAIROS_ID=kairos\nKAIROS_VERSION={version}\n");
-        node.write("image/etc/kairos-release", "KAIROS_VERSION=v2.9\n");
+        node.write("image/etc/kairos-release", "KAIROS_VERSION=v2.9.0\n");
         node.write("host/etc/kairos-release", &release);
-        let outcome = run(&node, &["preflight", "keep-newer", "active"]);
+        let outcome = node.run(&["preflight", "keep-newer", "active"]);
         let expected = format!(
-            "NewerVersion {version}; the node has got a newer version than v2.9 from another upgrade, and keeps it; to \
-             install v2.9 anyway, set force: true"
+            "NewerVersion {version}; the node has got a newer version than v2.9.0 from another upgrade, and keeps it; to \
+             install v2.9.0 anyway, set force: true"
         );
         let expected = if keeps { expected } else { String::new() };
         assert_eq!(outcome.termination, expected, "{}", outcome.output);
+        node.is_intended_difference = false;
         passes(&node, &["preflight", "active"]);
     }
 }
@@ -159,7 +166,7 @@ fn a_node_that_is_not_kairos_is_skipped_whatever_the_version() {
     node.remove("host/etc/kairos-release");
     node.boots("root=UUID=1");
     for arguments in [&["preflight", "active"][..], &["preflight", "any-version"]] {
-        let outcome = run(&node, arguments);
+        let outcome = node.run(arguments);
         let words = "NotKairos; the node does not run Kairos";
         assert_eq!((outcome.status, &*outcome.termination), (0, words));
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use crate::HEAD;
 use crate::test_node::TestNode;
-use crate::{HEAD, run};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,7 +39,7 @@ fn every_release_file_of_the_table_is_read_as_it_says() {
         let node = TestNode::new();
         node.remove("host/etc/kairos-release");
         if let Some(text) = &case.text {
-            // The comments move the text beyond the part of the file that the script reads.
+            // The comments move the text beyond the part of the file that is read.
             let before = "#".repeat(case.repeat.unwrap_or(0));
             node.write(
                 "host/etc/kairos-release",
@@ -58,7 +58,7 @@ fn every_release_file_of_the_table_is_read_as_it_says() {
         if let Some(image) = &case.image {
             node.write("image/etc/kairos-release", image);
         }
-        let outcome = run(&node, &["preflight"]);
+        let outcome = node.run(&["preflight"]);
         let name = &case.name;
         assert_eq!(outcome.status, 0, "{name}: {}", outcome.output);
         match (&case.skip, &case.go) {

@@ -1,10 +1,11 @@
 //! Tests for the guard, which an upgrade leaves on the node: it boots the former system again if the
 //! new one does not join its cluster, and does nothing else.
 
-use serde_json::Value;
+#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-use crate::machine::{ASSESSMENT, CONFIG, Machine, System};
-use crate::test_node::{TestNode, read, shells};
+mod machine;
+
+use machine::{ASSESSMENT, CONFIG, Machine, System};
 
 /// What the guard of a control-plane node says about its network.
 const NETWORK: &str = "run/upgrade-guard/network";
@@ -247,146 +248,4 @@ fn the_guard_reads_the_kubeconfigs_of_all_distributions() {
     // It does not trust itself if it does not see that a healthy node has joined.
     machine.write("api", "0 absent\n");
     assert_eq!(machine.run(&["check", "node-1"]), "");
-}
-
-/// Creates a node that an upgrade can give a guard. Its Node says `facts`.
-fn test_node(facts: &str) -> TestNode {
-    let node = TestNode::new();
-    node.write("host/run/initramfs/cos-state/grub_boot_assessment", "");
-    std::fs::create_dir_all(node.path("host/run/systemd/system")).unwrap();
-    let asked = node.path("asked");
-    let script = format!(
-        "touch {}\n[ -n '{facts}' ] && echo '{facts}'",
-        asked.display()
-    );
-    node.program("nsenter", &format!("#!/bin/sh\n{script}\n"));
-    for program in ["systemctl", "curl"] {
-        node.program(program, "#!/bin/sh\n");
-    }
-    node
-}
-
-const FACTS: &str = "node-1 /etc/kubernetes/kubelet.conf control-plane reached 17 4";
-
-#[test]
-fn the_upgrade_leaves_a_cloud_config_that_starts_the_guard() {
-    let node = test_node(FACTS);
-    let upgrade = ["run", "active", "fallback-after=1800", "--"];
-    let outcome = node.run(&shells()[0], &upgrade);
-    assert_eq!(
-        (outcome.status, &*outcome.termination),
-        (0, "Guarded"),
-        "{}",
-        outcome.output
-    );
-    let text = read(&node.path("host").join(CONFIG));
-    assert!(text.starts_with("#cloud-config\n"));
-    let config: Value = serde_saphyr::from_str(&text).unwrap();
-    let step = &config["stages"]["initramfs"][0];
-    let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
-    let command = format!("ExecStart=/bin/sh /run/upgrade-guard/guard.sh watch 1800 {FACTS}\n");
-    assert!(content(0).ends_with(&command), "{}", content(0));
-    assert_eq!(content(1), upgrade_controller::build::command::guard());
-    let former = node.path("host/usr/local/.kairos/upgrade-guard/former");
-    assert_eq!(read(&former), "v1\n");
-    // Without the word, an earlier guard goes, and none comes.
-    let outcome = node.run(&shells()[0], &["run", "active", "--"]);
-    assert_eq!((outcome.status, &*outcome.termination), (0, ""));
-    assert_eq!(read(&node.path("host").join(CONFIG)), "");
-}
-
-#[test]
-fn a_node_that_cannot_go_back_by_itself_gets_no_guard_and_the_report_says_why() {
-    let kubernetes =
-        |minor: u8| format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.1+k3s1\n");
-    let worker = FACTS.replace("control-plane", "worker");
-    for (facts, minor, missing, code) in [
-        (FACTS, 37, "", "KubernetesChange"),
-        (FACTS, 36, "", "Guarded"),
-        (&worker, 37, "", "Guarded"),
-        ("", 36, "", "NodeUnreadable"),
-        (FACTS, 36, "host/run/systemd", "NoSystemd"),
-        (FACTS, 36, "host/run/initramfs", "OldKairos"),
-        (FACTS, 36, "host/oem", "OemReadOnly"),
-    ] {
-        let mut node = test_node(facts);
-        node.write("host/etc/kairos-release", &kubernetes(36));
-        let release = kubernetes(minor).replace("KAIROS_VERSION=v", "KAIROS_VERSION=new-v");
-        node.write("image/etc/kairos-release", &release);
-        if !missing.is_empty() {
-            std::fs::remove_dir_all(node.path(missing)).unwrap();
-        }
-        let role = if facts == FACTS {
-            "control-plane"
-        } else {
-            "worker"
-        };
-        node.variables = vec![("NODE_ROLE", role.to_owned())];
-        let outcome = node.run(
-            &shells()[0],
-            &["run", "active", "fallback-after=1800", "--"],
-        );
-        assert_eq!(outcome.status, 0, "{}", outcome.output);
-        let report = outcome.termination.split(';').next();
-        assert_eq!(report, Some(code), "{}", outcome.termination);
-        // Without an answer, the question to the API server takes 20 seconds.
-        let can_go_back = ["Guarded", "NodeUnreadable", "OemReadOnly"].contains(&code);
-        assert_eq!(node.path("asked").exists(), can_go_back, "{code}");
-        if !["NodeUnreadable", "OemReadOnly"].contains(&code) {
-            node.variables.push(("PREVIEW", "yes".to_owned()));
-            let preview = node.run(&shells()[0], &["preflight", "active"]).termination;
-            let goes_back = preview == "the node can be upgraded";
-            assert_eq!(goes_back, code == "Guarded", "{preview}");
-        }
-        let is_guarded = node.path("host").join(CONFIG).exists();
-        assert_eq!(is_guarded, code == "Guarded", "{code}");
-    }
-}
-
-#[test]
-fn verify_says_that_the_new_system_did_not_join_and_what_its_kubelet_said() {
-    let node = TestNode::new();
-    node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
-    let notes = "host/usr/local/.kairos/upgrade-guard";
-    node.write(&format!("{notes}/boots"), "boot\n");
-    let message = "FellBack v1; the new system v2 did not join the cluster, so the node went back by itself; \
-        give the corrected image a new tag";
-    assert_eq!(crate::run(&node, &["verify"]).termination, message);
-    node.write(
-        &format!("{notes}/journal"),
-        "starting\nfailed to run Kubelet: no such flag\n",
-    );
-    let outcome = crate::run(&node, &["verify"]);
-    let log = "; the last log of its kubelet: failed to run Kubelet: no such flag";
-    assert_eq!(
-        (outcome.status, outcome.termination),
-        (1, format!("{message}{log}"))
-    );
-}
-
-/// The Node is Ready, because its kubelet talks to the API server on the same machine.
-#[test]
-fn a_control_plane_node_is_not_upgraded_before_it_has_its_network() {
-    let lost = "NoNetwork v2; the new system v2 did not join the network: no gateway answers; \
-        if this lasts, the node goes back to v1 by itself";
-    for (network, seconds_until_joined, expected) in [
-        ("joined", 0, (0, "Upgraded v2")),
-        ("unknown", 0, (1, lost)),
-        ("unknown", 60, (0, "Upgraded v2")),
-        // The guard does not run, so it cannot know.
-        ("", 0, (0, "Upgraded v2")),
-    ] {
-        let node = TestNode::new();
-        node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-        node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
-        node.write("host/usr/local/.kairos/upgrade-guard/former", "v1\n");
-        node.write(&format!("host/{NETWORK}"), network);
-        let sleep = format!(
-            "#!/bin/sh\necho >> $FAKE/sleeps\n[ $(($(wc -l < $FAKE/sleeps) * $1)) != {seconds_until_joined} ] ||
-                echo joined > $HOST_DIR/{NETWORK}\n"
-        );
-        node.program("sleep", &sleep);
-        let outcome = node.run(&shells()[0], &["verify"]);
-        assert_eq!((outcome.status, &*outcome.termination), expected);
-    }
 }

@@ -7,9 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use upgrade_controller::build::command::guard;
-
-use crate::test_node::read;
+use node_agent::upgrade::watchdog::SCRIPT;
 
 pub(crate) const CONFIG: &str = "oem/95_upgrade_guard.yaml";
 pub(crate) const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
@@ -209,7 +207,7 @@ impl Machine {
     }
 
     pub(crate) fn read(&self, path: &str) -> String {
-        read(&self.path(path))
+        fs::read_to_string(self.path(path)).unwrap_or_default()
     }
 
     /// Boots as GRUB with the configuration of Kairos does, and runs the guard until it ends.
@@ -258,7 +256,7 @@ impl Machine {
 
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
         let output = Command::new(self.shell)
-            .args(["-c", &guard(), "guard"])
+            .args(["-c", SCRIPT, "guard"])
             .args(arguments)
             .env("PATH", self.path("bin"))
             .env("HOST_DIR", self.folder.path())

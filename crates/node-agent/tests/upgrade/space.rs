@@ -1,6 +1,6 @@
 //! Tests that an image which is too large for a partition is not written.
 
-use crate::test_node::{TestNode, shells};
+use crate::test_node::TestNode;
 
 /// The image and what an interrupted upgrade has left need 2 GiB, `/opt` of the image 1.5 GiB.
 const DU: &str = r#"#!/bin/sh
@@ -41,10 +41,9 @@ fn full_node() -> TestNode {
     node
 }
 
-/// Returns the termination message, which is empty if the script succeeds. Uses only one shell,
-/// because busybox prefers its own programs to the fake ones.
+/// Returns the termination message, which is empty if the step succeeds.
 fn message(node: &TestNode, arguments: &[&str]) -> String {
-    let outcome = node.run_again(&shells()[0], arguments);
+    let outcome = node.run_again(arguments);
     let succeeds = outcome.status == 0;
     assert_eq!(succeeds, outcome.termination.is_empty(), "{outcome:?}");
     assert!(succeeds || outcome.agent.is_empty(), "{outcome:?}");

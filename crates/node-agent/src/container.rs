@@ -1,0 +1,229 @@
+//! The container in which a step of an upgrade or a rollback runs, and how the step ends.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use api_types::names::ENV_HOST_DIR;
+use kairos_host::programs::Programs;
+use walkdir::WalkDir;
+
+/// The file from which the kubelet reads the termination message.
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// Everything that a step reads or changes. Tests point it at temporary directories.
+pub struct Container<'a> {
+    /// The root file system of the container.
+    pub root: PathBuf,
+    /// The environment variables, the log and the commands of the container.
+    pub programs: Programs,
+    /// The system calls that tests replace.
+    pub kernel: &'a dyn Kernel,
+}
+
+impl Container<'_> {
+    /// Returns an environment variable that the nodeop-controller sets. A default would hide that
+    /// the controller has stopped setting it.
+    pub(crate) fn variable(&self, name: &str) -> anyhow::Result<&str> {
+        let value = self.programs.variable(name);
+        value.with_context(|| format!("the environment variable {name} is not set"))
+    }
+
+    /// Returns the directory at which the root of the node is mounted.
+    pub(crate) fn host_directory(&self) -> anyhow::Result<&Path> {
+        let directory = Path::new(self.variable(ENV_HOST_DIR)?);
+        anyhow::ensure!(
+            directory.join("etc").is_dir(),
+            "the node's root file system is not mounted at {}",
+            directory.display()
+        );
+        Ok(directory)
+    }
+}
+
+/// The size of a file system, in KiB.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileSystemSize {
+    /// All blocks.
+    pub total: u64,
+    /// The blocks that root can still write.
+    pub free: u64,
+    /// The blocks that other users can still write.
+    pub available: u64,
+}
+
+/// System calls whose results a test cannot arrange with files, or that it must not make.
+pub trait Kernel {
+    /// Returns the size of the file system at `path`.
+    fn file_system_size(&self, path: &Path) -> Option<FileSystemSize>;
+
+    /// Returns the KiB that `path` uses, without file systems that are mounted below it.
+    fn disk_usage(&self, path: &Path) -> Option<u64>;
+
+    /// Makes `directory` the root of this process, and returns its new path.
+    fn change_root(&self, directory: &Path) -> io::Result<PathBuf>;
+
+    /// Writes all modified data to the disks.
+    fn sync(&self);
+
+    /// Waits for this long.
+    fn sleep(&self, duration: Duration);
+}
+
+/// The real [`Kernel`].
+#[derive(Clone, Copy, Debug)]
+pub struct Linux;
+
+impl Kernel for Linux {
+    fn file_system_size(&self, path: &Path) -> Option<FileSystemSize> {
+        let statistics = rustix::fs::statvfs(path).ok()?;
+        let kibibytes = |blocks: u64| blocks.saturating_mul(statistics.f_frsize) / 1024;
+        Some(FileSystemSize {
+            total: kibibytes(statistics.f_blocks),
+            free: kibibytes(statistics.f_bfree),
+            available: kibibytes(statistics.f_bavail),
+        })
+    }
+
+    fn disk_usage(&self, path: &Path) -> Option<u64> {
+        path.symlink_metadata().ok()?;
+        let entries = WalkDir::new(path)
+            .same_file_system(true)
+            .follow_root_links(false);
+        let files = entries
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| entry.metadata().ok());
+        // The copy of an image keeps hard links, so they count once.
+        let mut linked = HashSet::new();
+        let distinct = files.filter(|file| {
+            file.is_dir() || file.nlink() == 1 || linked.insert((file.dev(), file.ino()))
+        });
+        // st_blocks counts units of 512 bytes.
+        Some(distinct.map(|file| file.blocks()).sum::<u64>() / 2)
+    }
+
+    fn change_root(&self, directory: &Path) -> io::Result<PathBuf> {
+        std::os::unix::fs::chroot(directory)?;
+        std::env::set_current_dir("/")?;
+        Ok(PathBuf::from("/"))
+    }
+
+    fn sync(&self) {
+        rustix::fs::sync();
+    }
+
+    fn sleep(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+}
+
+/// How a container ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// The exit code.
+    pub code: u8,
+    /// The termination message. Without one, the kubelet reports the end of the log of a container
+    /// that has failed. With one, a successful preflight skips its node.
+    pub message: Option<String>,
+}
+
+impl Exit {
+    /// Success without a message.
+    pub(crate) const SILENT: Self = Self {
+        code: 0,
+        message: None,
+    };
+
+    pub(crate) fn success(message: impl Into<String>) -> Self {
+        Self {
+            code: 0,
+            message: Some(message.into()),
+        }
+    }
+
+    pub(crate) fn failure(message: impl Into<String>) -> Self {
+        Self {
+            code: 1,
+            message: Some(message.into()),
+        }
+    }
+}
+
+impl From<anyhow::Error> for Exit {
+    fn from(error: anyhow::Error) -> Self {
+        Self::failure(format!("{error:#}"))
+    }
+}
+
+/// Runs a step in the real container, and writes its termination message.
+pub fn run(step: impl FnOnce(&Container<'_>) -> Exit) -> anyhow::Result<ExitCode> {
+    // Opened first, because a step hides the file when it mounts /dev or changes its root.
+    let mut termination_log = File::create(TERMINATION_LOG)
+        .with_context(|| format!("failed to open {TERMINATION_LOG}"))?;
+    let log = io::stderr().as_fd().try_clone_to_owned();
+    let container = Container {
+        root: PathBuf::from("/"),
+        programs: Programs::new(
+            std::env::vars_os(),
+            log.context("failed to open the log")?.into(),
+        ),
+        kernel: &Linux,
+    };
+    let exit = step(&container);
+    if let Some(message) = &exit.message {
+        container.programs.log(message);
+        termination_log
+            .write_all(message.as_bytes())
+            .with_context(|| format!("failed to write {TERMINATION_LOG}"))?;
+    }
+    Ok(exit.code.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Returns the words of the last line that a command prints about a path.
+    fn last_line(program: &str, flags: &str, path: &Path) -> Vec<String> {
+        let output = Command::new(program).arg(flags).arg(path).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let words = text.lines().last().unwrap().split_whitespace();
+        words.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn sizes_agree_with_du_and_df() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        std::fs::create_dir(path("bin")).unwrap();
+        std::fs::write(path("bin/busybox"), vec![1; 300_000]).unwrap();
+        std::fs::hard_link(path("bin/busybox"), path("bin/sh")).unwrap();
+        std::os::unix::fs::symlink("/usr", path("link")).unwrap();
+        File::create(path("sparse"))
+            .unwrap()
+            .set_len(1 << 30)
+            .unwrap();
+        File::open(path("bin/busybox")).unwrap().sync_all().unwrap();
+        for path in [directory.path(), &path("link")] {
+            let usage = Linux.disk_usage(path).unwrap();
+            // du rounds up.
+            let of_du: u64 = last_line("du", "-xsk", path)[0].parse().unwrap();
+            assert!((usage..=usage + 1).contains(&of_du), "{usage} and {of_du}");
+        }
+        assert_eq!(Linux.disk_usage(&path("missing")), None);
+        let size = Linux.file_system_size(directory.path()).unwrap();
+        assert_eq!(
+            size.total.to_string(),
+            last_line("df", "-Pk", directory.path())[1]
+        );
+    }
+}

@@ -1,0 +1,133 @@
+//! Makes a Kairos node boot its passive image: at the next boot, and at each one until an upgrade.
+//!
+//! The container has nothing but the node agent, because a broken network may be the reason for the
+//! rollback. So each step changes its root to that of the node, and runs the node's own commands.
+
+use anyhow::{Context as _, bail, ensure};
+use api_types::agent::{NodeRole, Step};
+use api_types::names::ENV_NODE_ROLE;
+use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
+use kairos_host::programs::Programs;
+use kairos_host::release::Release;
+use kairos_host::root::HostRoot;
+
+use crate::container::{Container, Exit};
+
+/// The directories of the node in which commands are searched.
+const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
+/// Directories in /var/lib that only nodes with a datastore have, whatever their labels say.
+const DATASTORES: [&str; 5] = [
+    "etcd/member",
+    "k0s/etcd",
+    "k0s/db",
+    "rancher/k3s/server/db",
+    "rancher/rke2/server/db",
+];
+
+/// Arguments of the `rollback` subcommand. [`api_types::agent::rollback_command`] builds them.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RollbackArgs {
+    /// The step to run: preflight, apply or verify.
+    pub step: Step,
+}
+
+/// Runs one step of a rollback.
+pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Exit {
+    run_step(args.step, container).unwrap_or_else(Exit::from)
+}
+
+fn run_step(step: Step, container: &Container<'_>) -> anyhow::Result<Exit> {
+    let root = container.kernel.change_root(container.host_directory()?);
+    let host = HostRoot::open(&root.context("failed to change the root to that of the node")?)?;
+    let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))?;
+    let programs = container.programs.with_variable("PATH", path);
+    let boot = Boot::read(&host)?;
+    let loader = boot_loader::detect(&host, &boot).context(
+        "a node with Trusted Boot cannot be rolled back by this command; choose the entry at its \
+         console, or run kairos-agent bootentry there before each boot",
+    )?;
+    match step {
+        Step::Preflight => {
+            can_boot_passive_image(&boot, &*loader)?;
+            let role: NodeRole = container.variable(ENV_NODE_ROLE)?.parse()?;
+            let has_datastore = DATASTORES
+                .iter()
+                .any(|path| host.exists(&format!("var/lib/{path}")));
+            if role == NodeRole::ControlPlane || has_datastore {
+                keeps_kubernetes_minor(&host, &programs)?;
+            }
+            Ok(Exit::SILENT)
+        }
+        Step::Apply => {
+            if let Err(error) = loader.fall_back(&programs) {
+                bail!(
+                    "the boot entry could not be changed: {error:#}; choose the entry fallback at the \
+                     console of the node"
+                );
+            }
+            Ok(Exit::SILENT)
+        }
+        Step::Verify => {
+            ensure!(
+                boot.state == BootState::Passive,
+                "the node did not boot its former system; choose the entry Kairos (fallback) at its \
+                 console"
+            );
+            Ok(Exit::success(
+                "the node runs its former system, and boots it until the next upgrade",
+            ))
+        }
+    }
+}
+
+fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Result<()> {
+    match boot.state {
+        // After a choice at the console, the next boot would take the active image again.
+        BootState::Passive => ensure!(
+            !loader.has_fallen_back()?,
+            "the node runs its former system already, and boots it until the next upgrade"
+        ),
+        BootState::Active if !boot.runs_in_memory() => {}
+        _ => bail!(
+            "the node runs neither its newer nor its former system; choose one of them at its console"
+        ),
+    }
+    // The installation copies the active image, and only an upgrade makes them differ.
+    let passive = loader.image_id(Slot::Passive);
+    ensure!(
+        passive.is_some() && passive != loader.image_id(Slot::Active),
+        "there is no former system, because the node was not upgraded since its installation"
+    );
+    ensure!(
+        loader.can_fall_back(),
+        "this version of Kairos can boot the former system only once; choose the entry Kairos \
+         (fallback) at its console, and upgrade the node from there"
+    );
+    Ok(())
+}
+
+/// Fails if the passive image has an older minor version of Kubernetes than the running system.
+fn keeps_kubernetes_minor(host: &HostRoot, programs: &Programs) -> anyhow::Result<()> {
+    // Only this container sees the mount.
+    let mount_point = host.join("tmp");
+    let image = host.join(&grub::image_path(Slot::Passive));
+    if let Err(error) = programs.run("mount", &[&"-o", &"ro,loop", &image, &mount_point]) {
+        bail!(
+            "failed to read the former system: {error:#}; choose the entry Kairos (fallback) at its \
+             console"
+        );
+    }
+    let passive = HostRoot::open(&mount_point).and_then(|root| Release::read(&root));
+    programs.run("umount", &[&mount_point])?;
+    let current = Release::read(host)?.kubernetes_minor();
+    if let Some((previous, current)) = passive?.kubernetes_minor().zip(current) {
+        ensure!(
+            previous >= current,
+            "the former system has Kubernetes {previous} and this control-plane node {current}, whose \
+             datastore {previous} may not be able to read; go back by hand, and restore a snapshot of \
+             the datastore from before the upgrade"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,233 @@
+//! Writes the image to the node with the kairos-agent of the image. This step can be repeated, also
+//! after a reboot.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::process::ExitStatus;
+
+use anyhow::Context as _;
+use api_types::agent::UpgradeCode;
+use kairos_host::boot::BootState;
+use kairos_host::boot_loader::{Slot, grub};
+
+use super::checks::CheckResult;
+use super::kairos_agent::{self, Installer};
+use super::preflight::failure;
+use super::target::{Target, WRITTEN_RECORD};
+use super::{probes, space, watchdog};
+use crate::container::Exit;
+
+/// Directories of the node that kairos-agent needs at their usual paths: it finds the disks in /dev,
+/// their mounts in /run, and the boot state in the variables of the firmware.
+const NODE_DIRECTORIES: [&str; 3] = ["dev", "run", "sys/firmware/efi/efivars"];
+
+pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+    let options = target.options;
+    // A Pod may be retried after the node has booted the new system.
+    let is_up_to_date = target.is_up_to_date()?;
+    if is_up_to_date {
+        target
+            .programs
+            .log("the active system has this version already");
+        if !options.recovery {
+            return Ok(Exit::SILENT);
+        }
+    }
+    // Read before anything is written, so that a missing variable changes nothing.
+    target.role()?;
+    if let Some(failure) = failure(target, "prerequisites", prerequisites(target)) {
+        return Ok(failure);
+    }
+
+    let installer = prepare_container(target)?;
+    if options.recovery {
+        let status = installer.upgrade(Slot::Recovery)?;
+        if !status.success() {
+            return Ok(agent_failure(status));
+        }
+    }
+    let mut exit = Exit::SILENT;
+    if options.active && !is_up_to_date {
+        // The watchdog of an earlier upgrade must not act from now on.
+        watchdog::disarm(target);
+        let status = upgrade_active(target, &installer)?;
+        if !status.success() {
+            return Ok(agent_failure(status));
+        }
+        if let Some(seconds) = options.fallback_after_seconds {
+            exit = Exit::success(match watchdog::arm(target, seconds)? {
+                None => UpgradeCode::Guarded.to_string(),
+                Some(blocker) => format!("{blocker}; {}", blocker.explanation()),
+            });
+        }
+    }
+    target.container.kernel.sync();
+    Ok(exit)
+}
+
+fn prerequisites(target: &Target<'_>) -> CheckResult {
+    probes::agent(target)?;
+    if target.options.recovery {
+        // The preflight cannot always read this partition.
+        space::mounted_recovery_partition(target)?;
+    }
+    probes::excluded_paths(target)
+}
+
+/// Ends without a termination message, so that the kubelet reports the last output of the agent.
+fn agent_failure(status: ExitStatus) -> Exit {
+    let code = status.code().and_then(|code| u8::try_from(code).ok());
+    Exit {
+        code: code.unwrap_or(1),
+        message: None,
+    }
+}
+
+/// Makes the root file system of the container equal to the image, and shows it the node's devices.
+fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
+    let (programs, image) = (target.programs, &target.image_root);
+    if !uncover_image_file(target, "/etc/hosts") {
+        // Without this file, some versions of Kairos configure no DNS server.
+        fs::write(
+            image.join("etc/hosts"),
+            "127.0.0.1 localhost\n::1 localhost\n",
+        )
+        .context("failed to write /etc/hosts")?;
+    }
+    let mut excluded = Vec::new();
+    if kairos_agent::can_exclude(programs) {
+        // This file comes from the node.
+        excluded.push(format!("/{}", grub::OEM_ENVIRONMENT));
+        for file in ["/etc/hostname", "/etc/resolv.conf"] {
+            if !uncover_image_file(target, file) {
+                excluded.push(file.to_owned());
+            }
+        }
+        excluded.extend_from_slice(target.exclude_paths);
+    } else {
+        programs.log("the kairos-agent of this image cannot exclude paths");
+    }
+    for directory in NODE_DIRECTORIES {
+        let source = target.node_root.join(directory);
+        if source.is_dir() {
+            programs
+                .run("mount", &[&"-o", &"rbind", &source, &image.join(directory)])
+                .with_context(|| format!("failed to mount /{directory} of the node"))?;
+        }
+    }
+    let wrappers = image.join("tmp/programs");
+    Installer::new(programs, &wrappers, target.options.debug, excluded)
+}
+
+/// Unmounts what Kubernetes has mounted over a file of the image. Reports whether the image has a
+/// file with content there. If it has a symlink, Kubernetes mounts at the target of the link.
+fn uncover_image_file(target: &Target<'_>, path: &str) -> bool {
+    let file = target.image_root.join(path);
+    if file.is_symlink() {
+        return true;
+    }
+    let is_covered = target.container_mounts().contains(&format!(" {path} "));
+    if is_covered && target.programs.run("umount", &[&file]).is_err() {
+        return false;
+    }
+    file.metadata().is_ok_and(|file| file.len() > 0)
+}
+
+/// Upgrades the active system, once per boot and image. In a second run, the agent would keep the new
+/// system as the passive one, although it has never booted, and delete the running one.
+fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<ExitStatus> {
+    let programs = target.programs;
+    let record = target.image_identity() + &installer.exclusions.join(" ");
+    if target.written_record().as_deref() == Some(record.trim_end_matches('\n')) {
+        programs.log("the active system is upgraded already; the node has to boot it");
+        return Ok(ExitStatus::default());
+    }
+    let record_path = target.node_root.join(WRITTEN_RECORD);
+    remove_file(&record_path)?;
+
+    // The agent sees only this file of /oem: it would run the hooks of the node, and copy them into
+    // the new system. It writes the next boot entry there, and keeps the other lines.
+    let of_node = target.node_root.join(grub::OEM_ENVIRONMENT);
+    let of_agent = target.image_root.join(grub::OEM_ENVIRONMENT);
+    fs::create_dir_all(target.image_root.join("oem")).context("failed to create /oem")?;
+    remove_file(&of_agent)?;
+    copy_file(&of_node, &of_agent).context("failed to copy /oem/grubenv of the node")?;
+    // After a fallback, GRUB of Kairos up to v4.1 does not try the new system unless its entry is
+    // chosen (kairos#4303). If the agent chooses an entry itself, it overwrites this choice.
+    if target.boot.state != BootState::Active {
+        let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
+        if let Err(error) = programs.run("grub2-editenv", &[&of_agent, &"set", &entry]) {
+            programs.log(&format!("failed to choose the active entry: {error:#}"));
+        }
+    }
+    if let Err(error) = protect_running_system(target) {
+        programs.log(&format!(
+            "failed to protect the running system from the agent: {error:#}"
+        ));
+    }
+
+    let rollback_advice = target.rollback_advice();
+    let status = installer.upgrade(Slot::Active)?;
+    if !status.success() {
+        // The end of the log becomes the message of the node. The agent may refuse an older image.
+        if let Some(advice) = rollback_advice {
+            programs.log(&advice);
+        }
+        return Ok(status);
+    }
+    if let Err(error) = copy_file(&of_agent, &of_node) {
+        programs.log(&format!(
+            "failed to write the next boot entry to the node's /oem/grubenv: {error}; the node boots \
+             its usual entry"
+        ));
+    }
+    if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
+        programs.log(&format!(
+            "failed to record the upgrade in /{WRITTEN_RECORD}: {error}"
+        ));
+    }
+    Ok(status)
+}
+
+/// After another upgrade in this boot, the running system is passive.img. The agent keeps that file
+/// only if the node has booted it, so it is shown the kernel command line of such a node.
+fn protect_running_system(target: &Target<'_>) -> anyhow::Result<()> {
+    if !target.was_moved_to_passive() {
+        return Ok(());
+    }
+    let command_line = target
+        .boot
+        .command_line
+        .replace("COS_ACTIVE", "COS_PASSIVE");
+    let substitute = target.image_root.join("tmp/cmdline");
+    fs::write(&substitute, format!("{command_line}\n"))?;
+    let original = target.image_root.join("proc/cmdline");
+    target
+        .programs
+        .run("mount", &[&"-o", &"bind", &substitute, &original])
+}
+
+fn remove_file(path: &Path) -> anyhow::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result.with_context(|| format!("failed to remove {}", path.display())),
+    }
+}
+
+/// Copies a regular file, unless it or the target directory is missing.
+fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
+    let is_file = from.symlink_metadata().is_ok_and(|file| file.is_file());
+    if !is_file || !to.parent().is_some_and(Path::is_dir) {
+        return Ok(());
+    }
+    write_atomically(to, &fs::read(from)?)
+}
+
+/// Replaces a file so that a power cut never leaves it incomplete.
+pub(super) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
+    let unfinished = path.with_added_extension("new");
+    fs::write(&unfinished, content)?;
+    File::open(&unfinished)?.sync_all()?;
+    fs::rename(&unfinished, path)
+}

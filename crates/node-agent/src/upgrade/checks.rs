@@ -1,0 +1,308 @@
+//! The preflight checks that need only facts about the image, the node and the cluster. What these
+//! do not tell is no reason to reject an image.
+
+use api_types::agent::{NodeRole, UpgradeCode};
+use api_types::nodeopupgrade::Refusal;
+use kairos_host::boot::{Boot, BootState};
+use kairos_host::release::Release;
+use kairos_host::version::KubernetesMinor;
+
+/// Why an image is not installed on a node. The text names the cause, then the remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Rejection {
+    /// The upgrade cannot succeed.
+    Fatal(UpgradeCode, String),
+    /// `spec.allow` can override this.
+    Overridable(Refusal, String),
+}
+
+pub(super) type CheckResult = Result<(), Rejection>;
+
+/// The upgrades for which a check runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    Always,
+    /// Those that write the active system.
+    Active,
+    /// Those that write the recovery system.
+    Recovery,
+}
+
+/// A row in a table of checks: its name for the log, its scope and its function.
+pub(super) type Check<Function> = (&'static str, Scope, Function);
+
+/// What the checks decide on.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    pub(super) image: Release,
+    pub(super) node: Release,
+    pub(super) boot: Boot,
+    /// The labels of the node's partitions. Empty if udev does not list them.
+    pub(super) partitions: Vec<String>,
+    pub(super) role: NodeRole,
+    pub(super) api_servers: Vec<KubernetesMinor>,
+    /// The versions of the workers that are Ready.
+    pub(super) workers: Vec<KubernetesMinor>,
+}
+
+impl Facts {
+    fn has_partition(&self, label: &str) -> bool {
+        self.partitions.iter().any(|found| found == label)
+    }
+}
+
+type Function = fn(&Facts) -> CheckResult;
+
+/// The first rejection is reported, so the checks that nothing can override come first.
+pub(super) const CHECKS: &[Check<Function>] = &[
+    ("boot loader", Scope::Always, boot_loader),
+    ("architecture", Scope::Always, architecture),
+    ("live media", Scope::Always, live_media),
+    ("state partition", Scope::Active, state_partition),
+    (
+        "Kubernetes distribution",
+        Scope::Active,
+        kubernetes_distribution,
+    ),
+    ("Linux distribution", Scope::Active, linux_distribution),
+    ("Kubernetes downgrade", Scope::Active, kubernetes_downgrade),
+    ("Kubernetes version skew", Scope::Active, kubernetes_skew),
+];
+
+pub(super) fn fatal(code: UpgradeCode, explanation: impl Into<String>) -> CheckResult {
+    Err(Rejection::Fatal(code, explanation.into()))
+}
+
+pub(super) fn overridable(code: Refusal, explanation: impl Into<String>) -> CheckResult {
+    Err(Rejection::Overridable(code, explanation.into()))
+}
+
+/// Returns the values of the image and the node if both are known and differ.
+fn difference<'a>(
+    facts: &'a Facts,
+    value: fn(&'a Release) -> Option<&'a str>,
+) -> Option<(&'a str, &'a str)> {
+    let both = value(&facts.image).zip(value(&facts.node));
+    both.filter(|(image, node)| image != node)
+}
+
+fn boot_loader(facts: &Facts) -> CheckResult {
+    // kairos-agent would look for EFI files in the image, and write them to this container.
+    if facts.boot.is_trusted() {
+        return fatal(
+            UpgradeCode::TrustedBoot,
+            "a NodeOpUpgrade cannot upgrade a node with Trusted Boot; use a NodeOp as in \
+             https://kairos.io/docs/upgrade/trustedboot/",
+        );
+    }
+    Ok(())
+}
+
+fn architecture(facts: &Facts) -> CheckResult {
+    let Some((image, node)) = difference(facts, Release::architecture) else {
+        return Ok(());
+    };
+    fatal(
+        UpgradeCode::WrongArchitecture,
+        format!("the image is for {image} and the node is {node}; use an image for {node}"),
+    )
+}
+
+const INSTALL_FIRST: &str = "the node runs from live media; install Kairos on its disk first";
+
+fn live_media(facts: &Facts) -> CheckResult {
+    if facts.boot.state == BootState::LiveCd {
+        return fatal(UpgradeCode::LiveMedia, INSTALL_FIRST);
+    }
+    Ok(())
+}
+
+/// A system in memory may have no disk to upgrade. kairos-agent would notice after the drain.
+fn state_partition(facts: &Facts) -> CheckResult {
+    if facts.boot.runs_in_memory() && !facts.has_partition("COS_STATE") {
+        return fatal(UpgradeCode::LiveMedia, INSTALL_FIRST);
+    }
+    Ok(())
+}
+
+fn kubernetes_distribution(facts: &Facts) -> CheckResult {
+    let has_kubernetes = |release: &Release| {
+        release.kubernetes_distribution().is_some() || release.kubernetes_version().is_some()
+    };
+    let is_core = facts.image.variant() == Some("core") && !has_kubernetes(&facts.image);
+    if is_core && has_kubernetes(&facts.node) {
+        let node = facts.node.kubernetes_distribution().unwrap_or("Kubernetes");
+        return overridable(
+            Refusal::NoKubernetes,
+            format!(
+                "the image has no Kubernetes and the node runs {node}; use an image with {node}"
+            ),
+        );
+    }
+    let Some((image, node)) = difference(facts, Release::kubernetes_distribution) else {
+        return Ok(());
+    };
+    overridable(
+        Refusal::OtherKubernetes,
+        format!("the image has {image} and the node runs {node}; use an image with {node}"),
+    )
+}
+
+fn linux_distribution(facts: &Facts) -> CheckResult {
+    match difference(facts, Release::flavor) {
+        // Some versions of Kairos write ubuntu-22-lts, others ubuntu.
+        Some((image, node)) if image.split('-').next() != node.split('-').next() => overridable(
+            Refusal::OtherDistribution,
+            format!("the image has {image} and the node runs {node}; use an image with {node}"),
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn kubernetes_downgrade(facts: &Facts) -> CheckResult {
+    match facts
+        .image
+        .kubernetes_minor()
+        .zip(facts.node.kubernetes_minor())
+    {
+        Some((new, old)) if facts.role == NodeRole::ControlPlane && new < old => overridable(
+            Refusal::KubernetesDowngrade,
+            format!(
+                "the image has Kubernetes {new} and this control-plane node {old}, whose datastore \
+                 {new} may not read; use an image with {old}"
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// <https://kubernetes.io/releases/version-skew-policy/>
+fn kubernetes_skew(facts: &Facts) -> CheckResult {
+    let Some(new) = facts.image.kubernetes_minor() else {
+        return Ok(());
+    };
+    // By how many minor versions a kubelet may be older than an API server.
+    let max_skew = match facts.image.kubernetes_distribution() {
+        Some("k0s") => 1,
+        _ => 3,
+    };
+    // Where a version is unknown, that of the image stands in for it, which always passes.
+    let oldest_server = facts.api_servers.iter().copied().min().unwrap_or(new);
+    let newest_server = facts.api_servers.iter().copied().max().unwrap_or(new);
+    let oldest_worker = facts.workers.iter().copied().min().unwrap_or(new);
+    let problem = match facts.role {
+        NodeRole::ControlPlane if new > oldest_server.offset(1) => format!(
+            " and the control plane {oldest_server}; upgrade to {} first",
+            oldest_server.offset(1)
+        ),
+        NodeRole::ControlPlane if new.offset(-max_skew) > oldest_worker => format!(
+            ", which workers with {oldest_worker} cannot use; upgrade the workers to {} first",
+            new.offset(-max_skew)
+        ),
+        NodeRole::Worker if new > oldest_server => format!(
+            ", newer than the control plane with {oldest_server}; upgrade the control plane first"
+        ),
+        NodeRole::Worker if new < newest_server.offset(-max_skew) => format!(
+            ", too old for the control plane with {newest_server}; use an image with {newest_server}"
+        ),
+        NodeRole::ControlPlane | NodeRole::Worker => return Ok(()),
+    };
+    overridable(
+        Refusal::KubernetesSkew,
+        format!("the image has Kubernetes {new}{problem}"),
+    )
+}
+
+/// `tests/upgrade` checks the messages, and many more combinations of versions.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the facts of a worker. Release files are written as `KEY=value KEY=value`.
+    fn facts(image: &str, node: &str) -> Facts {
+        let release = |keys: &str| {
+            let lines: Vec<String> = keys.split(' ').map(|key| format!("KAIROS_{key}")).collect();
+            Release::parse(&lines.join("\n"))
+        };
+        Facts {
+            image: release(image),
+            node: release(node),
+            boot: Boot {
+                state: BootState::Active,
+                command_line: String::new(),
+            },
+            partitions: Vec::new(),
+            role: NodeRole::Worker,
+            api_servers: Vec::new(),
+            workers: Vec::new(),
+        }
+    }
+
+    /// Returns the codes of all checks that fail.
+    fn codes(facts: &Facts) -> String {
+        let failed = CHECKS.iter().filter_map(|(_, _, check)| check(facts).err());
+        let codes = failed.map(|rejection| match rejection {
+            Rejection::Fatal(code, _) => code.to_string(),
+            Rejection::Overridable(code, _) => code.to_string(),
+        });
+        codes.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn release_files_are_compared_only_in_what_both_say() {
+        for (image, node, expected) in [
+            ("ARCH=arm64", "TARGETARCH=x86_64", "WrongArchitecture"),
+            ("ARCH=arm64", "TARGETARCH=aarch64", ""),
+            ("ARCH=arm64", "", ""),
+            ("VARIANT=core", "SOFTWARE_VERSION=v1.36.1", "NoKubernetes"),
+            (
+                "VARIANT=core SOFTWARE_VERSION=v1.36.1",
+                "SOFTWARE_VERSION=v1.36.1",
+                "",
+            ),
+            (
+                "SOFTWARE_VERSION_PREFIX=k0s",
+                "SOFTWARE_VERSION_PREFIX=k3s",
+                "OtherKubernetes",
+            ),
+            ("FLAVOR=hadron", "FLAVOR=ubuntu", "OtherDistribution"),
+            ("FLAVOR=ubuntu", "FLAVOR=ubuntu-22-lts", ""),
+        ] {
+            assert_eq!(codes(&facts(image, node)), expected, "{image} on {node}");
+        }
+    }
+
+    #[test]
+    fn the_node_must_boot_by_grub_from_a_disk() {
+        for (state, command_line, partition, expected) in [
+            (BootState::Active, "rd.immucore.uki", "", "TrustedBoot"),
+            (BootState::LiveCd, "netboot", "COS_STATE", "LiveMedia"),
+            (BootState::Active, "kairos.ram", "", "LiveMedia"),
+        ] {
+            let mut facts = facts("", "");
+            facts.boot.state = state;
+            facts.boot.command_line = command_line.to_owned();
+            facts.partitions = vec![partition.to_owned()];
+            assert_eq!(codes(&facts), expected, "{command_line}");
+        }
+    }
+
+    #[test]
+    fn only_a_worker_may_get_an_older_kubernetes_and_only_the_control_plane_a_newer_one() {
+        for (role, minor, expected) in [
+            (NodeRole::Worker, 35, ""),
+            (NodeRole::Worker, 37, "KubernetesSkew"),
+            (NodeRole::ControlPlane, 35, "KubernetesDowngrade"),
+            (NodeRole::ControlPlane, 37, ""),
+            (NodeRole::ControlPlane, 38, "KubernetesSkew"),
+        ] {
+            let mut facts = facts(
+                &format!("SOFTWARE_VERSION=v1.{minor}.0"),
+                "SOFTWARE_VERSION=v1.36.0",
+            );
+            facts.role = role;
+            facts.api_servers = vec![KubernetesMinor(36)];
+            assert_eq!(codes(&facts), expected, "{role:?} to 1.{minor}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Runs the kairos-agent of the image, and finds out what it supports.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::ExitStatus;
+
+use anyhow::Context as _;
+use kairos_host::boot_loader::Slot;
+use kairos_host::programs::Programs;
+
+const PROGRAM: &str = "kairos-agent";
+
+pub(super) fn is_installed(programs: &Programs) -> bool {
+    programs.find(PROGRAM).is_some()
+}
+
+/// Reports whether the agent supports `--exclude-path`. Assumed if its help is not recognized.
+pub(super) fn can_exclude(programs: &Programs) -> bool {
+    let help = programs.probe(PROGRAM, &[&"upgrade", &"--help"]);
+    help.mentions("--exclude-path") || !help.mentions("--source")
+}
+
+/// Reports whether the agent would stop because no cloud config of the node has an admin user. It
+/// checks this before its source, which cannot exist here.
+pub(super) fn misses_admin_user(programs: &Programs) -> bool {
+    // Hides the disks, because the agent would mount one of them.
+    let programs = programs.with_variable("GHW_CHROOT", "/dev/null");
+    let attempt = programs.probe(PROGRAM, &[&"upgrade", &"--source", &"dir:/dev/null/none"]);
+    attempt.mentions("install.nousers")
+}
+
+/// A kairos-agent that is ready to copy the root file system of this container to the node.
+pub(super) struct Installer {
+    programs: Programs,
+    debug: bool,
+    /// One `--exclude-path` and one path for each excluded path.
+    pub(super) exclusions: Vec<String>,
+}
+
+impl Installer {
+    /// Puts wrappers for some commands that the agent calls into `directory`, which must be below
+    /// /tmp: the agent does not copy that to the node.
+    pub(super) fn new(
+        programs: &Programs,
+        directory: &Path,
+        debug: bool,
+        excluded: Vec<String>,
+    ) -> anyhow::Result<Self> {
+        fs::create_dir_all(directory)
+            .with_context(|| format!("failed to create {}", directory.display()))?;
+        // A cloud config can make the agent reboot the node, but only the operator may do that.
+        for name in ["reboot", "shutdown", "poweroff"] {
+            write_script(&directory.join(name), "")?;
+        }
+        if let Some(rsync) = programs.find("rsync") {
+            write_script(&directory.join("rsync"), &rsync_wrapper(programs, &rsync))?;
+        }
+        let path = programs.variable("PATH").unwrap_or_default();
+        let exclusions = excluded
+            .into_iter()
+            .flat_map(|path| ["--exclude-path".to_owned(), path]);
+        Ok(Self {
+            programs: programs.with_variable("PATH", format!("{}:{path}", directory.display())),
+            debug,
+            exclusions: exclusions.collect(),
+        })
+    }
+
+    /// Writes the image to the active or the recovery slot.
+    pub(super) fn upgrade(&self, slot: Slot) -> anyhow::Result<ExitStatus> {
+        self.programs.log(&format!("upgrading the {slot} system"));
+        let mut args: Vec<&dyn AsRef<OsStr>> = Vec::new();
+        if self.debug {
+            args.push(&"--debug");
+        }
+        args.push(&"upgrade");
+        if slot == Slot::Recovery {
+            args.push(&"--recovery");
+        }
+        args.push(&"--source");
+        args.push(&"dir:/");
+        for argument in &self.exclusions {
+            args.push(argument);
+        }
+        self.programs.status(PROGRAM, &args)
+    }
+}
+
+/// The agent copies the image by rsync: without /mnt, which no one can create on the read-only system
+/// later, without file capabilities, and each hard link as a file of its own. With this wrapper, the
+/// result equals that of `kairos-agent upgrade --source oci:IMAGE`.
+fn rsync_wrapper(programs: &Programs, rsync: &Path) -> String {
+    let version = programs.probe("rsync", &[&"--version"]);
+    let capabilities = if version.mentions("xattrs") && !version.mentions("no xattrs") {
+        " --xattrs --filter='-x! security.capability'"
+    } else {
+        ""
+    };
+    format!(
+        r#"for word; do
+    shift
+    [ "$word" != --exclude=/mnt ] || word='--exclude=/mnt/*'
+    set -- "$@" "$word"
+done
+exec {} --hard-links{capabilities} "$@"
+"#,
+        rsync.display()
+    )
+}
+
+fn write_script(path: &Path, body: &str) -> anyhow::Result<()> {
+    fs::write(path, format!("#!/bin/sh\n{body}"))
+        .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
+        .with_context(|| format!("failed to write {}", path.display()))
+}

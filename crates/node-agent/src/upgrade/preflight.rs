@@ -1,0 +1,131 @@
+//! Decides, before anything is changed, whether the node is skipped, rejected or upgraded.
+
+use std::fs;
+
+use api_types::agent::{SkipPolicy, UpgradeCode};
+use api_types::names::{ENV_API_SERVER_VERSIONS, ENV_PREVIEW, ENV_WORKER_VERSIONS};
+use kairos_host::boot::BootState;
+use kairos_host::version::KubernetesMinor;
+
+use super::checks::{CHECKS, CheckResult, Facts, Rejection, Scope};
+use super::probes::PROBES;
+use super::target::Target;
+use super::{watchdog, with_version};
+use crate::container::Exit;
+
+pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+    let is_up_to_date = target.is_up_to_date()?;
+    if let Some(message) = skip_message(target, is_up_to_date) {
+        return Ok(Exit::success(message));
+    }
+    let writes_active = target.options.active && !is_up_to_date;
+    let applies = |scope: Scope| match scope {
+        Scope::Always => true,
+        Scope::Active => writes_active,
+        Scope::Recovery => target.options.recovery,
+    };
+
+    let facts = facts(target)?;
+    let checks = CHECKS.iter().filter(|(_, scope, _)| applies(*scope));
+    let probes = PROBES.iter().filter(|(_, scope, _)| applies(*scope));
+    let failure = checks
+        .map(|(name, _, check)| (name, check(&facts)))
+        .chain(probes.map(|(name, _, probe)| (name, probe(target))))
+        .find_map(|(name, result)| failure(target, name, result));
+    if let Some(failure) = failure {
+        return Ok(failure);
+    }
+
+    // Any message skips the node, so only a preview gets one.
+    if writes_active && target.programs.variable(ENV_PREVIEW).is_some() {
+        return Ok(Exit::success(preview_message(target)?));
+    }
+    Ok(Exit::SILENT)
+}
+
+/// Returns why there is nothing to do on the node, if so.
+fn skip_message(target: &Target<'_>, is_up_to_date: bool) -> Option<String> {
+    let skip = target.options.skip;
+    let version = target.node.full_version();
+    // A forced upgrade also repairs a node that has lost its release file.
+    let boots_like_kairos = skip == SkipPolicy::Never && target.boot.state != BootState::Unknown;
+    if !target.node.is_kairos() && !boots_like_kairos {
+        return Some(format!(
+            "{}; the node does not run Kairos",
+            UpgradeCode::NotKairos
+        ));
+    }
+    if is_up_to_date {
+        // The version of the recovery system is unknown, so that one is always upgraded.
+        return (!target.options.recovery).then(|| {
+            format!(
+                "{}; the node has this version already; to upgrade it anyway, set force: true",
+                with_version(UpgradeCode::UpToDate, version.as_deref())
+            )
+        });
+    }
+    let wanted = target.image.full_version()?;
+    (skip == SkipPolicy::SameOrNewerVersion && target.node.is_newer_than(&target.image)).then(|| {
+        format!(
+            "{}; the node has got a newer version than {wanted} from another upgrade, and keeps it; \
+             to install {wanted} anyway, set force: true",
+            with_version(UpgradeCode::NewerVersion, version.as_deref())
+        )
+    })
+}
+
+fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
+    let versions = |variable: &str| -> anyhow::Result<Vec<KubernetesMinor>> {
+        let versions = target.container.variable(variable)?.split(' ');
+        Ok(versions.filter_map(KubernetesMinor::parse).collect())
+    };
+    let labels = fs::read_dir(target.node_root.join("dev/disk/by-label"));
+    let labels = labels.into_iter().flatten().flatten();
+    Ok(Facts {
+        image: target.image.clone(),
+        node: target.node.clone(),
+        boot: target.boot.clone(),
+        partitions: labels
+            .filter_map(|link| link.file_name().into_string().ok())
+            .collect(),
+        role: target.role()?,
+        api_servers: versions(ENV_API_SERVER_VERSIONS)?,
+        workers: versions(ENV_WORKER_VERSIONS)?,
+    })
+}
+
+/// Logs the result of a check. Returns how the container ends if the check stops the upgrade.
+pub(super) fn failure(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Exit> {
+    let log = |outcome: &str| target.programs.log(&format!("check {name}: {outcome}"));
+    let message = match result {
+        Ok(()) => {
+            log("passed");
+            return None;
+        }
+        Err(Rejection::Overridable(code, explanation)) if target.options.allow.contains(&code) => {
+            log(&format!("overridden by allow: [{code}]: {explanation}"));
+            return None;
+        }
+        Err(Rejection::Overridable(code, explanation)) => match target.rollback_advice() {
+            Some(advice) => format!("{code}; {explanation}; {advice}"),
+            None => format!("{code}; {explanation}, or permit this with allow: [{code}]"),
+        },
+        Err(Rejection::Fatal(code, explanation)) => format!("{code}; {explanation}"),
+    };
+    log("failed");
+    Some(Exit::failure(message))
+}
+
+fn preview_message(target: &Target<'_>) -> anyhow::Result<String> {
+    let verdict = match watchdog::blocker(target)? {
+        Some(blocker) => format!(
+            "the node can be upgraded, but would not go back by itself: {}",
+            blocker.explanation()
+        ),
+        None => "the node can be upgraded".to_owned(),
+    };
+    Ok(match target.rollback_advice() {
+        Some(advice) => format!("{verdict}; {advice}"),
+        None => verdict,
+    })
+}

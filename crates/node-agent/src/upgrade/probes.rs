@@ -1,0 +1,58 @@
+//! The preflight checks that run a command of the image or measure a disk. They come after those in
+//! `checks`, because they take longer.
+
+use api_types::agent::UpgradeCode;
+
+use super::checks::{Check, CheckResult, Scope, fatal};
+use super::target::Target;
+use super::{kairos_agent, space};
+
+type Function = fn(&Target<'_>) -> CheckResult;
+
+pub(super) const PROBES: &[Check<Function>] = &[
+    ("kairos-agent", Scope::Always, agent),
+    ("admin user", Scope::Always, admin_user),
+    ("excluded paths", Scope::Always, excluded_paths),
+    ("image disk", Scope::Always, space::image_disk),
+    (
+        "state partition space",
+        Scope::Active,
+        space::state_partition,
+    ),
+    (
+        "recovery partition space",
+        Scope::Recovery,
+        space::unmounted_recovery_partition,
+    ),
+];
+
+pub(super) fn agent(target: &Target<'_>) -> CheckResult {
+    if !kairos_agent::is_installed(target.programs) {
+        return fatal(
+            UpgradeCode::NoAgent,
+            "the image has no kairos-agent; use a Kairos image",
+        );
+    }
+    Ok(())
+}
+
+fn admin_user(target: &Target<'_>) -> CheckResult {
+    if kairos_agent::misses_admin_user(target.programs) {
+        return fatal(
+            UpgradeCode::NoAdminUser,
+            "no user is in the group admin, so nobody could log in after the upgrade; add one to a \
+             cloud config in /oem of the node, or set install.nousers: true there",
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn excluded_paths(target: &Target<'_>) -> CheckResult {
+    if !target.exclude_paths.is_empty() && !kairos_agent::can_exclude(target.programs) {
+        return fatal(
+            UpgradeCode::NoExclusion,
+            "the kairos-agent of this image cannot exclude paths; remove excludePaths",
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,206 @@
+//! Checks that the image fits on the node. kairos-agent would drop what does not fit, and report
+//! success for a broken system. A size that cannot be measured is no reason to reject an image. All
+//! sizes are in KiB.
+
+use std::fs;
+use std::path::Path;
+
+use api_types::agent::UpgradeCode;
+use api_types::names::ENV_NODE_IS_DRAINED;
+use api_types::nodeopupgrade::Refusal;
+use kairos_host::boot::BootState;
+use kairos_host::boot_loader::grub;
+use walkdir::WalkDir;
+
+use super::checks::{CheckResult, fatal, overridable};
+use super::target::Target;
+
+const RECOVERY_DEVICE: &str = "dev/disk/by-label/COS_RECOVERY";
+/// Directories of the image that kairos-agent never copies.
+const NEVER_COPIED: [&str; 3] = ["/mnt", "/run", "/tmp"];
+
+/// The default of the kubelet's `imageGCHighThresholdPercent`.
+const DEFAULT_IMAGE_GC_PERCENT: u64 = 85;
+/// Its name in a kubelet configuration, and as a flag in the configuration of k3s.
+const IMAGE_GC_SETTINGS: [&str; 2] = ["imageGCHighThresholdPercent", "image-gc-high-threshold"];
+/// Where it may be set. The last occurrence wins.
+const KUBELET_CONFIGS: [&str; 4] = [
+    "etc/kubernetes",
+    "etc/rancher",
+    "var/lib/kubelet/config.yaml",
+    "var/lib/rancher/k3s/agent/etc/kubelet.conf.d",
+];
+
+/// Checks the partition of the active system.
+pub(super) fn state_partition(target: &Target<'_>) -> CheckResult {
+    let partition = target.node_root.join(grub::STATE);
+    // A node that has booted its recovery system mounts the recovery partition there.
+    if !partition.join("cOS").is_dir() || target.boot.state == BootState::Recovery {
+        return Ok(());
+    }
+    let record = target.written_record();
+    if record.is_some_and(|record| record.starts_with(&target.image_identity())) {
+        // The image is on the partition already, and the node only has to boot it.
+        return Ok(());
+    }
+    fits(target, "COS_STATE", free_space(target, &partition), "")
+}
+
+/// Checks the recovery partition without a mount, which could change it. A running node does not
+/// mount it. This needs debugfs and a privileged container.
+pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
+    recovery_partition(target, |device| {
+        let debugfs = |request: &str| {
+            target
+                .programs
+                .probe("debugfs", &[&"-R", &request, &device])
+        };
+        let files = debugfs("ls /cOS").stdout;
+        // The size of a compressed system is unknown, and so is what an interrupted upgrade has left.
+        if files.trim().is_empty()
+            || files.contains("recovery.squashfs")
+            || files.contains("transition.img")
+        {
+            return None;
+        }
+        free_space_in_superblock(&debugfs("stats -h").stdout)
+    })
+}
+
+/// Checks the recovery partition through a mount. It is writable, as the agent's mount will be.
+pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
+    recovery_partition(target, |device| {
+        let partition = target.image_root.join("tmp/recovery");
+        fs::create_dir_all(&partition).ok()?;
+        target.programs.run("mount", &[&device, &partition]).ok()?;
+        // If the system there is compressed, the new one is too, and its size is unknown.
+        let systems = partition.join("cOS");
+        let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
+        let free = is_plain.then(|| free_space(target, &partition));
+        // If this fails, the mount ends with the container.
+        drop(target.programs.probe("umount", &[&partition]));
+        free?
+    })
+}
+
+fn recovery_partition(target: &Target<'_>, free: impl Fn(&Path) -> Option<u64>) -> CheckResult {
+    let device = target.node_root.join(RECOVERY_DEVICE);
+    if !device.exists() {
+        return Ok(());
+    }
+    let remedy = " leave the recovery system as it is,";
+    fits(target, "COS_RECOVERY", free(&device), remedy)
+}
+
+/// Returns the free space from the output of `debugfs -R 'stats -h'`. The numbers are outdated while
+/// the partition is mounted, and if it was not unmounted.
+fn free_space_in_superblock(stats: &str) -> Option<u64> {
+    if stats.contains("needs_recovery") || stats.contains("not clean") {
+        return None;
+    }
+    let number = |name: &str| -> Option<u64> {
+        let value = stats.lines().find_map(|line| line.strip_prefix(name))?;
+        value.trim().parse().ok()
+    };
+    Some(number("Free blocks:")?.checked_mul(number("Block size:")?)? / 1024)
+}
+
+/// Returns the space that a new system can take on a mounted partition. The agent keeps the systems
+/// there, but overwrites what an interrupted upgrade has left.
+fn free_space(target: &Target<'_>, partition: &Path) -> Option<u64> {
+    let kernel = target.container.kernel;
+    let leftover = kernel.disk_usage(&partition.join("cOS/transition.img"));
+    Some(kernel.file_system_size(partition)?.free + leftover.unwrap_or(0))
+}
+
+/// Returns the size of the image without the excluded paths. A pattern counts as the whole directory
+/// that contains it, so the result is never too large.
+fn image_size(target: &Target<'_>) -> Option<u64> {
+    let usage = |path: &str| {
+        target
+            .container
+            .kernel
+            .disk_usage(&target.image_root.join(path))
+    };
+    let excluded = target.exclude_paths.iter().map(String::as_str);
+    let left_out = NEVER_COPIED.into_iter().chain(excluded).filter_map(|path| {
+        match path.split_once(['*', '?', '[']) {
+            Some((literal, _)) => usage(literal.rsplit_once('/')?.0),
+            None => usage(path),
+        }
+    });
+    Some(usage("/")?.saturating_sub(left_out.sum()))
+}
+
+fn fits(target: &Target<'_>, label: &str, free: Option<u64>, other_remedy: &str) -> CheckResult {
+    match free.and_then(|free| Some((image_size(target)?, free))) {
+        Some((needed, free)) if needed >= free => fatal(
+            UpgradeCode::NoSpace,
+            format!(
+                "the image needs {} MiB, and the partition {label} has {} MiB free; use a smaller \
+                 image,{other_remedy} or reinstall the node with a larger partition",
+                needed / 1024,
+                free / 1024
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that the kubelet will not delete images after the drain, when few Pods use any. It does so
+/// while their disk is filled up to its threshold. The image of the upgrade is there already.
+pub(super) fn image_disk(target: &Target<'_>) -> CheckResult {
+    if target.programs.variable(ENV_NODE_IS_DRAINED) != Some("yes") {
+        return Ok(());
+    }
+    let threshold = image_gc_percent(target);
+    let disk = target
+        .container
+        .kernel
+        .file_system_size(&target.container.root);
+    // With 100, the kubelet deletes no images.
+    let Some(disk) = disk.filter(|disk| disk.total > 0 && threshold < 100) else {
+        return Ok(());
+    };
+    let missing = (disk.total * (101 - threshold) / 100).saturating_sub(disk.available);
+    if missing == 0 {
+        return Ok(());
+    }
+    overridable(
+        Refusal::ImageDiskFull,
+        format!(
+            "the disk of the images is {} % full; from {threshold} %, the kubelet deletes those of \
+             drained Pods; free {} MiB",
+            100 - disk.available * 100 / disk.total,
+            missing / 1024 + 1
+        ),
+    )
+}
+
+fn image_gc_percent(target: &Target<'_>) -> u64 {
+    let roots = KUBELET_CONFIGS.map(|path| target.node_root.join(path));
+    let entries = roots
+        .iter()
+        .flat_map(|root| WalkDir::new(root).sort_by_file_name());
+    let files = entries
+        .flatten()
+        .filter(|entry| entry.file_type().is_file());
+    let texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+    let last = texts.filter_map(|text| image_gc_percent_in(&text)).last();
+    last.unwrap_or(DEFAULT_IMAGE_GC_PERCENT)
+}
+
+/// Finds the setting in YAML, in JSON and in a list of flags.
+fn image_gc_percent_in(config: &str) -> Option<u64> {
+    config.lines().rev().find_map(|line| {
+        let (_, rest) = IMAGE_GC_SETTINGS
+            .iter()
+            .find_map(|name| line.rsplit_once(name))?;
+        let value = rest.trim_start_matches(['"', ':', '=', ' ']);
+        value
+            .split(|character: char| !character.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
+    })
+}

@@ -1,0 +1,157 @@
+//! The node and the image of an upgrade, as all three steps see them.
+
+use std::fs;
+
+use anyhow::Context as _;
+use api_types::agent::{NodeRole, SkipPolicy, UpgradeOptions};
+use api_types::names::{ENV_NODE_NAME, ENV_NODE_ROLE};
+use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
+use kairos_host::programs::Programs;
+use kairos_host::release::Release;
+use kairos_host::root::HostRoot;
+
+use super::UpgradeArgs;
+use crate::container::Container;
+
+/// Records the last image that was written to the active slot. /run is empty after each boot.
+pub(super) const WRITTEN_RECORD: &str = "run/kairos-upgrade-written";
+
+/// What is upgraded, and to what.
+pub(super) struct Target<'a> {
+    pub(super) options: &'a UpgradeOptions,
+    pub(super) exclude_paths: &'a [String],
+    pub(super) container: &'a Container<'a>,
+    pub(super) programs: &'a Programs,
+    /// The root file system of the container, which becomes the new system.
+    pub(super) image_root: HostRoot,
+    pub(super) node_root: HostRoot,
+    pub(super) image: Release,
+    /// The release of the running system.
+    pub(super) node: Release,
+    pub(super) boot: Boot,
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn read(
+        args: &'a UpgradeArgs,
+        container: &'a Container<'a>,
+    ) -> anyhow::Result<Self> {
+        let node_root = HostRoot::open(container.host_directory()?)?;
+        let image_root = HostRoot::open(&container.root)?;
+        let mut boot = Boot::read(&node_root)?;
+        if boot.command_line.is_empty() {
+            // The node hides its file. The container runs on the same kernel.
+            let command_line = image_root.read_text("proc/cmdline")?.unwrap_or_default();
+            boot = Boot::new(&command_line, &node_root);
+        }
+        let image = Release::read(&image_root)?;
+        let node = Release::read(&node_root)?;
+        let [of_image, of_node] = [&image, &node].map(|release| {
+            release
+                .full_version()
+                .unwrap_or_else(|| "version unknown".to_owned())
+        });
+        let programs = &container.programs;
+        programs.log(&format!(
+            "image: {of_image}; node: {of_node}, booted {}",
+            boot.state
+        ));
+        Ok(Self {
+            options: &args.options,
+            exclude_paths: &args.exclude_paths,
+            container,
+            programs,
+            image_root,
+            node_root,
+            image,
+            node,
+            boot,
+        })
+    }
+
+    pub(super) fn role(&self) -> anyhow::Result<NodeRole> {
+        let role = self.container.variable(ENV_NODE_ROLE)?;
+        role.parse()
+            .with_context(|| format!("{ENV_NODE_ROLE} has the unknown value {role}"))
+    }
+
+    pub(super) fn boot_loader(&self) -> Option<Box<dyn BootLoader + '_>> {
+        boot_loader::detect(&self.node_root, &self.boot)
+    }
+
+    /// Reports whether the active system can stay: the node runs the version of the image, boots it
+    /// next, and the upgrade is not forced.
+    pub(super) fn is_up_to_date(&self) -> anyhow::Result<bool> {
+        let Some(version) = self.image.full_version() else {
+            return Ok(false);
+        };
+        if self.options.skip == SkipPolicy::Never
+            || self.node.full_version().as_ref() != Some(&version)
+            // The active system may have another version.
+            || matches!(self.boot.state, BootState::Passive | BootState::Recovery)
+        {
+            return Ok(false);
+        }
+        let active_has_version = match self.written_record() {
+            Some(record) => record.starts_with(&format!("{version} ")),
+            None => !self.was_moved_to_passive(),
+        };
+        let next_boot = self
+            .boot_loader()
+            .map(|loader| loader.next_boot())
+            .transpose()?;
+        Ok(active_has_version && next_boot.is_none_or(|slot| slot == Slot::Active))
+    }
+
+    /// Returns the record of the image that an upgrade has written in this boot.
+    pub(super) fn written_record(&self) -> Option<String> {
+        let record = fs::read_to_string(self.node_root.join(WRITTEN_RECORD)).ok()?;
+        Some(record.trim_end_matches('\n').to_owned()).filter(|record| !record.is_empty())
+    }
+
+    /// Returns how a record of this image starts: its version, and its layers, in which two images
+    /// of one version differ.
+    pub(super) fn image_identity(&self) -> String {
+        let mounts = self.container_mounts();
+        let root = mounts.lines().find(|mount| mount.contains(" / overlay "));
+        let layers = root.and_then(|root| root.split_once("lowerdir"));
+        let layers = layers.and_then(|(_, options)| options.split(",upperdir").next());
+        let version = self.image.full_version().unwrap_or_default();
+        format!("{version} {} ", layers.unwrap_or_default())
+    }
+
+    /// Returns the mount table of the container.
+    pub(super) fn container_mounts(&self) -> String {
+        fs::read_to_string(self.image_root.join("proc/mounts")).unwrap_or_default()
+    }
+
+    /// Reports whether the file of the running system is now passive.img. On a node that has booted
+    /// its active image, this means that an upgrade in this boot has put a new one in its place.
+    pub(super) fn was_moved_to_passive(&self) -> bool {
+        let devices = fs::read_dir(self.image_root.join("sys/block"))
+            .into_iter()
+            .flatten();
+        devices.flatten().any(|device| {
+            let file = fs::read_to_string(device.path().join("loop/backing_file"));
+            file.is_ok_and(|file| file.trim_end().ends_with("/cOS/passive.img"))
+        })
+    }
+
+    /// Returns the advice to roll back if the passive image has the requested version. Only an image
+    /// with debugfs can tell.
+    pub(super) fn rollback_advice(&self) -> Option<String> {
+        if self.boot.state != BootState::Active || self.was_moved_to_passive() {
+            return None;
+        }
+        let passive = self.node_root.join(&grub::image_path(Slot::Passive));
+        let file = self
+            .programs
+            .probe("debugfs", &[&"-R", &"cat /etc/kairos-release", &passive]);
+        let version = Release::parse(&file.stdout).full_version()?;
+        let node = self.programs.variable(ENV_NODE_NAME)?;
+        (Some(version) == self.image.full_version()).then(|| {
+            format!("its former system has this version: kubectl kairos rollback {node} boots it")
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! Arms the rollback watchdog, which boots the passive image again if the new system does not join
+//! its cluster. docs/decisions/guard.md explains it.
+//!
+//! The watchdog itself is a shell script: it runs on a system that may be broken, is installed
+//! atomically as one cloud config, and can be read at the console.
+
+use std::fs;
+
+use api_types::agent::{NodeRole, WatchdogBlocker};
+use api_types::names::ENV_NODE_NAME;
+
+use super::apply::write_atomically;
+use super::target::Target;
+
+/// The watchdog as it runs on the node.
+pub const SCRIPT: &str = include_str!("watchdog.sh");
+
+/// The cloud config that starts the watchdog. Removing it stops the watchdog.
+const CONFIG: &str = "oem/95_upgrade_guard.yaml";
+/// The directory for what the watchdog and the upgrade tell each other across reboots.
+const NOTES: &str = "usr/local/.kairos/upgrade-guard";
+/// Where the watchdog of a control-plane node reports whether the node has a network.
+const NETWORK: &str = "run/upgrade-guard/network";
+/// Maximum characters of the kubelet's log in a message.
+const MAX_LOG_CHARACTERS: usize = 200;
+
+/// Returns why the watchdog cannot be armed, as far as an unprivileged container can tell.
+pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
+    let has = |program| target.programs.find(program).is_some();
+    let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
+    Ok(
+        if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
+            Some(WatchdogBlocker::KubernetesChange)
+        } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
+            Some(WatchdogBlocker::NoSystemd)
+        } else if !target
+            .boot_loader()
+            .is_some_and(|loader| loader.can_fall_back())
+        {
+            Some(WatchdogBlocker::OldKairos)
+        } else if !has("curl") {
+            Some(WatchdogBlocker::NoCurl)
+        } else {
+            None
+        },
+    )
+}
+
+/// Installs the watchdog with this timeout. Returns why it is not armed, if so.
+pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<WatchdogBlocker>> {
+    if let Some(blocker) = blocker(target)? {
+        return Ok(Some(blocker));
+    }
+    let (programs, node) = (target.programs, &target.node_root);
+    // The trial proves that the commands of the new image can see whether the node has joined. It
+    // prints the arguments of the watchdog.
+    let network = format!("--net={}", node.join("proc/1/ns/net").display());
+    let name = target.container.variable(ENV_NODE_NAME)?;
+    let trial = programs.output(
+        "nsenter",
+        &[&network, &"sh", &"-c", &SCRIPT, &"guard", &"check", &name],
+    );
+    let arguments = match trial {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            programs.log(&format!("the trial of the watchdog failed: {error:#}"));
+            return Ok(Some(WatchdogBlocker::NodeUnreadable));
+        }
+    };
+    let version = target.node.full_version();
+    let version = version.as_deref().unwrap_or("its former system");
+    let notes = node.join(NOTES);
+    // Only a message needs this file.
+    drop(
+        fs::create_dir_all(&notes)
+            .and_then(|()| fs::write(notes.join("former"), format!("{version}\n"))),
+    );
+    let config = cloud_config(seconds, arguments.trim_end());
+    if let Err(error) = write_atomically(&node.join(CONFIG), config.as_bytes()) {
+        programs.log(&format!("failed to write /{CONFIG}: {error}"));
+        return Ok(Some(WatchdogBlocker::OemReadOnly));
+    }
+    Ok(None)
+}
+
+/// Stops the watchdog of an earlier upgrade, and removes its notes. There is usually none.
+pub(super) fn disarm(target: &Target<'_>) {
+    drop(fs::remove_file(target.node_root.join(CONFIG)));
+    drop(fs::remove_dir_all(target.node_root.join(NOTES)));
+}
+
+/// Of all stages of Kairos, only initramfs comes before systemd reads its units.
+fn cloud_config(seconds: u32, arguments: &str) -> String {
+    let script = SCRIPT.trim_end().replace('\n', "\n            ");
+    format!(
+        "#cloud-config
+name: The way back from an upgrade
+stages:
+  initramfs:
+    - name: Start the guard
+      files:
+        - path: /run/systemd/system/upgrade-guard.service
+          permissions: 0644
+          content: |
+            [Unit]
+            Description=Boots the former system again if the new one does not join its cluster
+            [Service]
+            Restart=on-failure
+            StandardOutput=journal+console
+            ExecStart=/bin/sh /run/upgrade-guard/guard.sh watch {seconds} {arguments}
+        - path: /run/upgrade-guard/guard.sh
+          permissions: 0600
+          content: |
+            {script}
+      commands:
+        - mkdir -p /run/systemd/system/multi-user.target.wants
+        - ln -sf ../upgrade-guard.service /run/systemd/system/multi-user.target.wants/
+"
+    )
+}
+
+/// What the watchdog says about the network of the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Network {
+    /// The watchdog is gone, or does not check the network of this node.
+    NotChecked,
+    /// The watchdog has not reported yet, or does not run.
+    Pending,
+    Reachable,
+    Unreachable,
+}
+
+pub(super) fn network(target: &Target<'_>) -> Network {
+    // These arguments mean a control-plane node that reached its gateway before the reboot.
+    if !read(target, CONFIG).contains(" control-plane reached ") {
+        return Network::NotChecked;
+    }
+    match read(target, NETWORK).trim() {
+        "" => Network::Pending,
+        "joined" => Network::Reachable,
+        _ => Network::Unreachable,
+    }
+}
+
+/// Reports whether the watchdog has run, which it does only if the new system has booted.
+pub(super) fn has_run(target: &Target<'_>) -> bool {
+    !read(target, &format!("{NOTES}/boots")).is_empty()
+}
+
+/// Returns the last line that the kubelet logged before the watchdog fell back.
+pub(super) fn last_kubelet_log(target: &Target<'_>) -> Option<String> {
+    let journal = read(target, &format!("{NOTES}/journal"));
+    Some(printable(journal.lines().last()?)).filter(|line| !line.is_empty())
+}
+
+/// Returns the version to which the watchdog would fall back.
+pub(super) fn previous_version(target: &Target<'_>) -> String {
+    printable(&read(target, &format!("{NOTES}/former")))
+}
+
+/// Returns the whole text of a file of the watchdog, which is empty if the file is missing.
+fn read(target: &Target<'_>, path: &str) -> String {
+    let content = fs::read(target.node_root.join(path)).unwrap_or_default();
+    String::from_utf8_lossy(&content).into_owned()
+}
+
+fn printable(text: &str) -> String {
+    let characters = text
+        .chars()
+        .filter(|character| matches!(character, ' '..='~'));
+    characters.take(MAX_LOG_CHARACTERS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// kairos-agent expands Go templates in the files of a cloud config.
+    #[test]
+    fn the_script_has_no_text_that_the_cloud_config_would_change() {
+        assert!(!SCRIPT.contains("{{"));
+    }
+}

@@ -1,0 +1,299 @@
+//! Creates root directories of a node and an image, and fakes of the commands that a step runs.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use api_types::agent::{SkipPolicy, Step, UpgradeOptions};
+use clap::Parser as _;
+use kairos_host::programs::Programs;
+use node_agent::container::{Container, FileSystemSize, Kernel, Linux};
+
+/// A fake agent. It logs the length of each argument, so that different arguments never look equal.
+const AGENT: &str = r#"#!/bin/sh
+case $* in
+*--help*) cat "$FAKE/help"; exit ;;
+*dir:/dev/null/none*) cat "$FAKE/refusal"; exit 1 ;;
+esac
+for word in "$@"; do printf '%s:%s,' "${#word}" "$word"; done >> "$FAKE/agent"
+printf '\n' >> "$FAKE/agent"
+[ ! -e "$FAKE/fails" ] || { echo "no space left on device" >&2; exit 7; }
+[ ! -d "$IMAGE_ROOT/oem" ] || echo next_entry=cos >> "$IMAGE_ROOT/oem/grubenv"
+"#;
+const MOUNT: &str = "#!/bin/sh\necho \"$@\" >> \"$FAKE/mounts\"\n";
+
+/// Must be held to write a script or to start a process. A process that another test starts would
+/// keep the script open for a moment, and Linux does not run a file that is open for writing.
+pub(crate) fn exclusive() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the container command for a shorthand: the step (`preflight`, `run` or `verify`), words
+/// for its options, and after `--` the excluded paths.
+fn command(words: &[&str]) -> Vec<String> {
+    let (step, skip) = match words[0] {
+        "preflight" => (Step::Preflight, SkipPolicy::SameVersion),
+        "run" => (Step::Apply, SkipPolicy::Never),
+        _ => (Step::Verify, SkipPolicy::Never),
+    };
+    let mut options = UpgradeOptions {
+        skip,
+        ..UpgradeOptions::default()
+    };
+    let mut words = words[1..].iter().copied();
+    for word in words.by_ref().take_while(|word| *word != "--") {
+        match word {
+            "active" => options.active = true,
+            "recovery" => options.recovery = true,
+            "debug" => options.debug = true,
+            "any-version" => options.skip = SkipPolicy::Never,
+            "recheck" => options.skip = SkipPolicy::SameVersion,
+            "keep-newer" => options.skip = SkipPolicy::SameOrNewerVersion,
+            "fallback-after=1800" => options.fallback_after_seconds = Some(1800),
+            code => options.allow.push(code.parse().unwrap()),
+        }
+    }
+    let paths: Vec<String> = words.map(str::to_owned).collect();
+    let command = options.command(step, &paths).into_iter();
+    // As the kubelet does.
+    command.map(|word| word.replace("$$", "$")).collect()
+}
+
+/// The result of a run.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Outcome {
+    pub(crate) status: i32,
+    pub(crate) termination: String,
+    pub(crate) output: String,
+    /// One line per call of the agent, with LENGTH:ARGUMENT for each argument.
+    pub(crate) agent: Vec<String>,
+    pub(crate) mounts: Vec<String>,
+}
+
+pub(crate) struct TestNode {
+    folder: tempfile::TempDir,
+    /// Environment variables that differ from those of a worker in a cluster of unknown versions.
+    pub(crate) variables: Vec<(&'static str, String)>,
+    /// The script is expected to act differently, see `differential`.
+    pub(crate) is_intended_difference: bool,
+}
+
+impl TestNode {
+    /// Creates a node that has booted active with version v1, and an image with version v2.
+    pub(crate) fn new() -> Self {
+        let node = Self {
+            folder: tempfile::tempdir().unwrap(),
+            variables: Vec::new(),
+            is_intended_difference: false,
+        };
+        for folder in [
+            "host/etc",
+            "host/dev",
+            "host/run",
+            "host/oem",
+            "image/etc",
+            "bin",
+            "fake",
+        ] {
+            fs::create_dir_all(node.path(folder)).unwrap();
+        }
+        node.program("kairos-agent", AGENT);
+        node.program("mount", MOUNT);
+        node.agent_help("--source value  --recovery  --exclude-path value");
+        node.agent_refuses("stat /dev/null/none: not a directory");
+        node.write("image/etc/kairos-release", "KAIROS_VERSION=v2\n");
+        node.write("image/etc/only-in-the-image", "KAIROS_VERSION=v2\n");
+        node.write("host/etc/kairos-release", "KAIROS_VERSION=v1\n");
+        node.boots("root=LABEL=COS_ACTIVE");
+        node
+    }
+
+    pub(crate) fn path(&self, path: &str) -> PathBuf {
+        self.folder.path().join(path)
+    }
+
+    pub(crate) fn write(&self, path: &str, text: &str) {
+        let path = self.path(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    pub(crate) fn link(&self, path: &str, target: &str) {
+        let path = self.path(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        symlink(target, path).unwrap();
+    }
+
+    pub(crate) fn remove(&self, path: &str) {
+        fs::remove_file(self.path(path)).unwrap();
+    }
+
+    pub(crate) fn boots(&self, command_line: &str) {
+        self.write("host/proc/cmdline", &format!("quiet {command_line} ro\n"));
+    }
+
+    /// Adds a command that a step finds before the real one. `df`, `du` and `sleep` stand in for
+    /// system calls.
+    pub(crate) fn program(&self, name: &str, text: &str) {
+        self.executable(&format!("bin/{name}"), text);
+    }
+
+    pub(crate) fn executable(&self, path: &str, text: &str) {
+        let _lock = exclusive();
+        self.write(path, text);
+        fs::set_permissions(self.path(path), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    /// Sets what the agent answers when its source does not exist.
+    pub(crate) fn agent_refuses(&self, text: &str) {
+        self.write("fake/refusal", text);
+    }
+
+    pub(crate) fn agent_help(&self, text: &str) {
+        self.write("fake/help", text);
+    }
+
+    pub(crate) fn agent_fails(&self) {
+        self.write("fake/fails", "");
+    }
+
+    /// Runs a step of an upgrade in a new boot of the node. [`command`] explains the words.
+    pub(crate) fn run(&self, words: &[&str]) -> Outcome {
+        fs::remove_file(self.path("host/run/kairos-upgrade-written")).ok();
+        self.run_again(words)
+    }
+
+    /// Runs a step of an upgrade in the same boot as before.
+    pub(crate) fn run_again(&self, words: &[&str]) -> Outcome {
+        crate::differential::upgrade(self, words, || self.run_agent(&command(words)))
+    }
+
+    /// Runs the node agent with this container command. Panics if it has executed text from a file
+    /// of the node.
+    pub(crate) fn run_agent(&self, command: &[String]) -> Outcome {
+        let _lock = exclusive();
+        self.forget_calls();
+        let log = File::create(self.path("fake/output")).unwrap();
+        let container = Container {
+            root: self.path("image"),
+            programs: Programs::new(self.environment(), log),
+            kernel: self,
+        };
+        let exit = match node_agent::Args::try_parse_from(command).unwrap().step {
+            node_agent::Step::Upgrade(args) => node_agent::upgrade::run(&args, &container),
+            node_agent::Step::Rollback(args) => node_agent::rollback::run(&args, &container),
+            other => panic!("{other:?} would act on this machine"),
+        };
+        let output = read(&self.path("fake/output"));
+        self.outcome(exit.code.into(), exit.message.unwrap_or_default(), output)
+    }
+
+    pub(crate) fn forget_calls(&self) {
+        for file in ["fake/agent", "fake/mounts"] {
+            fs::remove_file(self.path(file)).ok();
+        }
+    }
+
+    pub(crate) fn outcome(&self, status: i32, termination: String, output: String) -> Outcome {
+        assert!(!self.path("canary").exists(), "a text of the node was run");
+        let mounts = read(&self.path("fake/mounts"));
+        Outcome {
+            status,
+            termination,
+            output,
+            agent: calls(&self.path("fake/agent")),
+            mounts: mounts.lines().map(str::to_owned).collect(),
+        }
+    }
+
+    /// `e2e/contracts` has a test with the environment that the nodeop-controller really sets.
+    pub(crate) fn environment(&self) -> Vec<(OsString, OsString)> {
+        let path = format!(
+            "{}:{}",
+            self.path("bin").display(),
+            std::env::var("PATH").unwrap()
+        );
+        let texts = [
+            ("PATH", path.as_str()),
+            ("NODE_NAME", "NODE"),
+            ("NODE_ROLE", "worker"),
+            ("API_SERVER_VERSIONS", ""),
+            ("WORKER_VERSIONS", ""),
+        ];
+        let paths = [
+            ("HOST_DIR", "host"),
+            ("IMAGE_ROOT", "image"),
+            ("FAKE", "fake"),
+            ("CANARY", "canary"),
+        ];
+        let own = self
+            .variables
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()));
+        let texts = texts
+            .into_iter()
+            .chain(own)
+            .map(|(name, value)| (name.into(), value.into()));
+        texts
+            .chain(paths.map(|(name, path)| (name.into(), self.path(path).into())))
+            .collect()
+    }
+
+    /// Returns the numbers in the last line that a fake command prints, or `None` without this fake.
+    fn fake(&self, name: &str, args: &[&Path]) -> Option<Vec<u64>> {
+        let mut command = Command::new(self.path("bin").join(name));
+        let output = command.args(args).envs(self.environment()).output().ok()?;
+        let text = String::from_utf8(output.stdout).unwrap();
+        let words = text.lines().last().unwrap_or_default().split(' ');
+        Some(words.filter_map(|word| word.parse().ok()).collect())
+    }
+}
+
+impl Kernel for TestNode {
+    fn file_system_size(&self, path: &Path) -> Option<FileSystemSize> {
+        let Some(numbers) = self.fake("df", &[]) else {
+            return Linux.file_system_size(path);
+        };
+        Some(FileSystemSize {
+            total: numbers[0],
+            free: numbers[0] - numbers[1],
+            available: numbers[2],
+        })
+    }
+
+    fn disk_usage(&self, path: &Path) -> Option<u64> {
+        match self.fake("du", &[Path::new("-xsk"), path]) {
+            Some(numbers) => numbers.first().copied(),
+            None => Linux.disk_usage(path),
+        }
+    }
+
+    fn change_root(&self, directory: &Path) -> io::Result<PathBuf> {
+        Ok(directory.to_owned())
+    }
+
+    fn sync(&self) {}
+
+    fn sleep(&self, duration: Duration) {
+        self.fake("sleep", &[Path::new(&duration.as_secs().to_string())])
+            .unwrap();
+    }
+}
+
+pub(crate) fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+fn calls(path: &Path) -> Vec<String> {
+    // An argument may contain a line feed, so a call ends with a comma and a line feed.
+    read(path)
+        .split_terminator(",\n")
+        .map(|call| format!("{call},"))
+        .collect()
+}
