@@ -102,7 +102,7 @@ impl Programs {
         let mut command =
             Command::new(path.with_context(|| format!("{program} is not installed"))?);
         command
-            .args(args.iter().map(|argument| argument.as_ref()))
+            .args(args.iter().map(AsRef::as_ref))
             .env_clear()
             .envs(&self.variables)
             .stdin(Stdio::null())
