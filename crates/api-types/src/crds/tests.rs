@@ -275,7 +275,9 @@ fn the_defaults_are_those_of_the_design() {
     // A stored false was written by a person, or by an earlier version of this schema.
     assert!(upgrade["stopOnFailure"].get("default").is_none());
     assert_eq!(upgrade["concurrency"]["default"], 1);
-    assert_eq!(upgrade["rebootTimeoutSeconds"]["default"], 1800);
+    // Its default depends on fallbackAfterSeconds, and the upgrade-controller tests it.
+    assert!(upgrade["rebootTimeoutSeconds"].get("default").is_none());
+    assert_eq!(upgrade["verifyTimeoutSeconds"]["default"], 900);
     let timeout = &upgrade["drainOptions"]["properties"]["timeoutSeconds"];
     assert_eq!(timeout["default"], 3600);
     for (option, default) in [
