@@ -276,14 +276,13 @@ fn completed(status: &NodeOpStatus) -> i64 {
 
 /// Counts the nodes at work, and those of them that only have to stay Ready.
 fn at_work(status: &NodeOpStatus) -> (usize, usize) {
-    let steps: Vec<NodeStep> = status
-        .node_statuses
-        .values()
-        .filter_map(|entry| entry.step)
-        .filter(|step| step.has_slot())
-        .collect();
-    let soaking = steps.iter().filter(|step| **step == NodeStep::Soaking);
-    (steps.len(), soaking.count())
+    let entries = status.node_statuses.values();
+    let at_work = entries.filter(|entry| entry.step.is_some_and(NodeStep::has_slot));
+    // The soak starts when the node is uncordoned, one status after the step has changed.
+    let soaking = at_work
+        .clone()
+        .filter(|entry| entry.step == Some(NodeStep::Soaking) && entry.soak.is_some());
+    (at_work.count(), soaking.count())
 }
 
 /// Returns the words of each line but the last one, which is the age. On a busy machine, another
