@@ -180,11 +180,9 @@ async fn reboot_for_ever(client: Client) {
     let reboots = ListParams::default().labels("kairos.io/reboot=true");
     loop {
         for pod in pods.list(&reboots).await.unwrap() {
-            let spec = pod.spec.unwrap();
-            let boot = spec.containers[0].args.iter().flatten().next_back();
-            let info =
-                json!({"status": {"nodeInfo": {"bootID": format!("after-{}", boot.unwrap())}}});
-            let (name, params) = (spec.node_name.unwrap(), PatchParams::default());
+            let info = json!({"status": {"nodeInfo": {"bootID": pod.uid().unwrap()}}});
+            let name = pod.spec.unwrap().node_name.unwrap();
+            let params = PatchParams::default();
             // The page may have deleted the node.
             drop(
                 nodes
@@ -304,6 +302,8 @@ async fn filled(site: &Site, commands: &str) -> String {
 fn the_examples_in_the_pages_are_those_in_deploy() {
     for (page, example) in [
         ("README.md", "nodeopupgrade"),
+        ("README.md", "nodeop"),
+        ("README.md", "osartifact"),
         ("docs/nodeop.md", "nodeop"),
         ("docs/nodeop.md", "nodeop-reboot"),
     ] {

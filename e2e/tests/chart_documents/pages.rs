@@ -22,7 +22,10 @@ pub(crate) fn pieces(page: &str) -> Vec<Piece> {
         match (&mut block, fence) {
             (None, Some(language)) => block = Some((language.trim().to_owned(), String::new())),
             (Some((language, text)), Some(_)) => {
-                pieces.push(piece(language, text));
+                // A diagram has nothing to run.
+                if language != "mermaid" {
+                    pieces.push(piece(language, text));
+                }
                 block = None;
             }
             (Some((_, text)), None) => {
