@@ -1,15 +1,15 @@
-//! Numbers of nodes in specs: an absolute number, or a share of the nodes that are selected.
+//! Node counts in specs: an absolute number, or a percentage of the selected nodes.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// A number of nodes: a whole number, or a percentage such as "25%".
+/// A number of nodes: an integer, or a percentage such as "25%".
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeCount(pub IntOrString);
 
-/// Number of nodes that are worked on at once. 0 means all matching nodes.
+/// Maximum number of nodes in progress at once. 0 means all matching nodes.
 pub type Concurrency = NodeCount;
 
 impl NodeCount {
@@ -23,8 +23,8 @@ impl NodeCount {
         Self(IntOrString::String(format!("{percent}%")))
     }
 
-    /// Returns the number of nodes that may be worked on at once if `matching` nodes are selected.
-    /// A percentage gives at least 1, and invalid text from under an older schema gives 1.
+    /// Returns how many nodes may be in progress at once if `matching` nodes are selected. A
+    /// percentage yields at least 1, and an invalid string stored under an older schema yields 1.
     pub fn limit(&self, matching: usize) -> usize {
         match self.0 {
             IntOrString::Int(0) => matching,
@@ -32,8 +32,8 @@ impl NodeCount {
         }
     }
 
-    /// Returns the number of nodes. A percentage of `total` is rounded down. Text that the schema
-    /// refuses means no node.
+    /// Returns the number of nodes. A percentage of `total` is rounded down. A string that the
+    /// schema rejects yields 0.
     pub fn rounded_down(&self, total: usize) -> usize {
         match &self.0 {
             IntOrString::Int(count) => usize::try_from(*count).unwrap_or_default(),

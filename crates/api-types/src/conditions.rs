@@ -17,12 +17,13 @@ pub mod types {
     pub const FINISHED: &str = "Finished";
     /// True when an OSArtifact is built and exported, or a NodeOp or NodeOpUpgrade has succeeded.
     pub const READY: &str = "Ready";
-    /// True while a NodeOp or NodeOpUpgrade goes on or waits. Otherwise the condition is absent.
+    /// True while a NodeOp or NodeOpUpgrade is in progress or waiting. Otherwise the condition is
+    /// absent.
     pub const RECONCILING: &str = "Reconciling";
     /// True when a NodeOp or NodeOpUpgrade has failed or its spec must be corrected. Otherwise the
     /// condition is absent.
     pub const STALLED: &str = "Stalled";
-    /// True while work is going on. False with a reason that says what blocks it.
+    /// True while work is in progress. When False, the reason names the blocker.
     pub const PROGRESSING: &str = "Progressing";
 }
 
@@ -30,36 +31,36 @@ pub mod types {
 pub mod reasons {
     /// Nothing has happened yet.
     pub const PENDING: &str = "Pending";
-    /// Work is going on.
+    /// Work is in progress.
     pub const RUNNING: &str = "Running";
     /// A build or an exporter waits for something that may still arrive.
     pub const WAITING: &str = "Waiting";
     /// Every node is done, or the build is ready.
     pub const COMPLETED: &str = "Completed";
-    /// The Go operator began the object. It ends with the Jobs that run already, and starts nothing
-    /// new.
+    /// The Go operator started the object. Jobs that are already running finish, and nothing new is
+    /// started.
     pub const ADOPTED: &str = "Adopted";
     /// `spec.paused` keeps further nodes from starting.
     pub const PAUSED: &str = "Paused";
 
-    /// The spec asks for something that this version cannot do. Nothing was started.
+    /// The spec requests something that this version does not support. Nothing was started.
     pub const UNSUPPORTED: &str = "Unsupported";
-    /// The spec is invalid; the message says what to write.
+    /// The spec is invalid; the message says how to correct it.
     pub const INVALID_SPEC: &str = "InvalidSpec";
 
     /// The node selector matches no node.
     pub const NO_MATCHING_NODES: &str = "NoMatchingNodes";
     /// The remaining nodes are not Ready.
     pub const NODES_NOT_READY: &str = "NodesNotReady";
-    /// Another operation works on the remaining nodes.
+    /// Another operation is in progress on the remaining nodes.
     pub const NODES_CLAIMED: &str = "NodesClaimed";
     /// The remaining nodes have the annotation `operator.kairos.io/do-not-disrupt`.
     pub const NODES_PROTECTED: &str = "NodesProtected";
-    /// Another control-plane node is not Ready or is being worked on, so no further one is started.
+    /// Another control-plane node is not Ready or is in progress, so no other one is started.
     pub const CONTROL_PLANE_BUSY: &str = "ControlPlaneBusy";
     /// No maintenance window is open.
     pub const WINDOW_CLOSED: &str = "WindowClosed";
-    /// A health check does not pass, or cannot be carried out.
+    /// A health check fails or cannot be evaluated.
     pub const HEALTH_CHECK: &str = "HealthCheck";
     /// The Job of `spec.beforeFirstNode` has no result yet.
     pub const BEFORE_FIRST_NODE: &str = "BeforeFirstNode";
@@ -70,10 +71,10 @@ pub mod reasons {
     /// More nodes match than the status of one object can hold.
     pub const TOO_MANY_NODES: &str = "TooManyNodes";
 
-    /// The API server refused the Pod: Pod Security, a quota or a policy.
+    /// The API server rejected the Pod because of Pod Security, a quota or a policy.
     pub const POD_REFUSED: &str = "PodRefused";
-    /// The controller cannot work on the object, for example because the API server refuses a
-    /// request. The message says what to do.
+    /// The controller cannot reconcile the object, for example because the API server rejects a
+    /// request. The message names the remedy.
     pub const RECONCILE_FAILED: &str = "ReconcileFailed";
     /// Pods cannot be evicted from a node: PodDisruptionBudgets or drain options forbid it.
     pub const DRAIN_BLOCKED: &str = "DrainBlocked";
@@ -87,7 +88,7 @@ pub mod reasons {
     /// More nodes failed than `spec.maxFailures` allows, or a control-plane node failed.
     pub const TOO_MANY_FAILURES: &str = "TooManyFailures";
 
-    /// Another upgrade, which goes first, has another image for the same nodes.
+    /// Another upgrade, which takes precedence, has a different image for the same nodes.
     pub const OTHER_UPGRADE: &str = "OtherUpgrade";
     /// The NodeOp of an upgrade is being created.
     pub const CREATING_NODE_OP: &str = "CreatingNodeOp";
@@ -95,16 +96,16 @@ pub mod reasons {
     pub const INITIALIZING: &str = "Initializing";
     /// The NodeOp of an upgrade has waited too long for the nodeop-controller.
     pub const NODE_OP_CONTROLLER_MISSING: &str = "NodeOpControllerMissing";
-    /// The API server refused the NodeOp of an upgrade, or a change of it.
+    /// The API server rejected the creation or an update of an upgrade's NodeOp.
     pub const NODE_OP_REFUSED: &str = "NodeOpRefused";
     /// A NodeOp with the name of the upgrade exists, but does not belong to the upgrade.
     pub const NODE_OP_NAME_TAKEN: &str = "NodeOpNameTaken";
-    /// Somebody deleted the NodeOp of an upgrade before it ended.
+    /// Another client deleted the NodeOp of an upgrade before it finished.
     pub const NODE_OP_DELETED: &str = "NodeOpDeleted";
 
     /// A step of a build failed; the message names the step and the cause.
     pub const BUILD_FAILED: &str = "BuildFailed";
-    /// A build was ended from outside, for example by a drain of its node, and begins again.
+    /// A build was interrupted, for example by a drain of its node, and is restarted.
     pub const INTERRUPTED: &str = "Interrupted";
     /// A build has waited too long for an image, a volume or space on a node.
     pub const STUCK: &str = "Stuck";
@@ -113,7 +114,7 @@ pub mod reasons {
     /// An object that does not belong to us has a name that the build needs.
     pub const NAME_TAKEN: &str = "NameTaken";
 
-    /// Reports whether a person should have a look.
+    /// Reports whether the reason needs an administrator's attention.
     pub fn is_problem(reason: &str) -> bool {
         !matches!(
             reason,
@@ -130,15 +131,15 @@ pub mod reasons {
     }
 }
 
-/// Reports whether a NodeOp or NodeOpUpgrade with these conditions has ended.
+/// Reports whether a NodeOp or NodeOpUpgrade with these conditions is finished.
 pub fn has_ended(conditions: &[Condition]) -> bool {
     let ends = [types::COMPLETE, types::FAILED];
     let mut conditions = conditions.iter();
     conditions.any(|known| known.status == "True" && ends.contains(&&*known.type_))
 }
 
-/// Adds the conditions by which kstatus tells a NodeOp or NodeOpUpgrade that goes on from one that
-/// is done or has failed. Flux waits for objects by kstatus. They follow from the other conditions.
+/// Derives the conditions by which kstatus, which Flux uses to wait for objects, tells whether a
+/// NodeOp or NodeOpUpgrade is in progress, has succeeded or has failed.
 ///
 /// Only Progressing keeps a long message, so that `kubectl describe` does not repeat it.
 pub fn add_kstatus(conditions: &mut Vec<Condition>) {
@@ -173,7 +174,7 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
     }
 }
 
-/// Cuts a message to one short line that points to the rest.
+/// Truncates a message to one short line that points to the full text.
 fn shorten(message: &mut String) {
     const MAX_BYTES: usize = 120;
     const REST: &str = "… (see status.message)";

@@ -30,8 +30,9 @@ pub fn described() -> Vec<CustomResourceDefinition> {
         .into()
 }
 
-/// Replaces the schema of the nodes' entries by a text. Otherwise, the API server would spend most
-/// of its time on checking each entry in each write of a status. Only controllers write them.
+/// Replaces the schema of the node entries with a description. Otherwise, the API server would
+/// spend most of its time validating every entry on every status write. Only controllers write
+/// them.
 fn replace_entry_schema(schema: &mut JSONSchemaProps) {
     let status = property(schema, "status");
     let Some(entries) = status.and_then(|status| property(status, "nodeStatuses")) else {
@@ -84,7 +85,7 @@ fn state_default(schema: &mut JSONSchemaProps) {
     }
 }
 
-/// Adapts a derived definition to the API server.
+/// Adapts a derived CRD to the API server.
 fn finish(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     let is_operation = crd.spec.group == NodeOp::group(&());
     each_schema(&mut crd, |schema| {

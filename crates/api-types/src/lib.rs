@@ -1,5 +1,5 @@
-//! Types of the resources NodeOp, NodeOpUpgrade and OSArtifact, and all names that other programs
-//! read: labels, annotations, condition types and reasons. No client, no decisions.
+//! The API types NodeOp, NodeOpUpgrade and OSArtifact, and all names that clients depend on:
+//! labels, annotations, condition types and reasons. Contains no client and no controller logic.
 
 #![allow(
     clippy::doc_markdown,

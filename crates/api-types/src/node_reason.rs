@@ -1,4 +1,4 @@
-//! Reasons why a node waits or how it ended, for programs.
+//! Machine-readable reasons for a node's wait or result.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,15 @@ use strum::IntoStaticStr;
 
 use crate::rollout::PreviewObstacle;
 
-/// Reason why a node waits, or how it ended. Programs may rely on these words. The message next to
-/// them is for people and may change.
+/// The reason for a node's wait or result. Clients may rely on these values. The accompanying
+/// message is for humans and may change.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, IntoStaticStr,
 )]
 pub enum NodeReason {
     /// Result: the preflight command found nothing to do, or the node does not run Linux.
     Skipped,
-    /// Result: the preflight command failed or took too long.
+    /// Result: the preflight command failed or timed out.
     PreflightFailed,
     /// Result: an image is for another architecture than the node's.
     WrongArchitecture,
@@ -27,9 +27,9 @@ pub enum NodeReason {
     CommandFailed,
     /// Result or warning: the node rebooted although the operation had not requested it.
     Rebooted,
-    /// Result: the Job of the node was deleted before its result was seen.
+    /// Result: the node's Job was deleted before its result was observed.
     JobDeleted,
-    /// Result: the reboot was not proven in time.
+    /// Result: the reboot was not confirmed in time.
     RebootTimedOut,
     /// Result: the verify command failed, or no Pod could start on the node after its reboot.
     VerifyFailed,
@@ -57,14 +57,14 @@ pub enum NodeReason {
     /// Wait or result: the command has finished, but an injected sidecar keeps its Pod running.
     SidecarRunning,
 
-    /// Wait: the preflight command runs.
+    /// Wait: the preflight command is running.
     Checking,
     /// Wait: the Pod of the command is starting, for example because its image is being pulled.
     PodStarting,
     /// Wait: Pods are being evicted.
     Draining,
     /// Wait: PodDisruptionBudgets or failing evictions keep Pods on the node, or evicted Pods do
-    /// not end.
+    /// not terminate.
     DrainBlocked,
     /// Warning: these Pods stay on the node, and restart in place when it reboots.
     PodsKept,
@@ -72,15 +72,15 @@ pub enum NodeReason {
     Retrying,
     /// Wait: spec.paused is true.
     Paused,
-    /// Wait: another operation works on the node.
+    /// Wait: another operation is in progress on the node.
     NodeClaimed,
-    /// Wait: another control-plane node is being worked on.
+    /// Wait: another control-plane node is in progress.
     ControlPlaneBusy,
     /// Wait: the node has the annotation operator.kairos.io/do-not-disrupt.
     Protected,
     /// Wait: the command succeeded, and volumes of evicted Pods are still attached to the node.
     VolumesAttached,
-    /// Warning: the host rejected the reboot request, or the reboot Pod reached its time limit.
+    /// Warning: the host rejected the reboot request, or the reboot Pod reached its deadline.
     RebootRequestFailed,
     /// Warning: the host was reset without an orderly shutdown.
     RebootForced,
@@ -91,7 +91,7 @@ pub enum NodeReason {
 }
 
 impl PreviewObstacle {
-    /// Returns an obstacle on one node.
+    /// Returns a blocker for one node.
     pub fn on_node(node: &str, reason: NodeReason, message: String) -> Self {
         Self {
             node: Some(node.to_owned()),

@@ -1,5 +1,4 @@
-//! NodeOp: runs one command on each selected node, with checks, cordon, drain and reboot where
-//! asked for.
+//! NodeOp: runs one command on each selected node, with optional checks, cordon, drain and reboot.
 
 use k8s_openapi::api::core::v1::LocalObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -51,7 +50,7 @@ pub use status::{
 )]
 #[x_kube(validation = Rule::new(crate::rollout::FAILURE_RULE).message(crate::rollout::FAILURE_MESSAGE))]
 pub struct NodeOpSpec {
-    /// The nodes to run the command on, by their labels. If not set: all nodes.
+    /// Selects the nodes to run the command on, by label. If not set, all nodes are selected.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -60,19 +59,19 @@ pub struct NodeOpSpec {
     #[schemars(schema_with = "crate::schema::node_selector")]
     pub node_selector: Option<LabelSelector>,
 
-    /// Names of nodes that belong to the operation whatever their labels are, besides those that
-    /// nodeSelector selects.
+    /// Names of nodes to include regardless of their labels, in addition to those that nodeSelector
+    /// selects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10_000), inner(length(max = 253)))]
     pub include_nodes: Vec<String>,
 
-    /// Names of nodes that do not belong to the operation, although nodeSelector selects them.
+    /// Names of nodes to exclude even if nodeSelector selects them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10_000), inner(length(max = 253)))]
     pub exclude_nodes: Vec<String>,
 
-    /// Image of the container that runs the command. If not set: the default image of the operator,
-    /// which is busybox:1.37 unless the administrator has chosen another.
+    /// Image of the container that runs the command. If not set, the operator's default image is
+    /// used, which is busybox:1.37 unless the administrator has configured another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::image")]
     pub image: Option<String>,
@@ -97,24 +96,24 @@ pub struct NodeOpSpec {
     ))]
     pub host_mount_path: String,
 
-    /// Make the node unschedulable before the command runs, and schedulable again when it has
-    /// succeeded.
+    /// Cordon the node before the command runs, and uncordon it once it has succeeded.
     #[serde(default)]
     pub cordon: bool,
 
-    /// Make a cordoned node schedulable again also when it has failed. If a reboot was not proven,
-    /// the node stays cordoned all the same, because its state is unknown. Whatever is set here, a
-    /// node that fails becomes schedulable again if no other node can take its Pods.
+    /// Uncordon a node even if it has failed. A node whose reboot could not be confirmed stays
+    /// cordoned, because its state is unknown. Regardless of this field, a failed node is
+    /// uncordoned if no other node can take its Pods.
     #[serde(default)]
     pub uncordon_on_failure: bool,
 
-    /// Options for evicting Pods from the node before the command runs. A node that reboots is
-    /// not drained of Pods that fit no other node.
+    /// Options for evicting Pods from the node before the command runs. If the node reboots, Pods
+    /// that cannot be scheduled on any other node are not evicted, unless a custom resource
+    /// protects them with a PodDisruptionBudget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_options: Option<DrainOptions>,
 
-    /// Reboot the node when the command has succeeded. The node counts as done only when it is
-    /// Ready with a new boot ID.
+    /// Reboot the node after the command has succeeded. The node is complete only once it is Ready
+    /// with a new boot ID.
     #[serde(default)]
     pub reboot_on_success: bool,
 
@@ -124,54 +123,57 @@ pub struct NodeOpSpec {
     #[schemars(range(min = 0))]
     pub backoff_limit: i32,
 
-    /// Number of nodes to work on at once: a whole number, or a percentage of the matching nodes
-    /// such as "25%", rounded down but at least one. 0 means all nodes at once. If not set: one
-    /// node at a time if nodes are cordoned, drained or rebooted, otherwise all at once.
+    /// Maximum number of nodes in progress at once: an integer, or a percentage of the matching
+    /// nodes such as "25%" (rounded down, but at least one). 0 means all nodes at once. If not set,
+    /// nodes are processed one at a time if they are cordoned, drained or rebooted, and all at once
+    /// otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Option<Concurrency>,
 
-    /// Start no further node once a node has failed. Nodes that have started are finished. Workers
-    /// that were never Ready do not count as failed here.
+    /// Do not start any more nodes once a node has failed. Nodes in progress run to completion.
+    /// Workers that were never Ready do not count as failures.
     #[serde(default)]
     pub stop_on_failure: bool,
 
-    /// A command that checks on each node, before anything is changed, whether there is something
-    /// to do.
+    /// A command that runs on each node before anything is changed, and determines whether the node
+    /// needs the operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightCommand>,
 
-    /// A command that must succeed on each node after the command (and the reboot) before the node
-    /// counts as done.
+    /// A command that runs on each node after the main command and the reboot, if any. The node is
+    /// complete only if it succeeds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<VerifyCommand>,
 
-    /// Seconds that a node may take from the reboot request until it is Ready again. No reboot is
+    /// Timeout in seconds from the reboot request until the node is Ready again. No reboot is
     /// requested or forced after two thirds of this time, or after ten minutes.
     #[serde(default = "default_reboot_timeout_seconds")]
     #[schemars(range(min = 1))]
     pub reboot_timeout_seconds: i32,
 
-    /// Seconds that a selected node may be not Ready before it counts as failed. A control-plane
-    /// node that waits for another control-plane node that is not Ready fails after the same time.
-    /// Repeated outages within a step add up. Time in which the operation is paused or outside its
-    /// windows does not count for a node that has not started. 0 means no timeout.
+    /// Seconds that a selected node may be NotReady before it fails. The same timeout applies to a
+    /// control-plane node that is waiting for another control-plane node to become Ready. Repeated
+    /// outages within a step add up. For a node that has not started, time during which the
+    /// operation is paused or outside its maintenance windows does not count. 0 means no timeout.
     #[serde(default = "default_node_ready_timeout_seconds")]
     #[schemars(range(min = 0))]
     pub node_ready_timeout_seconds: i32,
 
-    /// Seconds that the command may take on one node, all retries together. If not set: no limit.
+    /// Timeout in seconds for the command on one node, including all retries. If not set, there is
+    /// no timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub active_deadline_seconds: Option<i32>,
 
-    /// Seconds for which a finished Job and its logs are kept. The result in the status stays.
+    /// Seconds for which a finished Job and its logs are retained. The result remains in the
+    /// status.
     #[serde(default = "default_ttl_seconds_after_finished")]
     #[schemars(range(min = 600))]
     pub ttl_seconds_after_finished: i32,
 
-    /// Start no further node and permit no further reboot while this is true. Nodes that await
-    /// their reboot stay cordoned. Others that have started are finished.
+    /// While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting
+    /// their reboot stay cordoned. Other nodes in progress run to completion.
     #[serde(default)]
     pub paused: bool,
 
@@ -189,8 +191,8 @@ pub struct NodeOpSpec {
     pub rollout: Rollout,
 }
 
-/// Fields of the spec that cannot change once a node has a slot. Jobs are built from them, or one
-/// operation would run different things on different nodes. Everything else may be edited.
+/// Spec fields that are immutable once a node has a slot. Jobs are built from them, so an edit
+/// would make one operation run different things on different nodes. All other fields are mutable.
 pub const FIXED_FIELDS: &[&str] = &[
     "nodeSelector",
     "includeNodes",
@@ -210,7 +212,8 @@ pub const FIXED_FIELDS: &[&str] = &[
     "verify.image",
 ];
 
-/// Condition that a plain command does not begin to drain nodes. It would cordon all nodes at work.
+/// CEL condition that forbids enabling the drain on a plain command, which would cordon all nodes
+/// in progress.
 const NO_NEW_DRAIN: &str = "self.spec.cordon || self.spec.rebootOnSuccess || !has(self.spec.drainOptions) || \
     !self.spec.drainOptions.enabled || (has(oldSelf.spec.drainOptions) && oldSelf.spec.drainOptions.enabled)";
 
@@ -220,13 +223,13 @@ impl NodeOpSpec {
         self.cordon || self.drains()
     }
 
-    /// Reports whether the operation disturbs the workload of a node, so that no other operation
+    /// Reports whether the operation disrupts a node's workloads, in which case no other operation
     /// may do so at the same time.
     pub fn disrupts(&self) -> bool {
         self.cordons() || self.reboot_on_success
     }
 
-    /// Returns how many nodes may be worked on at once when `matching` nodes are selected.
+    /// Returns how many nodes may be in progress at once when `matching` nodes are selected.
     pub fn slots(&self, matching: usize) -> usize {
         match &self.concurrency {
             Some(concurrency) => concurrency.limit(matching),
@@ -244,8 +247,8 @@ impl NodeOpSpec {
 }
 
 impl Default for NodeOpSpec {
-    /// Returns the spec that the API server makes of a manifest without any field. It is not valid,
-    /// because the command is empty.
+    /// Returns the spec that the API server's defaulting produces for an empty manifest. It is
+    /// invalid, because the command is empty.
     fn default() -> Self {
         Self {
             node_selector: None,

@@ -1,4 +1,4 @@
-//! NodeOpUpgrade: brings the selected nodes to the Kairos version of an image.
+//! NodeOpUpgrade: upgrades the selected nodes to the Kairos version of an image.
 
 use k8s_openapi::api::core::v1::LocalObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -64,8 +64,8 @@ pub struct NodeOpUpgradeSpec {
     #[schemars(schema_with = "crate::schema::image_pull_secrets")]
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
-    /// The nodes to upgrade, by their labels. If not set: all nodes. Nodes that do not run Kairos are
-    /// skipped.
+    /// Selects the nodes to upgrade, by label. If not set, all nodes are selected. Nodes that do
+    /// not run Kairos are skipped.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -74,32 +74,33 @@ pub struct NodeOpUpgradeSpec {
     #[schemars(schema_with = "crate::schema::node_selector")]
     pub node_selector: Option<LabelSelector>,
 
-    /// Number of nodes to upgrade at once: a whole number, or a percentage of the matching nodes
-    /// such as "25%", rounded down but at least one. If not set: one node at a time. 0 means all
-    /// nodes at once. Control-plane nodes are always upgraded one at a time.
+    /// Maximum number of nodes to upgrade at once: an integer, or a percentage of the matching
+    /// nodes such as "25%" (rounded down, but at least one). 0 means all nodes at once.
+    /// Control-plane nodes are always upgraded one at a time.
     #[serde(default = "default_concurrency")]
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Concurrency,
 
-    /// Start no further node once a node has failed. If not set: true, unless maxFailures is set.
-    /// Nodes that have started are finished. Workers that were never Ready do not count as failed
-    /// here. Whatever is set here, no worker is upgraded after a control-plane node has failed.
+    /// Do not start any more nodes once a node has failed. If not set, this is true unless
+    /// maxFailures is set. Nodes in progress run to completion. Workers that were never Ready do
+    /// not count as failures. Regardless of this field, no worker is upgraded after a control-plane
+    /// node has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_on_failure: Option<bool>,
 
-    /// Upgrade the system that the node boots, and reboot into it.
+    /// Upgrade the active system, which the node normally boots, and reboot into it.
     #[serde(default = "default_true")]
     pub upgrade_active: bool,
 
-    /// Upgrade the recovery system, also on nodes whose active system has the version already.
-    /// With upgradeActive: false, only the recovery system is upgraded, without cordon, drain and
-    /// reboot.
+    /// Upgrade the recovery system, even on nodes whose active system is already at the target
+    /// version. With upgradeActive: false, only the recovery system is upgraded, and nodes are not
+    /// cordoned, drained or rebooted.
     #[serde(default)]
     pub upgrade_recovery: bool,
 
-    /// Also upgrade nodes that already have the version of the image, or a newer one, for example
-    /// because the tag latest has new content. Nodes that have pulled any other tag do not pull it
-    /// again.
+    /// Also upgrade nodes that already run the image's version or a newer one, for example because
+    /// the tag latest has moved. Any other tag is not pulled again on nodes that have already
+    /// pulled it.
     #[serde(default)]
     pub force: bool,
 
@@ -114,8 +115,8 @@ pub struct NodeOpUpgradeSpec {
     #[serde(default)]
     pub debug: bool,
 
-    /// Paths of the image that the upgrade leaves out, such as /opt/vendor. An asterisk stands for
-    /// any characters except slashes, a question mark for one character.
+    /// Paths in the image to exclude from the upgrade, such as /opt/vendor. An asterisk matches any
+    /// characters except slashes, and a question mark matches one character.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256), inner(length(max = 4096)))]
     #[x_kube(validation = Rule::new(
@@ -126,9 +127,9 @@ pub struct NodeOpUpgradeSpec {
     ))]
     pub exclude_paths: Option<Vec<String>>,
 
-    /// Make a node schedulable again also when its upgrade has failed. If a reboot was not proven,
-    /// the node stays cordoned all the same, because its state is unknown. Whatever is set here, a
-    /// node that fails becomes schedulable again if no other node can take its Pods.
+    /// Uncordon a node even if its upgrade has failed. A node whose reboot could not be confirmed
+    /// stays cordoned, because its state is unknown. Regardless of this field, a failed node is
+    /// uncordoned if no other node can take its Pods.
     #[serde(default)]
     pub uncordon_on_failure: bool,
 
@@ -136,14 +137,14 @@ pub struct NodeOpUpgradeSpec {
     #[serde(default)]
     pub drain_options: UpgradeDrainOptions,
 
-    /// Start no further node and permit no further reboot while this is true. Nodes that await
-    /// their reboot stay cordoned. Others that have started are finished.
+    /// While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting
+    /// their reboot stay cordoned. Other nodes in progress run to completion.
     #[serde(default)]
     pub paused: bool,
 
-    /// Seconds after which a node boots its former system again by itself, if it has not joined the
-    /// cluster with the new one. If the node cannot reach the API server, it waits twice as long. 0
-    /// means that it never does.
+    /// Seconds after which a node automatically falls back to its previous image if it has not
+    /// joined the cluster with the new one. A node that cannot reach the API server waits twice as
+    /// long. 0 disables this fallback.
     #[serde(default = "default_fallback_after_seconds")]
     #[schemars(range(min = 0, max = 86_400))]
     #[x_kube(validation = Rule::new("self == 0 || self >= 300").message(
@@ -152,15 +153,16 @@ pub struct NodeOpUpgradeSpec {
     ))]
     pub fallback_after_seconds: i32,
 
-    /// Seconds that a node may take from the permission to reboot until it is Ready again. This
+    /// Timeout in seconds from when the reboot is permitted until the node is Ready again. This
     /// includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds,
-    /// unless that is 0. If not set: 1800 plus twice fallbackAfterSeconds.
+    /// unless that is 0. If not set, it is 1800 plus twice fallbackAfterSeconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub reboot_timeout_seconds: Option<i32>,
 
-    /// Seconds that the verification may take after the node is Ready again. This includes the start
-    /// of the network plugin, and another pull of the image if the kubelet has deleted it.
+    /// Timeout in seconds for the verification after the node is Ready again. This includes
+    /// starting the network plugin, and pulling the image again if the kubelet has
+    /// garbage-collected it.
     #[serde(default = "default_verify_timeout_seconds")]
     #[schemars(range(min = 180))]
     pub verify_timeout_seconds: i32,
@@ -184,7 +186,7 @@ impl NodeOpUpgradeSpec {
     }
 }
 
-/// A reason to refuse an image for a node, before anything is changed there.
+/// A reason to reject an image for a node before anything on the node is changed.
 #[derive(
     JsonSchema,
     Clone,

@@ -65,7 +65,7 @@ pub struct BeforeFirstNode {
     pub cron_job: String,
 }
 
-/// A recurring time at which nodes may start.
+/// A recurring period during which nodes may start.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
@@ -74,7 +74,7 @@ pub struct MaintenanceWindow {
     #[schemars(length(max = 128))]
     pub schedule: String,
 
-    /// The time zone of the schedule, such as Europe/Berlin. If not set: UTC.
+    /// The time zone of the schedule, such as Europe/Berlin. If not set, UTC is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub time_zone: Option<String>,
@@ -83,14 +83,14 @@ pub struct MaintenanceWindow {
     #[schemars(schema_with = "duration_schema")]
     pub duration: String,
 
-    /// Each cluster opens the window later by its own fixed part of this time, such as 30m, so that
-    /// not all clusters start at once.
+    /// Maximum delay of the window's opening, such as 30m. Each cluster delays it by its own fixed
+    /// fraction of this duration, so that clusters do not all start at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub spread: Option<String>,
 }
 
-/// A condition that objects of the cluster must meet before further nodes start.
+/// A condition that objects in the cluster must meet before more nodes start.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HealthCheck {
@@ -102,12 +102,12 @@ pub struct HealthCheck {
     #[schemars(length(max = 63))]
     pub kind: String,
 
-    /// The namespace of the object. Leave it out for kinds without namespaces.
+    /// The namespace of the object. Omit it for cluster-scoped kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub namespace: Option<String>,
 
-    /// The name of the object. If not set: every object of the kind in the namespace must pass.
+    /// The name of the object. If not set, every object of the kind in the namespace must pass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub name: Option<String>,
@@ -137,7 +137,7 @@ fn cron_job_schema(_: &mut SchemaGenerator) -> Schema {
     crate::schema::text(253, "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$", message)
 }
 
-/// Returns the duration that `text` means, such as 1h30m. `None` if the schema refuses the text.
+/// Parses a duration such as 1h30m. Returns `None` for a string that the schema rejects.
 pub fn parse_duration(text: &str) -> Option<SignedDuration> {
     let duration: SignedDuration = text.parse().ok()?;
     (SignedDuration::ZERO..=MAX_DURATION)
@@ -156,7 +156,7 @@ fn duration_schema(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// The progress of an operation with windows or a Job before the first node.
+/// The progress of an operation that has maintenance windows or a pre-rollout Job.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RolloutStatus {
@@ -165,12 +165,12 @@ pub struct RolloutStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_opening: Option<String>,
 
-    /// The state of the Job that spec.beforeFirstNode asks for. Not set until the Job exists.
+    /// The state of the pre-rollout Job (spec.beforeFirstNode). Not set until the Job exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<FirstJobState>,
 }
 
-/// State of the Job that comes before the first node.
+/// The state of the pre-rollout Job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FirstJobState {
     /// The Job has no result yet.
@@ -181,11 +181,11 @@ pub enum FirstJobState {
     Failed,
 }
 
-/// Preview of what a paused operation would do, and of what stands in the way.
+/// Preview of what a paused operation would do, and of what would block it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Preview {
-    /// Time at which the cluster was read. The preview is made again while the operation is paused.
+    /// Time at which the cluster was read. The preview is refreshed while the operation is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 
@@ -196,11 +196,11 @@ pub struct Preview {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<PreviewGroup>,
 
-    /// Number of obstacles that were found.
+    /// Number of blockers that were found.
     pub obstacle_count: i64,
 
-    /// The first 20 obstacles: those of the whole operation, then those of nodes in starting order.
-    /// Pods that only stay until the reboot of their node come last.
+    /// The first 20 blockers: those of the whole operation, then those of nodes in starting order.
+    /// Pods that merely restart in place when their node reboots come last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<PreviewObstacle>,
 }
@@ -227,18 +227,18 @@ impl PreviewGroup {
     pub const WORKERS: &str = "Workers";
 }
 
-/// Something that would keep nodes from starting, or Pods from leaving their node.
+/// A blocker that would keep nodes from starting, or Pods from being evicted.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PreviewObstacle {
-    /// The name of the node. Not set if the obstacle concerns the whole operation.
+    /// The name of the node. Not set if the blocker affects the whole operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
 
-    /// The reason as one word, such as DrainBlocked or WindowClosed.
+    /// A machine-readable reason, such as DrainBlocked or WindowClosed.
     pub reason: String,
 
-    /// The obstacle in a sentence, and what to do.
+    /// A human-readable description of the blocker and its remedy.
     pub message: String,
 }
 

@@ -114,8 +114,8 @@ pub(crate) fn node_selector(generator: &mut SchemaGenerator) -> Schema {
     schema
 }
 
-/// Reads a selector. An empty one, which only older objects have, becomes none: it means the same,
-/// and the API server would refuse it in a new object.
+/// Deserializes a selector. An empty one, which only older objects have, becomes `None`: it means
+/// the same, and the API server would reject it in a new object.
 pub(crate) fn read_selector<'de, D>(deserializer: D) -> Result<Option<LabelSelector>, D::Error>
 where
     D: Deserializer<'de>,
@@ -153,8 +153,8 @@ pub(crate) fn conditions(generator: &mut SchemaGenerator) -> Schema {
     schema
 }
 
-/// Returns the schema of a command: a list of words. Linux allows 128 KiB per argument, with its
-/// end mark.
+/// Returns the schema of a command: a list of arguments. Linux allows 128 KiB per argument,
+/// including the terminating NUL.
 pub(crate) fn command(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
@@ -167,7 +167,7 @@ pub(crate) fn command(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Matches image references. It accepts a few that container runtimes refuse, but refuses none that
+/// Matches image references. It accepts a few that container runtimes reject, but rejects none that
 /// they accept.
 const IMAGE: &str = "^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*\
     (:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$";
@@ -195,8 +195,8 @@ pub(crate) fn kairos_image(_: &mut SchemaGenerator) -> Schema {
     schema
 }
 
-/// Returns the schema of a text with at most `max` characters, refused with `message` unless it
-/// matches `pattern`.
+/// Returns the schema of a string of at most `max` characters that is rejected with `message`
+/// unless it matches `pattern`.
 pub(crate) fn text(max: u32, pattern: &str, message: &str) -> Schema {
     json_schema!({
         "type": "string",

@@ -1,4 +1,4 @@
-//! Checks the finished definitions, as far as this is possible without an API server.
+//! Checks the final CRDs, as far as this is possible without an API server.
 
 use serde_json::{Map, Value};
 
@@ -272,7 +272,7 @@ fn the_defaults_are_those_of_the_design() {
     for option in ["force", "debug", "paused"] {
         assert_eq!(upgrade[option]["default"], false, "{option}");
     }
-    // A stored false was written by a person, or by an earlier version of this schema.
+    // A stored false was written by a user, or by an earlier version of this schema.
     assert!(upgrade["stopOnFailure"].get("default").is_none());
     assert_eq!(upgrade["concurrency"]["default"], 1);
     // Its default depends on fallbackAfterSeconds, and the upgrade-controller tests it.

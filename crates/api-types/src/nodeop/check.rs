@@ -1,24 +1,24 @@
-//! Commands that check a node before the operation and after it.
+//! Commands that check a node before and after the operation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A command that checks, before a node is changed, whether there is something to do on it.
+/// A command that runs before a node is changed, and determines whether it needs the operation.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PreflightCommand {
-    /// The program to run and its arguments. The node's root file system is mounted read-only. If
-    /// the program fails, the node fails. If it writes a reason to /dev/termination-log, the node
-    /// is skipped with this reason.
+    /// The command to run and its arguments. The node's root file system is mounted read-only. If
+    /// the command fails, the node fails. If it writes a reason to /dev/termination-log, the node
+    /// is skipped with that reason.
     #[schemars(schema_with = "crate::schema::command")]
     pub command: Vec<String>,
 
-    /// Image of the container that runs the check. If not set: the image of the operation.
+    /// Image of the container that runs the check. If not set, the operation's image is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::image")]
     pub image: Option<String>,
 
-    /// Seconds that the check may take on one node.
+    /// Timeout in seconds for the check on one node.
     #[serde(default = "default_preflight_deadline")]
     #[schemars(range(min = 1))]
     pub active_deadline_seconds: i32,
@@ -29,21 +29,21 @@ pub struct PreflightCommand {
     pub privileged: bool,
 }
 
-/// A command that must succeed on a node after the operation before the node counts as done.
+/// A command that runs on a node after the operation. The node is complete only if it succeeds.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VerifyCommand {
-    /// The program to run and its arguments. The node's root file system is mounted read-only. If
-    /// the program fails, the node fails.
+    /// The command to run and its arguments. The node's root file system is mounted read-only. If
+    /// the command fails, the node fails.
     #[schemars(schema_with = "crate::schema::command")]
     pub command: Vec<String>,
 
-    /// Image of the container that runs the check. If not set: the image of the operation.
+    /// Image of the container that runs the check. If not set, the operation's image is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::image")]
     pub image: Option<String>,
 
-    /// Seconds that the check may take on one node.
+    /// Timeout in seconds for the check on one node.
     #[serde(default = "default_verify_deadline")]
     #[schemars(range(min = 1))]
     pub active_deadline_seconds: i32,

@@ -1,5 +1,5 @@
 //! The status of a NodeOp. Names and phases are those of the Go operator; all new fields are
-//! optional. ARCHITECTURE.md shows how a node goes from step to step.
+//! optional. ARCHITECTURE.md describes a node's state machine.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::rollout::{Preview, RolloutStatus};
 /// Maximum length of [`NodeStatus::report`], in bytes.
 const MAX_REPORT_BYTES: usize = 128;
 
-/// The state of the operation, as a whole and on each node.
+/// The observed state of the operation, overall and per node.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeOpStatus {
-    /// The state of the operation: Pending, Running, Completed or Failed.
+    /// The phase of the operation: Pending, Running, Completed or Failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Phase")]
     pub phase: Option<Phase>,
@@ -28,12 +28,12 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
-    /// Time at which the first node started. From then on, only some fields of the spec may be edited,
-    /// and nodes that are created later do not belong to the operation.
+    /// Time at which the first node started. From then on, some spec fields are immutable, and
+    /// newly created nodes are not added to the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
-    /// Time at which the last node was done, or the operation had failed.
+    /// Time at which the last node finished or the operation failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
@@ -41,7 +41,7 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// The current state in a sentence, or what went wrong and where.
+    /// A human-readable summary of the current state, or of what failed and where.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
@@ -49,17 +49,17 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<NodeCounts>,
 
-    /// The nodes that are being worked on, as one line that is cut if there are many.
+    /// The nodes in progress, as one line that is truncated if there are many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
-    /// Facts about the operation that later edits of the spec or of node labels cannot reduce. Set
-    /// when the first node starts.
+    /// Properties of the operation that later edits of the spec or of node labels cannot reduce.
+    /// Set when the first node starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<OperationScope>,
 
-    /// The next maintenance window, and the state of the Job before the first node. Not set if there
-    /// is nothing to say about them.
+    /// The next maintenance window and the state of the pre-rollout Job. Not set if there is
+    /// nothing to report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
@@ -68,23 +68,23 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
 
-    /// Complete, Failed and Progressing, each with a reason. Use them with kubectl wait. Ready,
-    /// Reconciling and Stalled follow from them, for tools such as Flux.
+    /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
+    /// Reconciling and Stalled are derived from them for tools such as Flux.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// The state of each node, by the name of the node.
+    /// The state of each node, keyed by node name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub node_statuses: BTreeMap<String, NodeStatus>,
 }
 
-/// Facts about an operation that has started.
+/// Properties of an operation that has started.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationScope {
-    /// True if the operation cordons nodes. It keeps doing so if its drain is switched off.
+    /// True if the operation cordons nodes. It continues to do so if its drain is disabled later.
     pub cordons: bool,
     /// Number of nodes that a percentage in concurrency refers to.
     pub nodes: i64,
@@ -98,7 +98,7 @@ pub enum Phase {
     /// No node has started.
     #[default]
     Pending,
-    /// Nodes are being worked on, or wait for a slot.
+    /// Nodes are in progress or waiting for a slot.
     Running,
     /// Every selected node is done, except nodes with the annotation
     /// operator.kairos.io/do-not-disrupt.
@@ -108,7 +108,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Reports whether the operation has ended.
+    /// Reports whether the operation is finished.
     pub fn is_terminal(self) -> bool {
         matches!(self, Self::Completed | Self::Failed)
     }
@@ -122,7 +122,7 @@ pub struct NodeCounts {
     pub total: i64,
     /// Nodes that have not started.
     pub pending: i64,
-    /// Nodes that are being worked on.
+    /// Nodes that are in progress.
     pub running: i64,
     /// Nodes on which the operation succeeded.
     pub completed: i64,
@@ -130,7 +130,7 @@ pub struct NodeCounts {
     pub failed: i64,
     /// Nodes on which there was nothing to do.
     pub skipped: i64,
-    /// Nodes that are done (completed or skipped) of all that are selected, such as "3/5".
+    /// Completed or skipped nodes out of all selected nodes, such as "3/5".
     pub done: String,
 }
 
@@ -138,7 +138,7 @@ pub struct NodeCounts {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeStatus {
-    /// The state of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is
+    /// The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is
     /// Completed with the reason Skipped.
     pub phase: NodePhase,
 
@@ -147,25 +147,24 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_name: Option<String>,
 
-    /// Reason why the node waits, or how it ended, as one word that does not change between
-    /// versions, such as Skipped, DrainBlocked or CommandFailed. Not set if there is nothing to
-    /// explain.
+    /// A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or
+    /// CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeReason")]
     pub reason: Option<NodeReason>,
 
-    /// The current state in a sentence, or what went wrong and what to do.
+    /// A human-readable summary of the current state, or of the failure and its remedy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
-    /// Report of preflight, verify, a failed command or a command before its reboot about the node,
-    /// such as Upgraded v3.4.2: the text before the first semicolon of its termination message. Not
-    /// set if this text is longer than 128 bytes, or is not one word that begins with a capital
-    /// letter, optionally followed by a second word.
+    /// What the preflight, the verification, a failed command or a command before its reboot
+    /// reported about the node, such as Upgraded v3.4.2. This is its termination message up to the
+    /// first semicolon. Not set unless that text has at most 128 bytes and consists of one
+    /// capitalized word, optionally followed by a second word.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<String>,
 
-    /// The state of the reboot. Not set if no reboot was asked for.
+    /// The state of the reboot. Not set if no reboot was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "RebootStatus")]
     pub reboot_status: Option<RebootStatus>,
@@ -174,7 +173,7 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
-    /// The current step on the node. Not set before the node starts and after it ends.
+    /// The node's current step. Not set before the node starts or after it finishes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeStep")]
     pub step: Option<NodeStep>,
@@ -183,14 +182,14 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 
-    /// Time at which the current wait times out. It moves later by the time in which the controller
-    /// or the API server was unavailable. Not set if the wait was requested, or is queued behind
-    /// another node or operation.
+    /// Time at which the current wait times out. It is extended by any time during which the
+    /// controller or the API server was unavailable. Not set if the wait was requested, or is
+    /// queued behind another node or operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
 
-    /// Things that an administrator should know although they did not fail the node, such as a forced
-    /// reboot, or Pods that restarted in place. At most one for each reason.
+    /// Problems that did not fail the node, such as a forced reboot or Pods that restarted in
+    /// place. There is at most one warning per reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<NodeWarning>,
 
@@ -199,7 +198,8 @@ pub struct NodeStatus {
     #[schemars(with = "NodeState")]
     pub state: Option<NodeState>,
 
-    /// Whose cordon the node still had when it finished. Not set if it was schedulable.
+    /// The owner of the cordon that remained when the node finished. Not set if the node was
+    /// schedulable.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "CordonOwner")]
     pub cordon: Option<CordonOwner>,
@@ -214,8 +214,8 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timers: Option<Timers>,
 
-    /// What the result of the preflight is based on. If the node reboots before its command starts,
-    /// or another operation works on it, the preflight runs again.
+    /// The node state on which the preflight result is based. If the node reboots before its
+    /// command starts, or another operation runs on it, the preflight runs again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightBasis>,
 
@@ -228,21 +228,21 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
-    /// The uninterrupted time in which the node has been Ready, for minReadySeconds.
+    /// The period for which the node has been continuously Ready, for minReadySeconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
 
-    /// The UID of the Node when it started. It shows if another machine has taken the name.
+    /// The UID of the Node when it started, used to detect that another machine has taken its name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
 
-    /// The boot in which the command runs. A reboot is proven when the node is Ready with another
-    /// boot ID.
+    /// The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready
+    /// with a different boot ID.
     #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
 }
 
-/// Something that happened on a node without failing it.
+/// A problem that did not fail the node.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeWarning {
     /// PodsKept, Rebooted, RebootRequestFailed or RebootForced.
@@ -260,7 +260,7 @@ pub enum NodeState {
     NotStarted,
     /// The command has not run. Pods may have been evicted.
     Unchanged,
-    /// The command has run, or may have, in whole or in part.
+    /// The command has run or may have run, fully or partially.
     Changed,
     /// The command succeeded, and the node is still in its old boot. Its next boot is unverified.
     NotRebooted,
@@ -277,7 +277,7 @@ impl NodeState {
     }
 }
 
-/// Who has cordoned a node.
+/// The owner of a node's cordon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum CordonOwner {
     /// This operation, which has failed on the node.
@@ -307,20 +307,20 @@ pub struct Timers {
     /// The timer that is running, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<String>,
-    /// Time up to which elapsedSeconds is complete.
+    /// Time at which elapsedSeconds was last brought up to date.
     pub updated: Time,
-    /// Seconds on each timer.
+    /// Elapsed seconds per timer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub elapsed_seconds: BTreeMap<String, i64>,
 }
 
-/// An uninterrupted time in which a node has been Ready.
+/// A period for which a node has been continuously Ready.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Soak {
-    /// Its start, on the controller's clock.
+    /// The start of the period, by the controller's clock.
     pub since: Time,
-    /// The lastTransitionTime of the node's Ready condition. Another value reveals an interruption.
+    /// The lastTransitionTime of the node's Ready condition. A change indicates an interruption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_transition_time: Option<Time>,
 }
@@ -347,10 +347,10 @@ pub enum NodePhase {
     /// The node has not started.
     #[default]
     Pending,
-    /// The node pulls the images of the operation, and the preflight command checks whether there is
-    /// something to do. Nothing has changed on the node.
+    /// The node is pulling the operation's images, or the preflight command is checking whether it
+    /// needs the operation. Nothing has changed on the node.
     Preflight,
-    /// The node is being worked on.
+    /// The node is in progress.
     Running,
     /// The operation succeeded, or there was nothing to do.
     Completed,
@@ -369,7 +369,7 @@ impl NodePhase {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RebootStatus {
-    /// No reboot was asked for.
+    /// No reboot was requested.
     #[default]
     NotRequested,
     /// The node will reboot, or is rebooting.
@@ -381,7 +381,7 @@ pub enum RebootStatus {
 }
 
 /// The current step on an unfinished node, in order. ARCHITECTURE.md says what happens in each.
-// As a text, it is a label of metrics.
+// The string form is used as a metric label.
 #[derive(
     Clone,
     Copy,
@@ -402,11 +402,11 @@ pub enum NodeStep {
     Preflight,
     /// The preflight has succeeded, and the node waits for a slot. Nothing has changed there.
     Waiting,
-    /// The operation claims the node, cordons it if asked for, and evicts its Pods if asked for.
+    /// The operation claims the node and, if configured, cordons it and evicts its Pods.
     Draining,
     /// The Job is being created.
     Starting,
-    /// The command runs.
+    /// The command is running.
     Running,
     /// The command succeeded, and the reboot waits until its preconditions hold.
     AwaitingReboot,
@@ -414,13 +414,12 @@ pub enum NodeStep {
     Rebooting,
     /// A new Pod has to start on the node, and the verify command in it has to succeed.
     Verifying,
-    /// Everything succeeded. The node is schedulable again and has to stay Ready for
-    /// minReadySeconds.
+    /// Everything succeeded. The node is uncordoned and must stay Ready for minReadySeconds.
     Soaking,
 }
 
 impl NodeStep {
-    /// Returns the name that the status has for this step.
+    /// Returns the name of this step as it appears in the status.
     pub fn name(self) -> &'static str {
         match self {
             Self::Preflight => "Preflight",

@@ -1,36 +1,39 @@
-//! Drain options of an upgrade: those of a NodeOp with other defaults, because the node reboots
+//! Drain options of an upgrade: those of a NodeOp with different defaults, because the node reboots
 //! anyway.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Options for evicting Pods from a node before its upgrade. PodDisruptionBudgets are always
-/// respected.
+/// Options for evicting Pods from a node before its upgrade. Evictions respect
+/// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place
+/// regardless of any PodDisruptionBudget. So do Pods that cannot be scheduled on any other node,
+/// unless a custom resource protects them with a PodDisruptionBudget. The node's status lists the
+/// Pods that stay.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UpgradeDrainOptions {
     /// Evict the node's Pods before the upgrade.
     pub enabled: bool,
 
-    /// Also evict Pods that no controller will replace. If false, such a Pod stays and restarts
-    /// with the node.
+    /// Also evict Pods that are not managed by a controller. If false, they restart in place when
+    /// the node reboots.
     pub force: bool,
 
-    /// Seconds that each Pod gets to end. If negative or not set: as long as the Pod itself asks
-    /// for.
+    /// Termination grace period in seconds for each Pod. If negative or not set, the Pod's own
+    /// grace period is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<i32>,
 
-    /// Leave Pods of DaemonSets on the node. If false, such a Pod stays too and restarts with the
-    /// node, and the status names it.
+    /// Ignore Pods that are managed by a DaemonSet. If false, they still restart in place when the
+    /// node reboots, but the status lists them.
     pub ignore_daemon_sets: bool,
 
-    /// Also evict Pods with emptyDir volumes, whose data is lost. If false, such a Pod stays and
-    /// restarts with the node.
+    /// Also evict Pods with emptyDir volumes, whose data is lost. If false, they restart in place
+    /// when the node reboots.
     pub delete_empty_dir_data: bool,
 
-    /// Seconds that the drain of one node may take before the node counts as failed. 0 means no
-    /// limit.
+    /// Timeout in seconds for draining one node. When it expires, the node fails. 0 means no
+    /// timeout.
     #[schemars(range(min = 0))]
     pub timeout_seconds: i32,
 }

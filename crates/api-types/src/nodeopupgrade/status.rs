@@ -10,11 +10,11 @@ use serde_json::Value;
 use crate::nodeop::{NodeCounts, NodeStatus, Phase};
 use crate::rollout::{Preview, RolloutStatus};
 
-/// The state of the upgrade, as a whole and on each node.
+/// The observed state of the upgrade, overall and per node.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeOpUpgradeStatus {
-    /// The state of the upgrade: Initializing until the NodeOp has a status, then the phase of the
+    /// The phase of the upgrade: Initializing until the NodeOp has a status, then the phase of the
     /// NodeOp.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "UpgradePhase")]
@@ -28,11 +28,11 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
-    /// Time at which the first node began.
+    /// Time at which the first node started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
-    /// Time at which the last node was done, or the upgrade had failed.
+    /// Time at which the last node finished or the upgrade failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
@@ -40,7 +40,7 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// The current state in a sentence, or what went wrong and where.
+    /// A human-readable summary of the current state, or of what failed and where.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
@@ -48,53 +48,53 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<NodeCounts>,
 
-    /// The nodes that are being worked on, as one line that is cut if there are many.
+    /// The nodes in progress, as one line that is truncated if there are many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
-    /// The next maintenance window, and the state of the Job before the first node. Not set if there
-    /// is nothing to say about them.
+    /// The next maintenance window and the state of the pre-rollout Job. Not set if there is
+    /// nothing to report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
-    /// Preview of what the upgrade would do, and of what stands in the way. Only set while it is
+    /// Preview of what the upgrade would do, and of what would block it. Only set while it is
     /// paused and no node has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
 
-    /// The last ten images of finished upgrades, the newest first.
+    /// The images of the last ten finished upgrades, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<FormerImage>,
 
-    /// What was last asked for. The upgrade begins again if the spec asks for something else, except
-    /// in fields that only steer a running upgrade, or if the annotation operator.kairos.io/retry has
-    /// another value.
+    /// The most recently accepted request. The upgrade restarts if the annotation
+    /// operator.kairos.io/retry changes, or if the spec changes in any field other than those that
+    /// are updated in place on a running upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<AcceptedRequest>,
 
-    /// Complete, Failed and Progressing, each with a reason. Use them with kubectl wait. Ready,
-    /// Reconciling and Stalled follow from them, for tools such as Flux.
+    /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
+    /// Reconciling and Stalled are derived from them for tools such as Flux.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// The state of each node, by the name of the node.
+    /// The state of each node, keyed by node name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub node_statuses: BTreeMap<String, NodeStatus>,
 }
 
-/// An image, and how its upgrade ended.
+/// An image and the result of the upgrade to it.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FormerImage {
-    /// The image that was set.
+    /// The target image of the upgrade.
     pub image: String,
 
-    /// How the upgrade ended.
+    /// The result of the upgrade.
     pub result: UpgradeResult,
 
-    /// Time at which the upgrade ended.
+    /// Time at which the upgrade finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 
@@ -103,18 +103,18 @@ pub struct FormerImage {
     pub failed_nodes: Vec<String>,
 }
 
-/// How the upgrade to an image ended.
+/// The result of the upgrade to an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum UpgradeResult {
     /// Every selected node is done.
     Completed,
     /// At least one node failed, or no node could start.
     Failed,
-    /// An edit or a retry came before all nodes were done.
+    /// An edit or a retry superseded the upgrade before all nodes were done.
     Replaced,
 }
 
-/// What the latest NodeOp of an upgrade was made from.
+/// The request from which the upgrade's latest NodeOp was created.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AcceptedRequest {
@@ -125,12 +125,12 @@ pub struct AcceptedRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
-    /// True if the upgrade had to wait for another one. Then it leaves nodes alone that have a newer
+    /// True if the upgrade had to wait for another one. It then skips nodes that run a newer
     /// version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_newer: bool,
 
-    /// The spec. It is stored as it was, so that a later version of this type can compare it.
+    /// The spec, stored verbatim so that a later version of this type can compare it.
     #[schemars(schema_with = "any_object")]
     pub spec: Value,
 }
@@ -147,7 +147,7 @@ pub enum UpgradePhase {
     Initializing,
     /// No node has started.
     Pending,
-    /// Nodes are being worked on, or wait for their turn.
+    /// Nodes are in progress or waiting for a slot.
     Running,
     /// Every selected node is done, except nodes with the annotation
     /// operator.kairos.io/do-not-disrupt.

@@ -1,5 +1,5 @@
-//! Protects fields from changes once an operation has started. The rules use `has`, because the API
-//! server refuses `self.?field` as too expensive.
+//! Makes fields immutable once an operation has started. The rules use `has`, because the API
+//! server rejects `self.?field` as too expensive.
 
 /// True if the operation had started before this change: its status has a start time.
 const STARTED: &str = "has(oldSelf.status) && has(oldSelf.status.startTime)";
