@@ -1,5 +1,5 @@
-//! Fields of NodeOp and NodeOpUpgrade that control when nodes may start: maintenance windows, limits
-//! for failures and health checks. All are optional.
+//! Fields of NodeOp and NodeOpUpgrade that control when nodes may start: maintenance windows,
+//! failure thresholds and health checks. All are optional.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::concurrency::NodeCount;
 
-/// Longer than any text that the schema accepts. It keeps calculations with times from overflowing.
+/// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(20_000);
 
-/// Refuses two limits for failures.
+/// Rejects a spec that sets two failure thresholds.
 pub(crate) const FAILURE_RULE: &str = "!(self.stopOnFailure && has(self.maxFailures))";
 pub(crate) const FAILURE_MESSAGE: &str = "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which \
     means the same as maxFailures: 0";
@@ -20,46 +20,46 @@ pub(crate) const FAILURE_MESSAGE: &str = "stopOnFailure and maxFailures exclude 
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
-    /// Times at which nodes may start. Nodes start while at least one window is open. If all windows
-    /// close before the command of a node has started, the node is released, and starts in a later
-    /// window. Nodes whose command has started are finished. Images are pulled before a window
-    /// opens. If not set: nodes start at any time.
+    /// Periods during which nodes may start. Nodes start while at least one window is open. If all
+    /// windows close before a node's command has started, the node is released and starts in a
+    /// later window. Nodes whose command has started run to completion. Images are pulled before a
+    /// window opens. If not set, nodes start at any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub maintenance_windows: Vec<MaintenanceWindow>,
 
-    /// Number of workers that may fail: a whole number, or a percentage of the selected workers
-    /// such as "5%", rounded down. After one more failure, or after the failure of a control-plane
-    /// node, no further node starts. Workers that were never Ready do not count. Not allowed
-    /// together with stopOnFailure: true.
+    /// Maximum number of workers that may fail: an integer, or a percentage of the selected workers
+    /// such as "5%" (rounded down). Once it is exceeded, or a control-plane node fails, no more
+    /// nodes start. Workers that were never Ready do not count. Cannot be combined with
+    /// stopOnFailure: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "count_schema")]
     pub max_failures: Option<NodeCount>,
 
-    /// Seconds that a node must be Ready without interruption, after everything else succeeded,
-    /// before it counts as done and the next node starts. The node is schedulable during this time.
+    /// Seconds for which a node must be continuously Ready, after everything else has succeeded,
+    /// before it is complete and the next node starts. The node is schedulable during this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub min_ready_seconds: Option<i32>,
 
-    /// Conditions on objects of the cluster. While one of them does not hold, no further node
-    /// starts. Nodes that have started are finished.
+    /// Conditions that objects in the cluster must meet. While any of them fails, no more nodes
+    /// start. Nodes in progress run to completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub health_checks: Vec<HealthCheck>,
 
-    /// What must succeed once before the first node starts, such as a backup. Edits have no effect
-    /// after that.
+    /// A pre-rollout Job, such as a backup, that must succeed once before the first node starts.
+    /// Later edits have no effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<BeforeFirstNode>,
 }
 
-/// What must succeed once before the first node starts.
+/// A pre-rollout Job that must succeed once before the first node starts.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BeforeFirstNode {
     /// The name of a CronJob in the same namespace, which may be suspended. One Job is created from
-    /// it, as by kubectl create job --from. If this Job fails, the operation fails, and no node
+    /// it, as with kubectl create job --from. If that Job fails, the operation fails and no node
     /// starts.
     #[schemars(schema_with = "cron_job_schema")]
     pub cron_job: String,

@@ -50,8 +50,8 @@ const MEBIBYTES_FOR_SMALL_FILES: usize = 100;
 /// Node label with the architecture.
 const ARCH: &str = "kubernetes.io/arch";
 
-/// Returns the name of the builder Pod. It is a hash of everything that the user has asked for, so
-/// one build cannot have two Pods, and another name means another build.
+/// Returns the name of the builder Pod. It is a hash of everything that the user has requested, so
+/// one build cannot have two Pods, and a different name means a different build.
 pub(crate) fn builder_name(artifact: &OSArtifact, plan: &Plan, retry: Option<&str>) -> String {
     // The spec was parsed from JSON.
     let mut spec = serde_json::to_value(&artifact.spec).unwrap_or_default();

@@ -14,10 +14,10 @@ use crate::reconcile_context::ReconcileContext;
 /// this only selects the advice. Source: `admission/admission.go` in k8s.io/pod-security-admission.
 const POD_SECURITY: &str = "violates PodSecurity";
 
-/// Returns why the API server would reject the Pod of the command or the reboot Pod on this node.
+/// Returns why the API server would reject the command's Pod or the reboot Pod on this node.
 ///
-/// The Job controller reports a rejection to nobody, and a rejected reboot Pod would be found only
-/// after the command has changed the node.
+/// A rejection in the Job controller would go unnoticed, and a rejected reboot Pod would be
+/// discovered only after the command has changed the node.
 pub async fn dry_run(ctx: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
     let node_op = ctx.node_op;
     let requests = &ctx.context.requests;

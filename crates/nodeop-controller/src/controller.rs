@@ -1,4 +1,4 @@
-//! Watches the cluster, and starts a look at each NodeOp that a change concerns.
+//! Watches the cluster and triggers a reconcile of each NodeOp that a change affects.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -111,7 +111,7 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let listed = node_ops.state().into_iter().map(Arc::unwrap_or_clone);
     let node_op_changes = stream::iter(listed.map(Ok))
         .chain(node_op_events.applied_objects())
-        // Our own writes of the status concern nobody.
+        // Ignore status-only updates.
         .predicate_filter(
             predicates::generation
                 .combine(predicates::annotations)
@@ -244,7 +244,7 @@ fn node_op_of_job(job: &Job) -> Option<ObjectRef<WatchedNodeOp>> {
     Some(ObjectRef::new(&owner.name).within(job.metadata.namespace.as_deref()?))
 }
 
-/// Returns the NodeOp that a Pod names in its label. The look checks who owns the Pod.
+/// Returns the NodeOp that a Pod's label refers to. The reconcile verifies the Pod's owner.
 fn node_op_of_pod(pod: &Pod) -> Option<ObjectRef<WatchedNodeOp>> {
     let name = label(pod, LABEL_NODEOP)?;
     Some(ObjectRef::new(name).within(pod.metadata.namespace.as_deref()?))

@@ -35,7 +35,7 @@ const MAX_CONCURRENT_CHECKS: usize = 2;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time from the start of a run in which reconciles wait for its result.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// Maximum number of background tasks. Further lists of checks stay pending until one has ended.
+/// Maximum number of background tasks. Further lists of checks stay pending until a task finishes.
 const MAX_RUNS: usize = 64;
 /// Extra validity of a result that no reconcile has read yet. Without it, a slow run could expire
 /// between two reconciles every time.

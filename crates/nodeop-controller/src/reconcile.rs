@@ -318,7 +318,8 @@ async fn delete_pods_of_completed_nodes(
     Ok(())
 }
 
-/// Turns the requeue into what follows this pass. A node that had an error is not retried at once.
+/// Converts the requeue into the action that follows this pass. A node that had an error is not
+/// retried immediately.
 fn finish_pass(
     context: &Context,
     written: Box<NodeOp>,

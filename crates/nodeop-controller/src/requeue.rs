@@ -24,7 +24,7 @@ const SHORT_POLL: Duration = Duration::from_millis(500);
 /// When the next reconcile is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requeue {
-    /// The status has recorded a step that can be acted on at once.
+    /// The status has recorded a step that can be acted on immediately.
     Now,
     /// After this time, or at a watch event.
     After(Duration),

@@ -36,7 +36,7 @@ const CHECKPOINT_SECONDS: i64 = 60;
 pub enum Timeout {
     /// The wait ends when the timer reaches these seconds.
     Deadline(Timer, i64, Expiry),
-    /// The user asked for the wait, or for no timeout.
+    /// The user requested the wait, or disabled the timeout.
     Requested,
     /// The node waits for another node or operation, whose own waits are bounded.
     Queued,
@@ -404,7 +404,7 @@ pub fn restart_preflight(entry: &mut NodeStatus) {
     }
 }
 
-/// Resets the timer of a drain that has not begun.
+/// Resets the timer of a drain that has not started.
 pub fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
     if let Some(timers) = &mut entry.timers {
         timers.elapsed_seconds.remove(Timer::Drain.as_ref());

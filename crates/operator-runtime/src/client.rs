@@ -16,7 +16,7 @@ use strum::{IntoStaticStr, VariantNames};
 /// Longest silence on a connection with a running request. Watches get a bookmark about every
 /// minute, so after two minutes the connection is dead.
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
-/// Limit of the delay that the API server or an admission webhook can ask for.
+/// Upper bound of the delay that the API server or an admission webhook can request.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
 /// Two clients of one API server, with and without retries.

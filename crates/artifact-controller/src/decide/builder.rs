@@ -154,7 +154,7 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
 }
 
 /// Reports whether a new Pod might get further. An edit of `nodeSelector` or `imagePullSecrets`
-/// changes no file, so it does not disturb a running build, but it may be what a stuck one needs.
+/// changes no file, so it does not interrupt a running build, but it may be what a stuck one needs.
 fn needs_replacement(observed: &Observed<'_>, plan: &Plan, pod: &Pod) -> bool {
     if pod_status::has_started(pod) {
         return observed.is_spec_edited() && pod_status::blocker(pod).is_some();

@@ -64,7 +64,7 @@ impl Wait {
         Self::since(message, since, observed, settings)
     }
 
-    /// Returns what a Pod is waiting for, in the words of Kubernetes. `None` while it is running,
+    /// Returns what a Pod is waiting for, as Kubernetes reports it. `None` while it is running,
     /// finished or starting normally.
     pub(super) fn of_pod(pod: &Pod, observed: &Observed<'_>, settings: &Settings) -> Option<Self> {
         let since = observed.stalled_since(pod)?;

@@ -17,7 +17,7 @@ fn nodes(names: &[&str]) -> BTreeMap<String, Arc<Node>> {
     nodes.collect()
 }
 
-/// Returns the rules for node `a`, whose drain began a minute ago.
+/// Returns the rules for node `a`, whose drain started a minute ago.
 fn rules<'a>(
     options: &'a DrainOptions,
     nodes: &'a BTreeMap<String, Arc<Node>>,

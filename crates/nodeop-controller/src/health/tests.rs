@@ -73,7 +73,7 @@ async fn problem(checks: &HealthChecks, requests: &Requests, read: &[HealthCheck
     }
 }
 
-/// Asks every second until the checks have a result.
+/// Polls every second until the checks have a result.
 async fn settled(checks: &HealthChecks, requests: &Requests, read: &[HealthCheck]) -> Health {
     for _ in 0..1000 {
         match checks.result(requests, read).await {

@@ -126,7 +126,8 @@ async fn check_before_cordon(
     let checks = &spec.rollout.health_checks;
     match context.health.result(&context.requests, checks).await {
         Health::Passed => {}
-        // The node keeps its slot. Its drain has not begun, so the time does not count against it.
+        // The node keeps its slot. Its drain has not started, so this time does not count against
+        // the drain timeout.
         Health::Pending => {
             timeouts::restart_drain(entry, ctx.now);
             return Ok(Some(StepOutcome::InProgress));
