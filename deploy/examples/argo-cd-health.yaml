@@ -1,4 +1,4 @@
-# Shows Argo CD how a NodeOpUpgrade or a NodeOp is doing. Merge it into its ConfigMap.
+# Argo CD health checks for NodeOpUpgrade and NodeOp. Merge this into the argocd-cm ConfigMap.
 apiVersion: v1
 kind: ConfigMap
 metadata:

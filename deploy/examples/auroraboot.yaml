@@ -1,6 +1,6 @@
-# The web UI of AuroraBoot, which builds by this operator. First choose a password:
+# The AuroraBoot web UI, with this operator as its builder. First set a password:
 #   kubectl create secret generic auroraboot --from-literal=password=PASSWORD
-# Replace --url by the address at which people and machines reach the UI.
+# Set --url to the address at which users and machines reach the UI.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: auroraboot, namespace: default}
@@ -49,7 +49,7 @@ spec:
         - --builder-namespace=default
         - --data-dir=/data
         - --url=https://auroraboot.example.com
-        # Exporters send the files to this address.
+        # Exporters upload the built files to this address.
         - --builder-upload-url=http://auroraboot.default.svc:8080
         env:
         - name: AURORABOOT_ADMIN_PASSWORD

@@ -1,4 +1,4 @@
-# The second upgrade begins when the first one is done.
+# A canary rollout: the second upgrade starts when the first one has completed.
 apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOpUpgrade
 metadata: {name: canary, namespace: default}

@@ -1,4 +1,5 @@
-# Takes an etcd snapshot of k3s when an upgrade asks for it: beforeFirstNode: {cronJob: etcd-snapshot}
+# Takes a k3s etcd snapshot as the pre-rollout Job of an upgrade that sets
+# beforeFirstNode: {cronJob: etcd-snapshot}
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: etcd-snapshot, namespace: default}

@@ -1,4 +1,4 @@
-# Lets a cluster install the operator and upgrade itself by its branch of a Git repository.
+# Configures Flux to install the operator and apply upgrades from this cluster's Git branch.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: GitRepository
 metadata: {name: ring, namespace: flux-system}

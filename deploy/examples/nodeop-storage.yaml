@@ -1,5 +1,5 @@
-# Reboots all nodes. The next one begins only when the storage has recovered. Leave out the check
-# for the storage that you do not have.
+# Reboots all nodes. Each node starts only after the storage has recovered. Remove the health check
+# for any storage system that you do not use.
 apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOp
 metadata: {name: reboot-with-storage, namespace: default}

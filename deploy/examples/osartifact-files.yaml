@@ -1,4 +1,4 @@
-# Reads the files of the OSArtifact my-artifact, so that `kubectl cp` can copy them.
+# Mounts the files of the OSArtifact my-artifact, so that `kubectl cp` can copy them.
 apiVersion: v1
 kind: Pod
 metadata: {name: files, namespace: default}
