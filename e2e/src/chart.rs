@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 use crate::assets::{self, Tool};
 use crate::operator::NAMESPACE;
 
-/// The controllers: key in the chart's values, and folder below `deploy`.
+/// The controllers: key in the chart's values, and directory under `deploy`.
 pub const CONTROLLERS: [(&str, &str); 4] = [
     ("nodeop", "nodeop-controller"),
     ("upgrade", "upgrade-controller"),
@@ -20,7 +20,7 @@ pub const CONTROLLERS: [(&str, &str); 4] = [
 /// The prefix of the line that names the template of a document in the output of `helm template`.
 const SOURCE: &str = "# Source: kairos-operator/templates/";
 
-/// Returns the folder of the chart.
+/// Returns the chart directory.
 pub fn folder() -> PathBuf {
     root().join("charts/kairos-operator")
 }
@@ -30,8 +30,8 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Returns the helm program, built if it is missing. Its folders are below `home`, so that it does
-/// not use those of the user.
+/// Returns a helm command, building helm if it is missing. Its directories are under `home`, so
+/// that it does not use the user's.
 pub fn helm(home: &Path) -> anyhow::Result<Command> {
     let mut command = Command::new(assets::tool(Tool::Helm)?);
     for (name, folder) in [
@@ -48,7 +48,7 @@ pub fn helm(home: &Path) -> anyhow::Result<Command> {
 }
 
 /// Returns the output of `helm template` for the chart with additional arguments. The error
-/// contains what helm says.
+/// includes helm's message.
 pub fn template(arguments: &[&str]) -> anyhow::Result<String> {
     let home = tempfile::tempdir().context("failed to create a folder for helm")?;
     let output = helm(home.path())?

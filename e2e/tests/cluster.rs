@@ -20,8 +20,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, Event};
 use kube::Api;
 use serde_json::json;
 
-/// Environment variable with the file to which the victim writes the folder of its run. Without it,
-/// there is no victim.
+/// Environment variable naming the file to which the victim process writes its run directory. If it
+/// is unset, there is no victim.
 const VICTIM: &str = "KAIROS_E2E_TEST_VICTIM";
 
 /// Does nothing in a normal run. The next test starts it as a process of its own, and kills it.

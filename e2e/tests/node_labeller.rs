@@ -79,7 +79,7 @@ impl Site {
     }
 }
 
-/// Returns the labels of the node that begin with `kairos.io/`, without this prefix.
+/// Returns the node's labels that start with `kairos.io/`, without that prefix.
 fn labels(node: &Node) -> BTreeMap<&str, &str> {
     let labels = node.metadata.labels.as_ref().unwrap();
     labels

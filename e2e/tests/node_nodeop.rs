@@ -161,7 +161,7 @@ async fn the_command_runs_as_root_although_the_image_names_another_user(
 /// Finds what a test run has on this machine: files, network namespaces, control groups, mounts and
 /// processes.
 fn traces(folder: &Path, name: &str) -> Vec<String> {
-    // The name ends in a process ID, with which that of another run can begin.
+    // The name ends with a process ID, which can be a prefix of another run's process ID.
     let has_name = |text: &str| {
         let mut parts = text.split(name).skip(1);
         parts.any(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))

@@ -1,5 +1,5 @@
-//! Tests the chart with default values on the only node, which is tainted as a control plane: an
-//! upgrade and a reboot, with the controllers and a database on it that cannot run elsewhere.
+//! Tests the chart with default values on a single node that has control-plane taints: an upgrade
+//! and a reboot, while the node runs the controllers and a database that cannot move elsewhere.
 
 #![allow(
     clippy::panic,
@@ -26,7 +26,7 @@ const REGISTRY: &str = "registry.example.com";
 /// A manifest for the Go operator that reboots all nodes.
 const REBOOT_NOW: &str = include_str!("data/compat/nodeop-generate-name.yaml");
 
-/// A database whose budget allows no eviction, and a Pod that an admission webhook needs.
+/// A database whose PDB allows no eviction, and a Pod that an admission webhook needs.
 const WORKLOAD: &str = "
 apiVersion: apps/v1
 kind: Deployment
@@ -133,7 +133,7 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     assert_eq!(ends(&nodes), [End::Reboot; 3]);
 }
 
-/// Installs the chart with the programs of this build.
+/// Installs the chart with the binaries from this build.
 async fn install(cluster: &Cluster, nodes: &RealNodes) {
     for name in CONTROLLERS {
         let image = operator::controller_image(name).unwrap();
@@ -155,8 +155,8 @@ async fn install(cluster: &Cluster, nodes: &RealNodes) {
     assert!(installed.status.success(), "{refusal}");
 }
 
-/// Checks that the node has rebooted this many times and takes Pods again, and that an Event of the
-/// NodeOp says why it was not drained.
+/// Checks that the node has rebooted this many times and is schedulable again, and that an Event on
+/// the NodeOp explains why it was not drained.
 async fn assert_is_back(world: &World<NodeOp>, nodes: &RealNodes, name: &str, reboots: usize) {
     world.event(name, "PodsKept", "fits no other node").await;
     assert_eq!(ends(nodes), vec![End::Reboot; reboots]);

@@ -1,5 +1,5 @@
-//! Upgrades a virtual machine to systems that boot and do not join the cluster. The machine goes back
-//! to its former system by itself. Only `cargo xtask test --kairos-vm-guard` runs it.
+//! Upgrades a virtual machine to images that boot but do not join the cluster. The machine falls
+//! back to its previous image automatically. Only `cargo xtask test --kairos-vm-guard` runs it.
 
 #![allow(
     clippy::panic,
@@ -13,7 +13,7 @@ use api_types::nodeop::{NodePhase, NodeStatus};
 use e2e::machine::{DOES_NOT_JOIN, INSTALLED, NEXT, NODE, Site, Upgrade};
 use e2e::wait;
 
-/// Time in which the guard of a machine that has joined removes itself.
+/// Time within which the rollback watchdog removes itself after the machine has joined.
 const GUARDED: Duration = Duration::from_mins(20);
 
 /// The steps take an hour, so all of them run before any result is compared.
@@ -81,8 +81,8 @@ async fn a_machine_goes_back_by_itself_if_its_new_system_has_no_network() {
     assert_eq!(site.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
 }
 
-/// Checks that the machine has failed, and that its message has these words and names the system to
-/// which it goes back.
+/// Checks that the node has failed, and that its message contains this text and names the image
+/// that it falls back to.
 fn has_failed(site: &Site, entry: &NodeStatus, words: &[&str]) {
     let message = entry.message.as_deref().unwrap_or_default();
     assert_eq!(entry.phase, NodePhase::Failed, "{message}");
@@ -91,7 +91,8 @@ fn has_failed(site: &Site, entry: &NodeStatus, words: &[&str]) {
     }
 }
 
-/// Waits until the guard has removed itself, and returns what it has left that GRUB would follow.
+/// Waits until the rollback watchdog has removed itself, and returns any leftovers that would
+/// affect GRUB.
 async fn what_the_guard_leaves(site: &mut Site) -> String {
     let machine = &site.machine;
     let is_gone = wait::within(GUARDED, async || {

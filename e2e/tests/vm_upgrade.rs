@@ -1,5 +1,6 @@
-//! Upgrades a virtual machine that boots Kairos through GRUB, with an edit in the middle, makes it
-//! boot its former system, and upgrades it to a system that does not boot. Only `cargo xtask test --kairos-vm` runs it.
+//! Upgrades a virtual machine that boots Kairos through GRUB (editing the upgrade midway), rolls it
+//! back to its previous image, and upgrades it to an image that does not boot. Only `cargo xtask
+//! test --kairos-vm` runs it.
 
 #![allow(
     clippy::panic,
@@ -11,8 +12,8 @@ use e2e::machine::{DOES_NOT_BOOT, INSTALLED, LATEST, NEXT, Site, Upgrade, image}
 use e2e::nodes::Distribution;
 
 /// Upgrades the machine without the operator. Prints the differences between the new system and the
-/// running one, which the operator has written from the same image. Leaves out the folders in which
-/// the node mounts others.
+/// running one, which the operator wrote from the same image. Skips directories that the node uses
+/// as mount points.
 const COMPARE: &str = r#"
 set -e
 kairos-agent upgrade --source "oci:IMAGE" > /run/agent.log 2>&1 || { tail /run/agent.log; exit 1; }
@@ -37,7 +38,7 @@ sed -n 's/^KAIROS_VERSION=//p' /run/former/etc/kairos-release
 umount /run/former
 ";
 
-/// Prints the containers that the kubelet has killed, because they did not answer.
+/// Prints the containers that the kubelet killed because they did not respond.
 const KILLED: &str =
     "k3s kubectl get events --all-namespaces | grep 'failed liveness probe' || true";
 
@@ -146,8 +147,8 @@ fn only_the_reboot_restarted_controllers(before: &str, after: &str) {
         before.lines().all(|line| line.starts_with("0 ")),
         "{before}"
     );
-    // Only the boot starts them again. The shutdown before it ends them without an error, or in the
-    // middle of their work, or the new boot knows nothing about their end.
+    // Only the boot restarts them. The preceding shutdown terminates them cleanly or interrupts
+    // them, or the new boot has no record of their termination.
     let by_shutdown = ["exitCode:0", "reason:Unknown", "<none>"];
     let by_boot =
         |line: &str| line.starts_with("1 ") && by_shutdown.iter().any(|end| line.contains(end));

@@ -15,7 +15,7 @@ use crate::{
     workspace::{PLUGIN, Workspace},
 };
 
-/// The demo, and the binaries of ours that it starts first.
+/// The demo, and the workspace binaries that it starts first.
 const BINARIES: [&str; 7] = [
     "demo",
     "e2e-server",
@@ -31,7 +31,7 @@ const LAST_STEP: [&str; 3] = [
     "artifact-worker",
     "stand-in-auroraboot",
 ];
-/// The other binaries that the preview needs.
+/// The additional binaries that the preview needs.
 const PREVIEW_TOOLS: [Tool; 2] = [Tool::Etcd, Tool::KubeApiServer];
 
 /// Start a cluster on this machine, and run the commands of the README there.
@@ -149,14 +149,14 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     }
 }
 
-/// Compiles at a low priority, so that the running demo goes first. Reports whether it succeeded.
+/// Compiles at low priority, so that the running demo gets the CPU first. Returns true on success.
 fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
     let cargo = workspace.build_binaries(LAST_STEP);
     let mut nice = Command::new("nice");
     nice.arg(cargo.get_program())
         .args(cargo.get_args())
         .arg("--quiet");
-    // With the variables of the outer cargo, build scripts would run again, and with them rustc.
+    // Inheriting the outer cargo's environment would rerun build scripts and trigger recompilation.
     for (name, _) in cargo.get_envs() {
         nice.env_remove(name);
     }

@@ -49,8 +49,8 @@ pub(crate) fn check(workspace: &Workspace, advisories: bool) -> anyhow::Result<b
     Ok(status.success())
 }
 
-/// Returns the path of cargo-deny: the machine's own, that of conda-forge, or one that is built
-/// once below cargo's directory, in about two minutes on two cores.
+/// Returns the path of cargo-deny: an installed binary, the conda-forge package, or a binary built
+/// once under the cargo home directory (about two minutes on two cores).
 fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     let on_path = Command::new("cargo-deny")
         .arg("--version")

@@ -198,8 +198,7 @@ fn crd_file(directory: &str, crd: &Value) -> anyhow::Result<Generated> {
 /// names the source.
 fn yaml(value: &Value) -> anyhow::Result<String> {
     let options = serde_saphyr::ser_options! {
-        // A Pod template is nested so deeply that wider indents would double the size of a
-        // definition.
+        // Pod templates are nested so deeply that wider indentation would double the size of a CRD.
         indent_step: 1,
         prefer_block_scalars: false,
     };

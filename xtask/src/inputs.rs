@@ -29,8 +29,8 @@ pub(crate) fn parse_k3s(path: &str) -> anyhow::Result<PathBuf> {
     Ok(K3s::inspect(binary)?.binary)
 }
 
-/// Fails if k3s is supplied by a user other than root. With k3s, the test installs the plugin with
-/// cargo as docs/one-node.md says, and under sudo that would leave files of root in the checkout.
+/// Fails if a non-root user supplies k3s. With k3s, the test installs the plugin with cargo as
+/// described in docs/one-node.md, and under sudo that would leave root-owned files in the checkout.
 pub(crate) fn check_k3s_user(k3s: Option<&Path>) -> anyhow::Result<()> {
     ensure!(
         k3s.is_none() || assets::is_root(),

@@ -24,7 +24,7 @@ pub(crate) enum Part {
     Kairos,
     /// Upgrades of a virtual machine that boots Kairos, only on request: `e2e/tests/vm_*`.
     KairosVm,
-    /// The way back by itself on such a machine, only on request: `e2e/tests/vm_guard.rs`.
+    /// Automatic fallback on such a machine, only on request: `e2e/tests/vm_guard.rs`.
     KairosVmGuard,
 }
 

@@ -168,8 +168,8 @@ fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<Stri
     archive::write_for_all(&blobs, &full_name, &path)
 }
 
-/// Returns the newest section of the changelog, without its heading. Its links to documents begin
-/// with `prefix`, because a release has no directory docs.
+/// Returns the newest section of the changelog, without its heading. Links to documents are
+/// prefixed with `prefix`, because a release has no docs directory.
 fn notes(changelog: &str, prefix: &str) -> anyhow::Result<String> {
     let (_, text) = changelog
         .split("\n## ")
@@ -330,7 +330,7 @@ mod tests {
         let foreign = directory.path().join("kubectl-kairos-linux-arm64.tar.gz");
         fs::write(&foreign, "binary").unwrap();
         arguments.plugin.push(foreign);
-        // What a previous release has left.
+        // Leftovers from a previous release.
         fs::write(output.path().join("previous.tgz"), "").unwrap();
         fs::write(output.path().join("SHA256SUMS"), "0  previous.tgz\n").unwrap();
         run(&workspace, &arguments).unwrap();

@@ -104,7 +104,8 @@ impl Root {
         Ok(())
     }
 
-    /// Returns the words that run a following command as root, with these variables.
+    /// Returns the command-line prefix that runs a command as root with these environment
+    /// variables.
     pub(crate) fn prefix(&self, environment: &[(&str, String)]) -> Vec<String> {
         match self {
             Self::Current => Vec::new(),

@@ -1,4 +1,4 @@
-//! The servers that test clusters with real nodes need. The library starts them, never a person.
+//! Helper servers for test clusters with real nodes. Started by the library, not manually.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use clap::Parser;
 
 #[derive(Parser)]
 enum Arguments {
-    /// Serve a folder of images as a container registry.
+    /// Serve a directory of images as a container registry.
     Registry {
         #[arg(long)]
         listen: SocketAddr,

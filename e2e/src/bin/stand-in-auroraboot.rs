@@ -1,5 +1,5 @@
-//! Replaces AuroraBoot in tests: builds images with Debian's tools, and refuses arguments that the
-//! real program would silently ignore or misread. Disk images do not boot.
+//! Replaces AuroraBoot in tests: builds images with Debian's tools, and rejects arguments that the
+//! real binary would silently ignore or misread. Disk images do not boot.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -15,7 +15,7 @@ mod check;
 const IMAGE_NAME: &str = "kairos-stand-in-v0";
 /// MiB that a disk has in addition to its files, because the file system needs some for itself.
 const FREE_MEBIBYTES: u64 = 16;
-/// The folder of the grub modules for a PC's BIOS, if Debian has them for this architecture.
+/// The directory of GRUB's PC BIOS modules, if Debian ships them for this architecture.
 const GRUB: &str = "/usr/lib/grub/i386-pc";
 /// Path of the boot record in an ISO.
 const RECORD: &str = "boot/grub2/eltorito.img";
@@ -362,8 +362,8 @@ fn used_mebibytes(root: &Path) -> anyhow::Result<u64> {
     number.parse().context("failed to read the output of du")
 }
 
-/// Writes a file into the root folder of a disk that is not mounted. debugfs does not report a
-/// failure: tests notice it when they read the file back.
+/// Writes a file into the root directory of an unmounted disk. debugfs does not report failures, so
+/// tests detect them when they read the file back.
 fn add(disk: &Path, state: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let file = state.join(name);
     fs::write(&file, text)?;

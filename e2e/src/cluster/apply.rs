@@ -49,8 +49,7 @@ impl Cluster {
         Ok(applied)
     }
 
-    /// Installs the custom resource definitions of the operator, and waits until the API server
-    /// accepts objects of them.
+    /// Installs the operator's CRDs, and waits until the API server accepts objects of their kinds.
     pub async fn install_crds(&self) -> anyhow::Result<()> {
         let client = self.client()?;
         let definitions = api_types::crds::all();

@@ -1,5 +1,5 @@
-//! Reads the API server's audit log: who has sent which request, and the answer. Tests count
-//! requests exactly with it.
+//! Reads the API server's audit log: each request, its user and its response. Tests use it to count
+//! requests exactly.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 use serde::Deserialize;
 
-/// Answered requests, in the order of their answers. Most methods narrow the selection.
+/// Completed requests, in response order. Most methods narrow the selection.
 ///
 /// ```text
 /// let user = e2e::operator::user("nodeop-controller");
@@ -18,7 +18,7 @@ pub struct Audit {
     events: Vec<AuditEvent>,
 }
 
-/// A request and its answer.
+/// A request and its response.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AuditEvent {
@@ -34,7 +34,7 @@ pub struct AuditEvent {
     #[serde(default)]
     pub object_ref: AuditObject,
     response_status: Option<AuditStatus>,
-    /// When the answer was complete (for a watch: when it began), in RFC 3339.
+    /// When the response was complete (for a watch: when it started), in RFC 3339 format.
     pub stage_timestamp: String,
 }
 
@@ -70,15 +70,15 @@ struct AuditStatus {
 }
 
 impl AuditEvent {
-    /// Returns the HTTP status of the answer, or 0 if there was none.
+    /// Returns the HTTP status of the response, or 0 if there was none.
     pub fn code(&self) -> u16 {
         self.response_status
             .as_ref()
             .map_or(0, |status| status.code)
     }
 
-    /// Reports whether this event stands for a request: a finished request, or the beginning of a
-    /// watch, whose end would count it twice.
+    /// Reports whether this event represents a request: a completed request, or the start of a
+    /// watch. Including the end of a watch would count it twice.
     fn counts(&self) -> bool {
         (self.verb == "watch") == (self.stage == "ResponseStarted")
     }

@@ -78,7 +78,7 @@ impl Builder {
         })
     }
 
-    /// Adds `count` simulated nodes made by a template. Templates begin with
+    /// Adds `count` simulated nodes from a template. Templates start from
     /// [`super::simulated_node`].
     #[must_use]
     pub fn simulated_nodes_with(
@@ -132,8 +132,8 @@ impl Builder {
         Ok((cluster, nodes))
     }
 
-    /// Starts the cluster and waits until it answers, which takes seconds. Builds missing programs,
-    /// which takes minutes the first time.
+    /// Starts the cluster and waits until it responds, which takes seconds. Builds missing
+    /// binaries, which takes minutes the first time.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let full = self.control_plane == ControlPlane::Full;
         let asked = || {

@@ -1,4 +1,4 @@
-//! Starts the processes of a control plane, and waits until the API server answers.
+//! Starts the control-plane processes, and waits until the API server responds.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -15,14 +15,14 @@ use crate::nodes::GATEWAY;
 use crate::port::Port;
 use crate::wait::TIMEOUT;
 
-/// Name of the audit log in the cluster's folder, which `run.sh` reads too.
+/// Name of the audit log in the cluster's directory. `run.sh` also reads it.
 pub(super) const AUDIT_LOG: &str = "audit.jsonl";
 
-/// Logs all requests without their bodies. The stage before the answer is left out, because it
+/// Logs all requests without their bodies. The stage before the response is omitted, because it
 /// would log each request twice.
 const AUDIT_POLICY: &str = r#"{"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": [{"level": "Metadata"}]}"#;
 
-/// The built programs of a control plane.
+/// The control-plane binaries.
 pub(super) struct Programs {
     etcd: PathBuf,
     api_server: PathBuf,
@@ -32,7 +32,7 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Takes the programs from the cache. Downloads or builds missing programs, which blocks.
+    /// Takes the binaries from the cache. Blocks while downloading or building missing ones.
     pub(super) fn gather(kubernetes: Option<&str>, full: bool, kwok: bool) -> anyhow::Result<Self> {
         let tool = |tool| assets::tool_for(tool, kubernetes);
         let when = |wanted: bool, known: Tool| wanted.then(|| tool(known)).transpose();
@@ -210,7 +210,7 @@ impl Launcher<'_> {
         let path = self.guard.folder().join("stages.yaml");
         fs::write(&path, stages).with_context(|| format!("failed to write {}", path.display()))?;
         arguments.extend_from_slice(added);
-        // With another home folder, kwok does not read the user's settings.
+        // A separate home directory keeps kwok from reading the user's settings.
         let process = self
             .process("kwok", program, arguments)
             .env("HOME", self.guard.folder().display().to_string());
@@ -218,11 +218,11 @@ impl Launcher<'_> {
     }
 }
 
-/// What the API server must answer before tests begin. It creates the namespace a moment after it
-/// is ready.
+/// Requests that must succeed before tests start. The API server creates the namespace shortly
+/// after it becomes ready.
 const FIRST_PATHS: [&str; 2] = ["/readyz", "/api/v1/namespaces/default"];
 
-/// Waits until the API server is ready. Fails at once if one of `processes` ends.
+/// Waits until the API server is ready. Fails immediately if one of `processes` exits.
 pub(super) async fn wait_ready(
     client: &Client,
     processes: &[&ProcessHandle],

@@ -67,15 +67,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the answer to a GET request in the cluster's own networks: to a node, a NodePort or
+    /// Returns the response to a GET request on the cluster's networks: to a node, a NodePort or
     /// the control plane.
     pub async fn get(&self, url: &str) -> anyhow::Result<Vec<u8>> {
         self.within_network(&["curl", "-fsS", "--connect-timeout", "5", url])
             .await
     }
 
-    /// Runs a program of this machine in the network namespace of the control plane, and returns
-    /// its output.
+    /// Runs a host command in the control plane's network namespace, and returns its output.
     pub async fn within_network(&self, argv: &[&str]) -> anyhow::Result<Vec<u8>> {
         let namespace = self
             .network_namespace()

@@ -29,7 +29,7 @@ pub(super) struct Identities {
 }
 
 impl Identities {
-    /// Writes keys, certificates, tokens and a kubeconfig per user into `folder`. The kubeconfigs
+    /// Writes keys, certificates, tokens and one kubeconfig per user into `folder`. The kubeconfigs
     /// use `url` for the API server.
     pub(super) fn create(folder: &Path, authority: &Authority, url: &str) -> anyhow::Result<Self> {
         let write = |name: &str, content: &str| {

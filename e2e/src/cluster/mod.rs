@@ -1,5 +1,5 @@
-//! Starts a Kubernetes control plane of real programs for a test binary or demo, and ends it with
-//! that process.
+//! Starts a real Kubernetes control plane for a test binary or demo, and stops it when that process
+//! exits.
 //!
 //! ```text
 //! let builder = Cluster::builder().control_plane(ControlPlane::Full);

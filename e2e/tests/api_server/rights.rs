@@ -164,8 +164,8 @@ async fn no_controller_touches_leases_of_other_namespaces_or_of_each_other() {
                 (DETECT_NAMESPACE, controller),
                 (NAMESPACE, other.unwrap()),
             ] {
-                // RBAC cannot limit `create` to a name. The right is harmless, because nobody can
-                // create a Lease whose name is taken.
+                // RBAC cannot restrict `create` by name. The permission is harmless, because a
+                // Lease cannot be created under a name that is already taken.
                 let own = verb == "create" && namespace == NAMESPACE;
                 let found = may(verb, namespace, name).await;
                 assert_eq!(found, own, "{controller}: {verb} {namespace}/{name}");

@@ -1,5 +1,5 @@
-//! Tests the CRDs on a real API server: it keeps accepted values, and its refusals say what to
-//! write instead. The cases are in `data/schema`, and manifests of users in `data/compat`.
+//! Tests the CRDs on a real API server: accepted values are preserved, and validation errors say
+//! what to write instead. The cases are in `data/schema`, and user manifests in `data/compat`.
 
 use std::collections::BTreeSet;
 

@@ -49,7 +49,7 @@ pub(crate) async fn install(client: &Client, crd: &CustomResourceDefinition) {
         .unwrap();
 }
 
-/// Returns the shared cluster, with the CRDs and the rights of all controllers.
+/// Returns the shared cluster, with the CRDs and the RBAC permissions of all controllers.
 pub(crate) async fn cluster() -> &'static Cluster {
     static CLUSTER: OnceCell<Cluster> = OnceCell::const_new();
     let start = async || {

@@ -1,4 +1,4 @@
-//! Tests objects that were stored before the CRD got rules that refuse them.
+//! Tests objects that were stored before the CRD gained validation rules that reject them.
 
 use api_types::crds;
 use e2e::wait::eventually;

@@ -1,7 +1,7 @@
-//! Tests OSArtifacts on a real node, with what users of the Go operator have today: the manifests
-//! in `data/compat`, the file server, and the official web UI. buildah builds images, stand-ins for
+//! Tests OSArtifacts on a real node with what users of the Go operator have today: the manifests in
+//! `data/compat`, the file server, and the official web UI. buildah builds images, stand-ins for
 //! AuroraBoot and kairos-init write files, and a Pod reads them back from the volumes. All images
-//! have their published names.
+//! use their published names.
 
 #![allow(
     clippy::panic,
@@ -44,7 +44,7 @@ const PACKAGE_MANAGERS: [(&str, &[u8]); 2] = [
     ("bin/zypper", b"#!/bin/sh\necho zypper \"$@\"\n"),
 ];
 
-/// Runs the parts side by side on one cluster, because its start takes long.
+/// Runs the parts concurrently on one cluster, because starting a cluster is slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn artifacts_are_built_on_a_real_node() {
     let node = NodeSpec::new("builder").label("disk", "fast");
@@ -174,7 +174,7 @@ test "$(stat -c '%u:%g %a' /tmp/root/etc/owned)" = '7:8 6755'
     site.read_volumes("read-owners", script).await;
 }
 
-/// The status says what the tool has said.
+/// The status includes the tool's output.
 async fn a_registry_without_tls_is_refused(site: &Site) {
     let spec = json!({"imageName": in_registry(KAIROS), "iso": true});
     site.create("plain", spec).await;

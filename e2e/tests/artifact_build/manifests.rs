@@ -60,7 +60,7 @@ iso trusted-boot-artifacts/trusted-boot-uki.iso
 grep kernel /tmp/iso/EFI/kairos/norole.efi
 "#;
 
-/// `certificate` is that of the company's authority.
+/// `certificate` is the corporate CA certificate.
 pub(crate) async fn every_manifest_is_built(cluster: &Cluster, site: &Site, certificate: &str) {
     let lines = certificate.lines().filter(|line| !line.starts_with('-'));
     let certificate = lines.collect::<Vec<_>>().join("\n    ");

@@ -51,7 +51,7 @@ http {
 }
 "#;
 
-/// Starts the servers. Returns the certificate of the authority that has signed theirs.
+/// Starts the servers. Returns the certificate of the CA that signed their certificates.
 pub(crate) async fn start(cluster: &Cluster, site: &Site) -> String {
     let crane = tokio::task::spawn_blocking(|| assets::tool(Tool::Crane))
         .await
@@ -121,7 +121,7 @@ pub(crate) async fn is_pushed(cluster: &Cluster, status: &OSArtifactStatus, name
     assert_eq!(status.image, Some(expected));
 }
 
-/// Only the build's own volume has the certificate of the registry's authority.
+/// Only the build's own volume has the registry's CA certificate.
 pub(crate) async fn an_image_is_pushed_with_a_login_over_tls(
     cluster: &Cluster,
     site: &Site,

@@ -94,8 +94,8 @@ async fn install<'a>(cluster: &'a Cluster, site: &'a Site, node: &Node) -> Serve
     server
 }
 
-/// Creates a volume as a provisioner would: a folder on the node. The kubelet gives the folder to
-/// the group of the Pod.
+/// Creates a volume as a provisioner would: a directory on the node. The kubelet assigns the
+/// directory to the Pod's group.
 async fn volume(site: &Site, node: &Node) {
     let folder = format!("/var/lib/{NAME}");
     let make = json!({

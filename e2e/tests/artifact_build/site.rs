@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::TOOLS;
 
-/// Folder on the node with a folder for each volume that [`Site::volume`] creates.
+/// Directory on the node with a subdirectory for each volume that [`Site::volume`] creates.
 const VOLUMES: &str = "/var/lib/volumes";
 
 /// Runs builds, at most `at_once` at a time. Each runs to its end even if another one fails, so
@@ -114,8 +114,8 @@ impl Site {
         self.run(name, spec).await;
     }
 
-    /// Waits until the artifact has ended, and returns its status. A build may take long on a busy
-    /// machine, so only the time without any change is limited.
+    /// Waits until the artifact reaches a terminal phase, and returns its status. A build can be
+    /// slow on a busy machine, so the timeout applies only to time without progress.
     pub(crate) async fn end(&self, name: &str) -> OSArtifactStatus {
         let artifacts = self.artifacts();
         let mut status = OSArtifactStatus::default();
@@ -137,7 +137,7 @@ impl Site {
         }
     }
 
-    /// Changes fields of the spec, waits until the new build has ended, and returns its status.
+    /// Updates fields of the spec, waits until the new build finishes, and returns its status.
     pub(crate) async fn edit(&self, name: &str, spec: Value) -> OSArtifactStatus {
         let artifacts = self.artifacts();
         let edited = objects::patch(&artifacts, name, json!({"spec": spec})).await;

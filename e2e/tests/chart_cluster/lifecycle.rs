@@ -69,7 +69,7 @@ async fn an_operation_outlives_upgrade_and_rollback_and_only_definitions_outlive
     assert_eq!(kept.uid(), started.uid());
     assert!(site.is_cordoned().await);
 
-    // The same controller process finishes the operation with the rights from the newer chart.
+    // The same controller process finishes the operation with the newer chart's RBAC permissions.
     site.delete(&work, "poddisruptionbudget", "blocked").await;
     eventually("the operation is complete", async || {
         let status = site.node_op(&work).await?.status?;

@@ -83,7 +83,7 @@ async fn kubectl_delete_waits_for_a_drain_without_its_controller_and_the_readme_
         .assert_success();
     let (controllers, namespace, work) = at_work(&site).await;
     // A running controller might release the node in time. The worst case is that the controllers
-    // end first.
+    // exit first.
     for controller in &controllers {
         controller.kill().unwrap();
     }

@@ -39,7 +39,7 @@ pub(crate) struct Site {
     _turn: MutexGuard<'static, ()>,
 }
 
-/// Output of a program, and whether it succeeded.
+/// Output of a command, and whether it succeeded.
 pub(crate) struct Output {
     pub(crate) succeeded: bool,
     pub(crate) text: String,
@@ -173,7 +173,7 @@ impl Site {
         .await;
     }
 
-    /// Starts a controller as a process with the rights of its ServiceAccount.
+    /// Starts a controller as a process with the RBAC permissions of its ServiceAccount.
     pub(crate) async fn start(&self, name: &'static str, arguments: &[&str]) -> ProcessHandle {
         let mut controller = Controller::new(self.cluster, name, None).await.unwrap();
         // The controller finds its image only in a Pod.
@@ -189,8 +189,8 @@ impl Site {
         controller.start(self.cluster).unwrap()
     }
 
-    /// Creates a NodeOp, and waits until its drain is blocked by a budget. The budget would allow
-    /// an eviction if its other Pod were Ready.
+    /// Creates a NodeOp, and waits until a PDB blocks its drain. The PDB would allow an eviction if
+    /// its other Pod were Ready.
     pub(crate) async fn draining_node_op(&self) -> (TempNamespace, String) {
         let namespace = self.cluster.temp_namespace("work").await.unwrap();
         let pod = json!({
@@ -217,7 +217,7 @@ impl Site {
         for object in [pod, pending, budget] {
             self.create(namespace.name(), object).await;
         }
-        // A budget blocks no eviction of a Pod that does not run yet.
+        // A PDB does not block the eviction of a Pod that is not running yet.
         let words = [
             "wait",
             "--for=condition=Ready",

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::site::Site;
 
-/// Time between two looks at all objects, which cost a hundred requests.
+/// Interval between listings of all objects, each of which costs a hundred requests.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Kinds whose objects Kubernetes itself creates all the time.

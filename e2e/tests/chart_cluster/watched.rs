@@ -1,4 +1,4 @@
-//! Tests `watchNamespaces`: the rights from the chart are sufficient, also after one of the
+//! Tests `watchNamespaces`: the chart's RBAC permissions are sufficient, even after one of the
 //! namespaces is deleted, and the controller does nothing in other namespaces.
 
 use api_types::nodeop::{NodeStep, Phase};

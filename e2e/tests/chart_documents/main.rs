@@ -70,7 +70,7 @@ const OTHER_PAGES: &[&str] = &[
     "docs/reference/nodeopupgrade.md",
     "docs/reference/osartifact.md",
 ];
-/// Commands that would break later commands: the beginning of each, and the test that runs it.
+/// Commands that would break later commands: the prefix of each, and the test that runs it.
 const ELSEWHERE: [(&str, &str); 4] = [
     (
         "kubectl apply -k deploy/default",
@@ -173,8 +173,8 @@ async fn every_command_and_manifest_of_the_documents_works() {
     assert!(tried > 60, "only {tried} pieces were found");
 }
 
-/// Gives each node with a reboot Pod another boot: the upgrades of the pages would otherwise hold the
-/// nodes for ever.
+/// Simulates a reboot of each node that has a reboot Pod. Otherwise the documented upgrades would
+/// hold the nodes forever.
 async fn reboot_for_ever(client: Client) {
     let (pods, nodes): (Api<Pod>, Api<Node>) = (Api::all(client.clone()), Api::all(client));
     let reboots = ListParams::default().labels("kairos.io/reboot=true");

@@ -1,4 +1,4 @@
-//! Follows the pages for people who come from the Go operator or system-upgrade-controller.
+//! Follows the migration guides for users of the Go operator or system-upgrade-controller.
 
 use std::path::{Path, PathBuf};
 
@@ -88,7 +88,7 @@ async fn the_way_from_the_go_operator_and_back_works_and_runs_nothing_twice() {
     assert!(running.is_empty(), "the page does not remove this operator");
     only_the_artifact_is_left(&shell).await;
     assert!(!site.knows_verify().await, "the definitions are still ours");
-    // The cluster has the Go operator again, so this is the way without Helm.
+    // The Go operator is installed again, so this covers the procedure without Helm.
     let kustomize = "kubectl apply -k deploy/default";
     shell.run(FROM_GO_OPERATOR, kustomize).await;
     assert!(
@@ -257,7 +257,7 @@ async fn taken_over(site: &Site) {
         (held.count() == CONTROLLERS.len()).then_some(())
     })
     .await;
-    // Before a controller takes its Lease, it looks whether the Go operator holds its own.
+    // Before a controller acquires its Lease, it checks whether the Go operator holds its own.
     for (name, _) in CONTROLLERS {
         let requests = site.cluster.audit_of(&operator::user(name)).unwrap();
         let looks = requests

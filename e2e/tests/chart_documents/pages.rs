@@ -9,7 +9,7 @@ pub(crate) enum Piece {
     Manifest(String),
 }
 
-/// Programs whose commands are run, if they are outside of a code block.
+/// Binaries whose invocations are run even when they appear outside a code block.
 const PROGRAMS: [&str; 4] = ["kubectl ", "helm ", "cargo xtask ", "artifact-controller "];
 
 /// Returns the pieces of a Markdown page in order: code blocks of a shell or of YAML, and commands

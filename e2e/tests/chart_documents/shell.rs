@@ -1,4 +1,4 @@
-//! A shell in its own folder, with the programs that the documentation uses.
+//! A shell in its own directory, with the commands that the documentation uses.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -59,7 +59,7 @@ esac
 echo "copied to ${3#docker://}"
 "#;
 
-/// Programs that would change the machine that runs the test.
+/// Commands that would modify the machine that runs the test.
 const FORBIDDEN: [&str; 9] = [
     "grub2-editenv",
     "halt",
@@ -108,8 +108,9 @@ impl Shell {
         ] {
             let draft = here.join(name);
             fs::write(&draft, text).unwrap();
-            // A child process writes the program. If this process did it, a process that another
-            // test starts at this moment could keep it open, so that it could not be run.
+            // A child process writes the executable. If this process did, a process forked
+            // concurrently by another test could inherit the open file and prevent it from being
+            // executed.
             let install = Command::new("install").args([&draft, &programs]).status();
             assert!(install.unwrap().success(), "{name} is installed");
         }

@@ -1,4 +1,4 @@
-//! Tests what the chart renders, without a cluster: golden files, `helm lint`, refused values, and
+//! Tests what the chart renders, without a cluster: golden files, `helm lint`, rejected values, and
 //! the kustomizations.
 
 #![allow(
@@ -23,8 +23,8 @@ fn all_options() -> String {
     format!("--values={}", path.display())
 }
 
-/// Renders the chart without the CRDs, which have generated files of their own. The folder `deploy`
-/// has what each controller gets by default.
+/// Renders the chart without the CRDs, which have their own generated files. The `deploy` directory
+/// contains each controller's default manifests.
 fn render(arguments: &[&str]) -> String {
     let arguments = [arguments, &["--set=crds.install=false"]].concat();
     chart::template(&arguments).unwrap()

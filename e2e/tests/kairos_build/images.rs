@@ -1,5 +1,5 @@
-//! The images of the build: the programs of Kairos with the tools that they need, and the Debian
-//! system that becomes a Kairos image.
+//! The images for the build: the Kairos binaries with the tools they need, and the Debian system
+//! that is converted into a Kairos image.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::VERSION;
 
-/// Has our worker, and the tools that the test looks into files with.
+/// Contains our worker, and the tools that the test uses to inspect files.
 pub(crate) const TOOLS: &str = "registry.example.com/tools:e2e";
 pub(crate) const AURORABOOT: &str = "registry.example.com/auroraboot:e2e";
 pub(crate) const BUILDAH: &str = "registry.example.com/buildah:e2e";
@@ -21,7 +21,7 @@ pub(crate) const KAIROS_INIT: &str = "10.99.0.1:5000/kairos-init:e2e";
 pub(crate) const DEBIAN: &str = "10.99.0.1:5000/debian:e2e";
 pub(crate) const KAIROS: &str = "10.99.0.1:5000/kairos:e2e";
 
-/// Debian packages with the programs that AuroraBoot calls, and buildah.
+/// Debian packages with the commands that AuroraBoot calls, and buildah.
 const PACKAGES: [&str; 20] = [
     "binutils",
     "buildah",
@@ -63,8 +63,8 @@ const CONVERSION: [&str; 3] = [
     include_str!("../../../crates/artifact-controller/src/tools/kairos_init.rs"),
 ];
 
-/// Stores all images but [`KAIROS`]. Returns the folder in the cache for that image, which is
-/// another one after a change of the conversion.
+/// Stores all images except [`KAIROS`]. Returns the cache directory for that image, which changes
+/// whenever the conversion does.
 pub(crate) fn put(store: &Store) -> PathBuf {
     let cache = assets::cache_directory().unwrap();
     let debian = images::debian(&cache, &["apt"]).unwrap();
@@ -86,7 +86,8 @@ pub(crate) fn put(store: &Store) -> PathBuf {
     cached(&cache, &format!("{VERSION} {kairos_init} {sources}"))
 }
 
-/// Adds the programs in the folder to the image with tools. Returns what identifies kairos-init.
+/// Adds the binaries in the directory to the tools image. Returns a value that identifies
+/// kairos-init.
 fn put_programs(store: &Store, tools: Image) -> String {
     let program = |name: &str| {
         let found = assets::kairos_binary(name).unwrap();
@@ -143,7 +144,7 @@ fn put_official(store: &Store, cache: &Path, names: &[String]) -> String {
     put("kairos-init", KAIROS_INIT)
 }
 
-/// Returns the folder in the cache for an image that follows from `recipe`.
+/// Returns the cache directory for the image built from `recipe`.
 fn cached(cache: &Path, recipe: &str) -> PathBuf {
     let key = format!("{:x}", Sha256::digest(recipe));
     cache.join(format!("kairos-image-{}", &key[..16]))

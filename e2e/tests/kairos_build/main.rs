@@ -1,5 +1,5 @@
-//! Tests a build with the real programs of Kairos: a Debian system becomes a Kairos image, an ISO,
-//! a raw disk and files for network boot. Only `cargo xtask test --kairos` runs it.
+//! Tests a build with the real Kairos binaries: converts a Debian system into a Kairos image, an
+//! ISO, a raw disk and netboot files. Only `cargo xtask test --kairos` runs it.
 
 #![allow(
     clippy::panic,
@@ -189,8 +189,8 @@ impl Site {
         }
     }
 
-    /// Builds an artifact, and reports each step. If a step fails, the message in the status names
-    /// it, and the namespace writes the logs of all steps to a folder.
+    /// Builds an artifact, and reports each step. If a step fails, the status message names it, and
+    /// the logs of all steps are dumped to a directory.
     async fn build(&self, name: &str, spec: Value) -> OSArtifactStatus {
         let volumes: Api<PersistentVolume> = Api::all(self.world.client.clone());
         let volume = json!({

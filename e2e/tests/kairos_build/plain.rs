@@ -12,7 +12,8 @@ use serde_json::json;
 use crate::{Site, TIMEOUT, images};
 
 const NAME: &str = "plain-commands";
-/// The commands of a person. `mksquashfs` is the image's own, because our worker does not run here.
+/// The commands that a user would run manually. `mksquashfs` is the image's own, because our worker
+/// does not run here.
 const COMMANDS: &str = r#"
 cd /tmp
 mkdir root netboot

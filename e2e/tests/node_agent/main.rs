@@ -107,8 +107,8 @@ async fn a_shutdown_by_systemd_does_not_wait_for_the_agent(pods: &Pods, node: &N
     assert!(!killed.contains("node-agent"), "{killed}");
 }
 
-/// Replaces the node's `reboot` with a program that does nothing, so that the power cut comes
-/// first. The next case needs this too.
+/// Replaces the node's `reboot` with a no-op, so that the power cut comes first. The next case also
+/// depends on this.
 async fn a_power_cut_after_the_request_counts_as_the_reboot(pods: &Pods, node: &Node) {
     let script = "cd /host/usr/sbin && ln -sf /bin/true reboot";
     pods.create("deafen", &pods::on_host(node, script)).await;

@@ -100,7 +100,7 @@ impl AgentPod {
 /// The Pods of the test.
 pub(crate) struct Pods {
     api: Api<Pod>,
-    /// Its end deletes the namespace.
+    /// Dropping it deletes the namespace.
     _world: World<Pod>,
 }
 
@@ -117,7 +117,7 @@ impl Pods {
         objects::create(&self.api, json!({"metadata": {"name": name}, "spec": spec})).await;
     }
 
-    /// Waits until a Pod has ended in this phase.
+    /// Waits until a Pod has terminated in this phase.
     pub(crate) async fn ends(&self, name: &str, phase: &str) {
         let mut status = PodStatus::default();
         until(async || {

@@ -1,5 +1,5 @@
-//! Compares the flags that builds and upgrades use with the help of the real programs, so that a new
-//! version without one of them fails a test.
+//! Compares the flags that builds and upgrades use with the help output of the real binaries, so
+//! that a test fails if a new version drops one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,7 +18,7 @@ pub(crate) fn program(name: &str) -> PathBuf {
     })
 }
 
-/// Fails if the help of a program or of its command lacks a flag.
+/// Fails if a flag is missing from the help output of a binary or its subcommand.
 fn knows(name: &str, command: Option<&str>, flags: &Value) {
     let output = Command::new(program(name))
         .args(command)
@@ -67,8 +67,8 @@ fn kairos_agent_knows_every_flag_that_upgrades_use() {
     knows("kairos-agent", None, &json!({"--debug": "bool"}));
 }
 
-/// No help names the keys of `--set`. In a config file, AuroraBoot refuses a wrong type for a key that
-/// it knows. The missing cloud config ends it before it builds anything.
+/// The help output does not list the keys of `--set`. In a config file, AuroraBoot rejects a known
+/// key with the wrong type. The missing cloud config makes it exit before it builds anything.
 #[test]
 fn auroraboot_knows_every_key_that_builds_may_set() {
     let program = program("auroraboot");

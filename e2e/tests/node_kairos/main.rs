@@ -1,5 +1,5 @@
-//! Tests upgrades by the real kairos-agent, on a node with the partitions of a Kairos node. Fails if
-//! the real programs of Kairos are not named.
+//! Tests upgrades with the real kairos-agent, on a node with the Kairos partition layout. Fails if
+//! the real Kairos binaries are not supplied.
 
 #![allow(
     clippy::expect_used,
@@ -36,7 +36,7 @@ fn release(version: &str) -> String {
 struct Site {
     nodes: RealNodes,
     _controllers: [ProcessHandle; 2],
-    // The last field is dropped last, and the cluster must end last.
+    // Fields are dropped in order, and the cluster must be dropped last.
     world: World<NodeOpUpgrade>,
 }
 
@@ -87,7 +87,7 @@ async fn the_new_system_boots_though_the_node_was_set_to_boot_another(site: &Sit
         "{environment}"
     );
     assert!(!environment.contains("next_entry"), "it counts once");
-    // Disks are mounted below this folder, which nobody can create on a read-only system.
+    // Disks are mounted under this directory, which cannot be created on a read-only file system.
     node.write_seen_file("/mnt/file", "").unwrap();
     assert!(!site.is_cordoned().await);
     assert_eq!(node.boots().unwrap().len(), 2);

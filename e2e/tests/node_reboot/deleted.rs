@@ -20,8 +20,8 @@ pub(crate) async fn a_node_that_goes_down_for_a_deleted_operation_is_kept_until_
     let node = site.node(name);
     let before = site.ends(name).len();
     let boot = node.boot_id().unwrap();
-    // This `reboot` returns at once and goes down later, as under systemd. It first restores the
-    // original program.
+    // This `reboot` returns immediately and shuts down later, as under systemd. It first restores
+    // the original binary.
     let reboot = format!(
         "#!/bin/sh\nln -sf /usr/bin/busybox /usr/sbin/reboot\necho asked > /var/lib/asked\n\
          (sleep {GOES_DOWN_SECONDS}; exec /usr/sbin/reboot) > /dev/null 2>&1 < /dev/null &\n"

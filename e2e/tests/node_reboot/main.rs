@@ -1,5 +1,5 @@
-//! Tests whole operations on real nodes: preflight, cordon, drain, command, reboot, proof and
-//! verify. Also tests pull secrets, a stalled kubelet and power failures.
+//! Tests complete operations on real nodes: preflight, cordon, drain, command, reboot, reboot
+//! confirmation and verify. Also tests pull secrets, a stalled kubelet and power failures.
 
 #![allow(
     clippy::panic,

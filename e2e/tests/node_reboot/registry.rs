@@ -1,4 +1,4 @@
-//! Tests a registry that runs on the node, so that the drain ends it.
+//! Tests a registry that runs on the node itself, so that the drain evicts it.
 
 use api_types::nodeop::{NodeStep, Phase, RebootStatus};
 use k8s_openapi::api::core::v1::Pod;
@@ -18,7 +18,7 @@ pub(crate) async fn an_operation_completes_although_the_drain_stops_its_registry
     for image in [&tool, &check] {
         images.put(image, site.nodes.busybox().unwrap()).unwrap();
     }
-    // This Pod ends slowly, so that the drain takes a moment.
+    // This Pod terminates slowly, so that the drain takes a moment.
     let registry = json!({
         "metadata": {"name": "registry"},
         "spec": {"nodeName": name, "terminationGracePeriodSeconds": 3, "containers": [{

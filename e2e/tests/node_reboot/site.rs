@@ -41,7 +41,7 @@ impl<'a> Site<'a> {
             .await
     }
 
-    /// Waits until the operation has ended and its finalizer is gone, and returns its status.
+    /// Waits until the operation is finished and its finalizer is removed, and returns its status.
     pub(crate) async fn ended(&self, name: &str) -> NodeOpStatus {
         let status = self.world.ended(name).await;
         self.world.wait_until_clean(name, &[]).await;
@@ -87,7 +87,7 @@ impl<'a> Site<'a> {
         is_cordoned(&self.world.node(node).await)
     }
 
-    /// Checks that no cordon, mark or reboot Pod is left.
+    /// Checks that no cordon, claim or reboot Pod remains.
     pub(crate) async fn assert_released(&self) {
         let nodes = self.world.node_api();
         for node in nodes.list(&ListParams::default()).await.unwrap() {

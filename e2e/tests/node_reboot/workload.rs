@@ -23,8 +23,7 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Creates `replicas` Pods, of which the budget requires `minimum`, and waits until all are
-    /// Ready.
+    /// Creates `replicas` Pods, of which the PDB requires `minimum`, and waits until all are Ready.
     pub(crate) async fn start(site: &Site<'_>, replicas: usize, minimum: usize) -> Self {
         let labels = json!({"app": "shop"});
         let deployment = json!({

@@ -1,4 +1,4 @@
-//! A Prometheus that collects the controllers' metrics every second and evaluates our alerts.
+//! A Prometheus that scrapes the controllers every second and evaluates our alerts.
 
 use e2e::assets::debian_binary;
 use e2e::guard::{Process, ProcessHandle};
@@ -80,8 +80,8 @@ impl Prometheus {
         data["result"].as_array().unwrap().clone()
     }
 
-    /// Waits until every controller was collected several times, so that later changes count as an
-    /// increase.
+    /// Waits until every controller has been scraped several times, so that later changes count as
+    /// an increase.
     pub(crate) async fn has_seen_all_controllers(&self, world: &World) {
         let all = world.controllers.len();
         eventually("every controller is collected", async || {
@@ -117,7 +117,8 @@ impl Prometheus {
     }
 }
 
-/// Sends a plain request, and returns the body of the answer. Returns nothing if nobody answers.
+/// Sends a plain HTTP request, and returns the response body. Returns `None` if there is no
+/// response.
 pub(crate) async fn http(address: &str, path: &str) -> Option<String> {
     let ask = async {
         let mut stream = TcpStream::connect(address).await.ok()?;

@@ -64,7 +64,7 @@ impl Running {
             let log = std::fs::read_to_string(&log).ok()?;
             let (_, after) = log.split_once("admin_address=")?;
             let address = after.split_whitespace().next()?;
-            // Color codes may surround the address, if the log is written for people.
+            // With human-readable logs, color codes may surround the address.
             Some(
                 address
                     .trim_matches(|letter: char| !letter.is_ascii_digit())

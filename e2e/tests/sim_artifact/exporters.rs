@@ -22,7 +22,7 @@ async fn ready_waits_for_every_exporter_and_a_claim_that_is_to_be_kept_outlives_
     world.event("my", "ExportCompleted", "every exporter").await;
     let job = world.api::<Job>().get("my-export-0").await.unwrap();
     assert_eq!(job.status.unwrap().succeeded, Some(3));
-    // Its time to live is over.
+    // Its TTL has expired.
     world.is_gone::<Job>("my-export-1").await;
 
     let retain = json!({"metadata": {"annotations": {"build.kairos.io/retain": "true"}}});

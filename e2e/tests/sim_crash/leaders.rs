@@ -1,5 +1,5 @@
-//! Freezes a leader during its work for longer than its Lease, and continues it while another one
-//! works.
+//! Freezes a busy leader for longer than its Lease duration, and resumes it while another leader is
+//! active.
 
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
         .await;
     frozen.signal(Signal::STOP).unwrap();
     leads(&world.client, "next").await;
-    // The other process works now, and the old leader continues in the middle of a step.
+    // The other process is now the leader, and the old leader resumes in the middle of a step.
     frozen.signal(Signal::CONT).unwrap();
     let status = world.ended("op").await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
@@ -79,7 +79,7 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
     leads(&world.client, "next").await;
 
     world.wait_until_clean("op", &nodes).await;
-    // The audit log can miss a write whose request has ended without an answer.
+    // The audit log can miss a write whose request ended without a response.
     assert!(world.created("jobs") <= NODES);
     let patches = world.requests().writes().resource("nodes").succeeded();
     assert!(

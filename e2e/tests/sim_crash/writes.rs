@@ -45,7 +45,7 @@ impl Victim {
         }
     }
 
-    /// Starts the controller, which ends after this many writes.
+    /// Starts the controller, which is killed after this many writes.
     fn start(&self, cluster: &Cluster, writes: usize) -> ProcessHandle {
         let process = self.controller.start(cluster).unwrap();
         *self.target.lock().unwrap() = Some((writes, process.clone()));
@@ -53,7 +53,7 @@ impl Victim {
     }
 }
 
-/// Kills the process when the API server has carried out the last write, and keeps the answer back.
+/// Kills the process once the API server has applied the last write, and withholds the response.
 fn kill_in_time(target: &mut Target, method: &Method, path: &str) -> bool {
     let is_work = method != Method::GET && !path.contains("/leases") && !path.contains("/events");
     let Some((writes, process)) = target.as_mut().filter(|_| is_work) else {
@@ -76,7 +76,7 @@ fn created(cluster: &Cluster) -> [usize; 3] {
     })
 }
 
-/// Starts each controller again that has ended.
+/// Restarts each controller that has exited.
 async fn restart(cluster: &Cluster, victims: &[Victim], running: &mut [ProcessHandle]) {
     loop {
         for (victim, process) in victims.iter().zip(&mut *running) {
@@ -121,7 +121,7 @@ async fn killing_a_controller_between_two_writes_does_not_change_the_result() {
             process.kill().unwrap();
             process.wait().await.unwrap();
         }
-        // If a controller dies before the answer, the log may lack what was created.
+        // If a controller dies before the response, the audit log may miss the creation.
         let made = created(&cluster);
         for (index, (controller, resource, once)) in ONCE.into_iter().enumerate() {
             let made = made[index] - before[index];

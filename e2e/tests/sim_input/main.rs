@@ -1,5 +1,5 @@
-//! Tests all controllers on objects that our types cannot parse. Each gets a condition or an Event. No
-//! process may end, and other objects must not wait.
+//! Tests all controllers with objects that our types cannot deserialize. Each object gets a
+//! condition or an Event. No process may exit, and other objects must not be blocked.
 
 #![allow(
     clippy::panic,

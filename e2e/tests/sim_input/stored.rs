@@ -15,14 +15,14 @@ pub(crate) struct Stored {
     pub(crate) kind: &'static str,
     pub(crate) name: &'static str,
     pub(crate) object: &'static str,
-    /// Beginning of the message about the object.
+    /// Prefix of the message about the object.
     expected: &'static str,
     /// True if the API server accepts a status for the object. It does not if a rule of the CRD
     /// reads a field that has another type.
     takes_status: bool,
 }
 
-/// Objects of former definitions. The controllers must remove their finalizers.
+/// Objects stored under earlier CRDs. The controllers must remove their finalizers.
 pub(crate) const STORED: [Stored; 6] = [
     Stored {
         kind: "NodeOp",

@@ -43,7 +43,7 @@ impl Shared {
         }
     }
 
-    /// Checks that no controller has ended or panicked.
+    /// Checks that no controller has exited or panicked.
     pub(crate) fn assert_all_run(&self) {
         for process in &self.controllers {
             let log = process.log_tail(20);

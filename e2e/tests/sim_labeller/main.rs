@@ -24,7 +24,7 @@ use serde_json::json;
 const NODES: usize = 300;
 /// Maximum number of detections at once.
 const PODS_IN_FLIGHT: usize = 20;
-/// Labels as a former labeller and others have set them.
+/// Labels set by a previous labeller and by other clients.
 const OLD: [(&str, &str); 4] = [
     ("kairos.io/managed", "true"),
     ("kairos.io/model", "old"),
@@ -77,7 +77,7 @@ async fn nodes_that_join_at_once_are_labeled_once_each_with_few_pods_and_a_kill_
 
     let running = controller.start(&cluster).unwrap();
     join(&nodes, "kept-off".into(), &[("example.com/keep-off", "")]).await;
-    // The stages make no Kairos of nodes whose names begin with `plain-`.
+    // The kwok stages treat nodes whose names start with `plain-` as non-Kairos nodes.
     for name in ["old", "plain-old"] {
         join(&nodes, name.into(), &OLD).await;
     }
@@ -113,7 +113,7 @@ async fn nodes_that_join_at_once_are_labeled_once_each_with_few_pods_and_a_kill_
         .resource("pods")
         .succeeded()
         .count();
-    // The kill can come between a Pod and its result, or between a write and its answer.
+    // The kill can occur between a Pod and its result, or between a write and its response.
     let most = NODES + 1 + PODS_IN_FLIGHT;
     assert!(created <= most, "{created} Pods for {NODES} nodes");
     let patches = writes.clone().resource("nodes");

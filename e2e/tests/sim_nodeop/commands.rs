@@ -101,7 +101,7 @@ async fn before_the_first_node_one_job_of_a_cron_job_has_to_succeed() {
     let message = &condition(&status, "Progressing").message;
     assert!(message.contains("there is no CronJob backup"), "{message}");
 
-    // Kubernetes would delete the Job before anybody sees its result.
+    // Kubernetes would delete the Job before its result is observed.
     let node = &nodes[0];
     let apply_cron_job = async |image: &str| {
         let yaml = format!(
@@ -158,7 +158,8 @@ async fn a_namespace_that_refuses_privileged_pods_is_a_condition_before_any_node
     assert_eq!(world.ended("op").await.phase, Some(Phase::Completed));
 }
 
-/// Somebody deletes the Job of one node after its result, and that of another node before it.
+/// Another client deletes one node's Job after its result, and another node's Job before its
+/// result.
 #[tokio::test]
 async fn a_deleted_job_is_never_made_again_and_matters_only_before_its_result() {
     let world = World::new(cluster().await, "job-gone").await;

@@ -1,5 +1,5 @@
-//! Tests that control-plane nodes are disturbed one at a time. No other test of this binary may
-//! have control-plane nodes, because they are those of the whole cluster.
+//! Tests that control-plane nodes are disrupted one at a time. No other test in this binary may
+//! create control-plane nodes, because they are counted cluster-wide.
 
 use api_types::nodeop::{NodeReason, Phase};
 use e2e::world::is_cordoned;

@@ -1,5 +1,5 @@
 //! Tests the nodeop-controller and the upgrade-controller as processes, with a real API server and
-//! simulated nodes. Which node is next, and what each message says, is for unit tests.
+//! simulated nodes. Node order and message wording are covered by unit tests.
 
 #![allow(
     clippy::panic,
@@ -26,7 +26,7 @@ type World = e2e::world::World<NodeOp>;
 
 /// Rules for the Pods of simulated nodes: their image decides how they end.
 const STAGES: &str = include_str!("stages.yaml");
-/// With this plugin, `blockOwnerDeletion` requires the right to update the finalizers of the owner.
+/// With this plugin, `blockOwnerDeletion` requires permission to update the owner's finalizers.
 const PLUGIN: &str = "--enable-admission-plugins=OwnerReferencesPermissionEnforcement";
 
 /// Returns the cluster that the tests share, on which both controllers run.

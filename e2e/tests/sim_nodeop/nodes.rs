@@ -130,8 +130,8 @@ async fn names_of_253_characters_that_differ_only_at_their_end_are_kept_apart() 
     world.event(&op, "Completed", "2").await;
 }
 
-/// The budget requires two Pods to be Ready, and its third Pod fits on no node. A static Pod has
-/// nothing to do with it.
+/// The PDB requires two Ready Pods, and its third Pod is unschedulable. A static Pod is unaffected
+/// by it.
 #[tokio::test]
 async fn a_blocking_budget_is_reported_and_the_drain_ends_when_it_allows() {
     let world = World::new(cluster().await, "budget").await;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::{World, cluster};
 
-/// Output and exit code of a program.
+/// Output and exit code of a command.
 #[derive(Debug)]
 struct Output {
     code: Option<i32>,

@@ -1,5 +1,5 @@
-//! Carries out the upgrade of `docs/rollouts.md` and checks that kubectl shows what the page says.
-//! The test moves the clock of the controller. A cheaper command takes the place of the upgrade.
+//! Runs the upgrade from `docs/rollouts.md` and checks that kubectl's output matches the page. The
+//! test advances the controller's clock, and a cheaper command replaces the upgrade.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -76,7 +76,7 @@ async fn a_rollout_has_the_statuses_that_its_documentation_shows() {
     rollout.shows_next_table().await;
     rollout.pass(SOAK).await;
     rollout.soaks(23, 20).await;
-    // The window closes while 20 nodes are at work.
+    // The window closes while 20 nodes are in progress.
     rollout.pass(10 * HOUR).await;
     rollout.shows_next_table().await;
 
@@ -163,7 +163,7 @@ impl Rollout {
         self.world.eventually(&what, apply).await;
     }
 
-    /// Lets time pass for the controller, and triggers a reconcile.
+    /// Advances the controller's clock, and triggers a reconcile.
     async fn pass(&mut self, seconds: i64) {
         self.ahead += seconds;
         set_clock(&self.clock, self.ahead);
@@ -171,7 +171,8 @@ impl Rollout {
         self.world.patch(NAME, touched).await;
     }
 
-    /// Waits until the status names the next opening, and goes to `more` seconds after it.
+    /// Waits until the status reports when the window next opens, and advances the clock to `more`
+    /// seconds after that.
     async fn go_to_opening(&mut self, more: i64) {
         let is_named = |status: &NodeOpStatus| next_opening(status).is_some();
         let what = "the next opening is named";
@@ -181,8 +182,8 @@ impl Rollout {
         self.pass(opening + more - now).await;
     }
 
-    /// Waits until `done` nodes are done, and `soaking` others, which are all at work, only have to
-    /// stay Ready.
+    /// Waits until `done` nodes are done, and the nodes in progress are `soaking` nodes that only
+    /// have to stay Ready.
     async fn soaks(&self, done: i64, soaking: usize) {
         let what = format!("{done} nodes are done, and {soaking} soak");
         let rests = |status: &NodeOpStatus| {
@@ -191,7 +192,7 @@ impl Rollout {
         self.world.until(NAME, &what, rests).await;
     }
 
-    /// Lets time pass whenever all nodes at work only have to stay Ready, until the operation ends.
+    /// Advances the clock whenever all nodes in progress are soaking, until the operation finishes.
     async fn ends(&mut self) {
         let mut done = -1;
         loop {
@@ -247,7 +248,7 @@ fn node(index: usize) -> Node {
     node
 }
 
-/// Returns the code blocks of the page with this beginning, without it.
+/// Returns the page's code blocks that start with this prefix, without the prefix.
 fn blocks(beginning: &str) -> Vec<&'static str> {
     let blocks = PAGE.split("```").skip(1).step_by(2);
     blocks
@@ -255,7 +256,7 @@ fn blocks(beginning: &str) -> Vec<&'static str> {
         .collect()
 }
 
-/// Replaces the file with the time of the controller, which must not read half of it.
+/// Atomically replaces the controller's clock file, so that it never reads a partial write.
 fn set_clock(file: &Path, ahead: i64) {
     let new = file.with_extension("new");
     fs::write(&new, format!("{ahead:+}s")).unwrap();
@@ -274,7 +275,7 @@ fn completed(status: &NodeOpStatus) -> i64 {
     counts.map_or(0, |counts| counts.completed)
 }
 
-/// Counts the nodes at work, and those of them that only have to stay Ready.
+/// Counts the nodes in progress, and those among them that are soaking.
 fn at_work(status: &NodeOpStatus) -> (usize, usize) {
     let entries = status.node_statuses.values();
     let at_work = entries.filter(|entry| entry.step.is_some_and(NodeStep::has_slot));
@@ -285,8 +286,8 @@ fn at_work(status: &NodeOpStatus) -> (usize, usize) {
     (at_work.count(), soaking.count())
 }
 
-/// Returns the words of each line but the last one, which is the age. On a busy machine, another
-/// server than on the page may be the first that can start.
+/// Returns the columns of each line except the last, which is the age. On a busy machine, a
+/// different control-plane node than on the page may start first.
 fn without_age(table: &str) -> Vec<Vec<&str>> {
     let lines = table.lines().map(|line| {
         let mut words: Vec<&str> = line

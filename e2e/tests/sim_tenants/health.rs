@@ -75,7 +75,7 @@ async fn a_health_check_reveals_no_value_and_is_stopped_at_its_limits() {
     let passes = check(None, "object.metadata.name == 'db'");
     site.create_node_op("ordinary", passes).await;
     site.status_has("ordinary", "phase", "Completed").await;
-    // The load decides whether the limit of CPU time or the deadline comes first.
+    // Whether the CPU time limit or the deadline is reached first depends on the load.
     site.status_has("loops", "message", "the expression needs more than")
         .await;
     site.status_has("doubles", "message", "more than 48 MiB of memory")

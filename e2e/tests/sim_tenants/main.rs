@@ -1,5 +1,5 @@
-//! Tests that nobody can stop a controller or read through it (guarantee G7), against a real API
-//! server.
+//! Tests against a real API server that a tenant can neither stop a controller nor read data
+//! through it (guarantee G7).
 
 #![allow(
     clippy::panic,

@@ -1,5 +1,4 @@
-//! Checks what the alerts tell their readers. `e2e/tests/observe_controllers` checks when they
-//! fire.
+//! Checks the text of the alerts. `e2e/tests/observe_controllers` checks when they fire.
 
 use std::collections::BTreeMap;
 

@@ -83,7 +83,7 @@ fn flags(root: &Path, cargo_home: &Path) -> anyhow::Result<Vec<String>> {
         (root.to_owned(), "/kairos-operator"),
         (cargo_home.to_owned(), "/cargo"),
     ];
-    // The directory below is named after the machine's registry. The last matching flag applies.
+    // The subdirectory is named after the machine's registry. The last matching flag wins.
     let registries = cargo_home.join("registry/src");
     if registries.is_dir() {
         let failed = || format!("failed to read {}", registries.display());

@@ -1,5 +1,5 @@
-//! `cargo xtask image`: builds the image of each controller as an OCI archive, without a container
-//! engine. The same source gives the same bytes, without paths of the machine, times and owners.
+//! `cargo xtask image`: builds each controller's image as an OCI archive, without a container
+//! engine. Builds are reproducible: they contain no local paths, timestamps or file owners.
 
 mod binaries;
 mod contents;
@@ -150,7 +150,7 @@ pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     Ok(directory.join(k3s::FILE))
 }
 
-/// Returns the bill of materials of a package's binaries. `target` is a name of Rust.
+/// Returns the SBOM of a package's binaries. `target` is a Rust target triple.
 pub(crate) fn bill(workspace: &Workspace, package: &str, target: &str) -> anyhow::Result<String> {
     sbom::Bills::load(workspace, target)?.of(package)
 }

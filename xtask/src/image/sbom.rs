@@ -1,5 +1,5 @@
-//! Writes the bill of materials of a binary as CycloneDX 1.5 JSON. cargo-cyclonedx would write
-//! paths of the machine, and leave out the standard library and the C library.
+//! Writes the SBOM of a binary as CycloneDX 1.5 JSON. cargo-cyclonedx is not used because it writes
+//! local paths and omits the standard library and the C library.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,7 +56,7 @@ struct Kind {
 /// A library that cargo does not know: name, version and license.
 type Library = (&'static str, String, &'static str);
 
-/// The bills of materials of all binaries for one target.
+/// The SBOMs of all binaries for one target.
 pub(super) struct Bills {
     packages: BTreeMap<String, Package>,
     /// The packages that each package links.
@@ -66,8 +66,8 @@ pub(super) struct Bills {
 }
 
 impl Bills {
-    /// Reads packages and versions from cargo, the compiler and the C library. `target` is a name
-    /// of Rust, such as aarch64-apple-darwin.
+    /// Reads packages and versions from cargo, the compiler and the C library. `target` is a Rust
+    /// target triple, such as aarch64-apple-darwin.
     pub(super) fn load(workspace: &Workspace, target: &str) -> anyhow::Result<Self> {
         let arguments = ["metadata", "--format-version", "1", "--locked"];
         let output = workspace
@@ -108,8 +108,8 @@ impl Bills {
         }
     }
 
-    /// Returns the bill of materials of a package's binaries. It has no time and no random number,
-    /// so every run gives the same text.
+    /// Returns the SBOM of a package's binaries. It contains no timestamp or random serial number,
+    /// so the output is reproducible.
     pub(super) fn of(&self, name: &str) -> anyhow::Result<String> {
         let own = |package: &&Package| package.name == name && package.source.is_none();
         let Some(root) = self.packages.values().find(own) else {
@@ -182,7 +182,7 @@ fn reference(package: &Package) -> String {
     format!("pkg:cargo/{}@{}", package.name, package.version)
 }
 
-/// Returns the first word of a binary's output that begins with a digit.
+/// Returns the first word of a binary's output that starts with a digit.
 fn first_number(command: &mut Command) -> anyhow::Result<String> {
     let name = command.get_program().display().to_string();
     let failed = || format!("failed to read the version of {name}");

@@ -61,8 +61,8 @@ pub(crate) struct Arguments {
     /// hardware virtualization, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm: bool,
-    /// Only upgrades of such a machine to systems that do not join the cluster, from which it goes
-    /// back by itself (root). Takes up to two hours, and never runs by default.
+    /// Only upgrades of such a machine to images that do not join the cluster, which trigger an
+    /// automatic fallback (root). Takes up to two hours, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm_guard: bool,
     /// Fail if a default part cannot run on this machine, instead of reporting it as not run.
@@ -105,11 +105,11 @@ impl Arguments {
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
         let mut environment = vec![workspace.binaries_variable()];
-        // The binaries of Kubernetes spend a fifth of their time on collecting garbage. With this,
-        // they use more memory, and a quarter of that time.
+        // The Kubernetes binaries spend a fifth of their time on garbage collection. This setting
+        // cuts that time to a quarter, at the cost of more memory.
         environment.push(("GOGC", "400".to_owned()));
-        // New random input is for the nightly run: a change must not fail by a fault of another
-        // one.
+        // Only the nightly run uses new random input: a change must not fail because of an
+        // unrelated bug.
         if std::env::var_os("PROPTEST_RNG_SEED").is_none() {
             environment.push(("PROPTEST_RNG_SEED", "1".to_owned()));
         }
@@ -225,7 +225,7 @@ fn plan<'a>(
     })
 }
 
-/// Gets everything that the default parts use, so that no test waits for it.
+/// Fetches everything that the default parts use, so that no test waits for it.
 fn get_assets(root: Option<&Root>) -> anyhow::Result<()> {
     let Some(root) = root else {
         return assets::get_cluster_binaries();

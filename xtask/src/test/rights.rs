@@ -19,12 +19,11 @@ use tempfile::TempDir;
 use super::report::{Counts, Row};
 use crate::workspace::Workspace;
 
-/// Environment variable with the folder for the requests. `e2e/src/guard/run.sh` writes a file for each
-/// cluster: the lines of its audit log that name a controller.
+/// Environment variable naming the directory for recorded requests. `e2e/src/guard/run.sh` writes
+/// one file per cluster, containing the audit log lines that mention a controller.
 const FOLDER_VARIABLE: &str = "KAIROS_E2E_REQUESTS";
 
-/// Rights that appear in no request, because the API server itself checks whether the controller
-/// has them.
+/// Permissions that appear in no request, because the API server checks them internally.
 const ASKED_BY_THE_API_SERVER: [&str; 1] = [
     // Checked by the admission plugin OwnerReferencesPermissionEnforcement, which sim_nodeop
     // enables.
@@ -35,9 +34,9 @@ const ASKED_BY_THE_API_SERVER: [&str; 1] = [
 /// that makes it shows that all need the permission.
 const UPDATE_OF_EVENT_SERIES: &str = " patch events.events.k8s.io";
 
-/// Beginning of the users as whom the controllers send their requests.
+/// Prefix of the controllers' user names.
 const ACCOUNTS: &str = "system:serviceaccount:kairos-operator:";
-/// Resources with rights for single names. Their requests end in the name.
+/// Resources whose permissions are restricted by name. Their requests end with the name.
 const NAMED: [&str; 2] = ["leases", "namespaces"];
 
 /// A Role or ClusterRole.
@@ -115,8 +114,9 @@ impl Requests {
         (FOLDER_VARIABLE, self.folder.path().display().to_string())
     }
 
-    /// Prints the differences between requests and rights. Returns no row without requests. Unused
-    /// rights count only if `all` parts have passed, because other tests may use them.
+    /// Prints the differences between requests and permissions. Returns no row if there were no
+    /// requests. Unused permissions count only if `all` parts passed, because other tests may use
+    /// them.
     pub(super) fn row(&self, workspace: &Workspace, all: bool) -> anyhow::Result<Option<Row>> {
         let start = Instant::now();
         if let Err(error) = self.wait() {
@@ -162,14 +162,15 @@ impl Requests {
     }
 }
 
-/// Returns the requests in all files of a folder, as `CONTROLLER VERB RESOURCE[/SUBRESOURCE][.GROUP][ NAME]`.
+/// Returns the requests in all files of a directory, as `CONTROLLER VERB
+/// RESOURCE[/SUBRESOURCE][.GROUP][ NAME]`.
 fn requests(folder: &Path) -> anyhow::Result<BTreeSet<String>> {
     let failed = || format!("failed to read {}", folder.display());
     let mut requests = BTreeSet::new();
     for entry in fs::read_dir(folder).with_context(failed)? {
         let file = File::open(entry.with_context(failed)?.path()).with_context(failed)?;
         for line in BufReader::new(file).split(b'\n') {
-            // An API server that is killed leaves half a line.
+            // A killed API server can leave a truncated line.
             let event = serde_json::from_slice(&line.with_context(failed)?);
             requests.extend(event.ok().as_ref().and_then(request));
         }
@@ -177,11 +178,11 @@ fn requests(folder: &Path) -> anyhow::Result<BTreeSet<String>> {
     Ok(requests)
 }
 
-/// Returns the request of a line of the audit log, or none if it is not one for an object by a controller.
+/// Parses an audit log line. Returns `None` unless it is a controller's request for a resource.
 fn request(event: &Value) -> Option<String> {
     let user = event["user"]["username"].as_str()?;
     let controller = user.strip_prefix(ACCOUNTS)?;
-    // The request itself is authorized for the other user.
+    // The request itself is authorized as the impersonated user.
     if let Some(other) = event["impersonatedUser"]["username"].as_str() {
         return Some(format!("{controller} impersonate users {other}"));
     }
@@ -197,7 +198,7 @@ fn request(event: &Value) -> Option<String> {
     Some(line)
 }
 
-/// Returns the rights of all controllers, from `deploy/CONTROLLER/*-role.yaml`.
+/// Returns the RBAC permissions of all controllers, from `deploy/CONTROLLER/*-role.yaml`.
 fn rights(deploy: &Path) -> anyhow::Result<BTreeSet<Right>> {
     let mut rights = BTreeSet::new();
     let failed = || format!("failed to read {}", deploy.display());
@@ -254,8 +255,8 @@ fn product<'a>(
         .flat_map(|group| resources.iter().map(move |resource| (group, resource)))
 }
 
-/// Returns the rights without a request, and the requests without a right. Refused requests count
-/// too, because a restarted API server refuses everything until it has read its rules.
+/// Returns unused permissions, and requests that no permission covers. Denied requests count too,
+/// because a restarted API server denies everything until it has loaded its RBAC rules.
 fn compare<'a>(
     rights: &'a BTreeSet<Right>,
     requests: &'a BTreeSet<String>,

@@ -136,8 +136,8 @@ pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Ve
     Ok(rows.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Runs `work`, and calls `print` with the elapsed seconds after each interval. Tests have lines on
-/// a terminal too, because cargo and the test files would write into a bar.
+/// Runs `work`, and calls `print` with the elapsed seconds after each interval. Tests use progress
+/// lines even on a terminal, because their output and cargo's would corrupt a progress bar.
 fn with_heartbeat<T>(
     interval: Duration,
     print: impl Fn(u64) + Send,

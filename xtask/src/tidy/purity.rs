@@ -55,7 +55,7 @@ fn is_pure(path: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Returns the places of the findings in a file with this text.
+    /// Returns the locations of the findings in a file with this content.
     fn found(path: &str, text: &str) -> Vec<String> {
         let findings = check(&[(path.to_owned(), text.to_owned())]);
         let place = |finding: String| finding.split(": ").next().unwrap().to_owned();

@@ -177,7 +177,7 @@ pub(crate) async fn rolling(site: &Site, created: &[Created]) -> anyhow::Result<
     let owner = node_op.owner_ref(&()).context("the NodeOp has no UID")?;
     let start = Instant::now();
     for node in &site.selected {
-        // The Pods before the Job pull images and check the node. The baseline does without them.
+        // The Pods that precede the Job pull images and check the node. The baseline omits them.
         let steps: Vec<&Created> = created
             .iter()
             .filter(|object| object.is_on(node))

@@ -160,7 +160,7 @@ struct Run {
     created: Vec<bare::Created>,
 }
 
-/// Runs a NodeOp to its end, prints what it cost, and stops the cluster.
+/// Runs a NodeOp to completion, prints its cost, and stops the cluster.
 async fn complete(site: Site, spec: Value) -> anyhow::Result<Run> {
     let controller = site.start_controller().await?;
     let before = site.requests()?;

@@ -40,7 +40,7 @@ pub(crate) enum Workload {
     None,
     /// One Pod of a ReplicaSet, whose replacement starts on a spare node.
     Evictable,
-    /// One Pod whose PodDisruptionBudget is used up by a replica that cannot be scheduled.
+    /// One Pod whose PDB allows no disruption, because another replica cannot be scheduled.
     Blocked,
 }
 

@@ -5,8 +5,8 @@ use std::fs;
 use anyhow::Context as _;
 use e2e::guard::ProcessHandle;
 
-/// Returns the CPU seconds of a process: utime and stime, the 14th and 15th field of its stat file,
-/// in hundredths. The name of the program is the second field, and contains no space here.
+/// Returns the CPU seconds of a process: utime and stime, fields 14 and 15 of its stat file, in
+/// hundredths of a second. The second field is the command name, which contains no space here.
 pub(crate) fn cpu_seconds(process: &ProcessHandle) -> anyhow::Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{}/stat", process.pid()))?;
     let times = stat.split(' ').skip(13).take(2).map(str::parse::<f64>);

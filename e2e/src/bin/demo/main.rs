@@ -1,6 +1,5 @@
-//! `cargo xtask demo`: starts a cluster on this machine, and runs the commands of the README there.
-//! In their upgrade, the new system does not boot on one node. Ctrl-C ends everything that the demo
-//! has started.
+//! `cargo xtask demo`: starts a local cluster and runs the README's commands against it. During the
+//! upgrade, the new image fails to boot on one node. Ctrl-C stops everything that the demo started.
 
 mod readme;
 
@@ -24,7 +23,7 @@ use tokio::task::{block_in_place, spawn_blocking};
 
 const INSTALLED: &str =
     "kubectl -n kairos-operator wait deployment --all --for condition=Available --timeout 3m";
-/// Of its labels, a node gets that of the boot state last.
+/// The boot state is the last label that a node receives.
 const LABELED: &str = r"kubectl wait node --all --for jsonpath='{.metadata.labels.kairos\.io/boot-state}'=active --timeout 3m";
 const LABELED_AGAIN: &str = r"kubectl wait node worker-1 --for jsonpath='{.metadata.labels.kairos\.io/boot-state}'=passive --timeout 3m";
 const NODES: &str = "kubectl get nodes -L kairos.io/release,kairos.io/boot-state";
@@ -48,7 +47,7 @@ case "$*" in *" --output "*) exit ;; esac
 boot=$(cat "$HOST_DIR/proc/sys/kernel/random/boot_id")
 echo "{'kind':'Node','bootID':'$boot','type':'Ready','status':'True'}" | tr "'" '"'
 "#;
-/// The node on which its system does not boot.
+/// The node on which the new image fails to boot.
 const UNLUCKY: &str = "worker-1";
 /// The image from which the demo builds, as in osartifact.yaml.
 const BOOTABLE: &str = "10.99.0.1:5000/kairos/debian:v1.0.0";
@@ -57,7 +56,7 @@ const TOOLS: [&str; 2] = [
     "quay.io/kairos/auroraboot:v4.7.0",
     "quay.io/containers/buildah:v1.43.1",
 ];
-/// A volume for the files of one build: a folder of the node that builds.
+/// A volume for the output of one build, backed by a directory on the build node.
 const VOLUME: &str = "
 apiVersion: v1
 kind: PersistentVolume
@@ -80,8 +79,8 @@ async fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Shows the preview of an upgrade, on nodes that are only objects. This needs just an API server,
-/// so a first run begins with it while the rest is built.
+/// Shows an upgrade preview on Node objects without kubelets. This needs only an API server, so a
+/// first run starts with it while the rest is being built.
 async fn preview() -> anyhow::Result<()> {
     let begun = Instant::now();
     let cluster = Cluster::builder().start().await?;
@@ -203,7 +202,7 @@ fn store_images(nodes: &RealNodes) -> anyhow::Result<()> {
         &release("v4.1.2"),
         Upgrade::FallsBackOn(UNLUCKY),
     )?
-    // An upgrade looks for these programs, so that the node can go back by itself.
+    // An upgrade checks for these commands, which the node needs for automatic fallback.
     .file("bin/systemctl", 0o755, b"")?
     .file("bin/curl", 0o755, CURL.as_bytes())?;
     nodes.images().put(KAIROS, kairos)?;
@@ -260,7 +259,7 @@ struct Shell {
 }
 
 impl Shell {
-    /// Finds programs in these folders, those of ours and those of the machine.
+    /// Searches these directories, the workspace's binaries and the host's for commands.
     fn new(begun: Instant, cluster: &Cluster, mut folders: Vec<PathBuf>) -> anyhow::Result<Self> {
         folders.push(folder_of(&operator::binary("kubectl-kairos")?));
         folders.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
@@ -283,7 +282,7 @@ impl Shell {
     async fn show(&self, command: &str, seconds: u64) -> anyhow::Result<bool> {
         let elapsed = self.begun.elapsed().as_secs_f64();
         println!("\n{elapsed:>6.1} s  $ {command}");
-        // On a terminal, a bar would disturb the output of the command.
+        // On a terminal, a progress bar would garble the command's output.
         let _shown =
             (!stdout().is_terminal()).then(|| Progress::show("waiting for the command", seconds));
         let status = self.command(command).status().await;
