@@ -97,7 +97,7 @@ pub fn components() -> anyhow::Result<BTreeMap<String, String>> {
     Ok(files)
 }
 
-/// Returns the arguments that switch off all controllers but one.
+/// Returns the arguments that disable all controllers but one.
 fn only(key: &str) -> Vec<String> {
     let others = CONTROLLERS.iter().filter(|(other, _)| *other != key);
     others

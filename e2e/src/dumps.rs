@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Returns the folder for the objects and logs of a failed test's namespace.
+/// Returns the directory for the objects and logs of a failed test's namespace.
 pub fn dump_folder(namespace: &str) -> PathBuf {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target");
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(beside, PathBuf::from);

@@ -80,7 +80,7 @@ fn carry(inbound: &TcpStream, to: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies until the source ends, then closes the sink for writing. An error closes both directions.
+/// Copies until EOF, then closes the sink for writing. An error closes both directions.
 fn one_way(mut source: &TcpStream, mut sink: &TcpStream) {
     let copied = io::copy(&mut source, &mut sink);
     let how = if copied.is_ok() {

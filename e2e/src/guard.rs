@@ -1,7 +1,7 @@
-//! Starts everything that a test run needs, and ends it however the run ends.
+//! Starts the processes of a test run, and cleans them up however the run ends.
 //!
-//! The kernel kills a process when the thread that has started it ends, so each process has a thread
-//! here. The script `run.sh` removes the rest when this process has ended.
+//! The kernel kills a process when the thread that spawned it exits, so each process gets a
+//! dedicated thread. The `run.sh` script cleans up the rest after this process exits.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,16 +19,16 @@ use tokio::sync::watch;
 
 const SCRIPT: &str = include_str!("guard/run.sh");
 
-/// Environment variable of every process of a run, with the run's folder as value.
+/// Environment variable set on every process of a run. Its value is the run directory.
 pub const RUN_VARIABLE: &str = "KAIROS_E2E_RUN";
 
-/// A process to start. It works in the run's folder, has a process group of its own and no stdin, and
-/// ends with the run.
+/// A process to start. It runs in the run directory, in its own process group and without stdin,
+/// and stops with the run.
 #[derive(Debug, Clone)]
 pub struct Process {
     /// Short name for messages.
     pub name: String,
-    /// Program and arguments. A program without a slash is looked up in `PATH`.
+    /// Command and arguments. A command without a slash is looked up in `PATH`.
     pub argv: Vec<String>,
     /// Environment variables in addition to the inherited ones.
     pub env: BTreeMap<String, String>,
@@ -77,7 +77,7 @@ impl Process {
         }
         command
             .args(&self.argv)
-            // A proxy of this machine does not reach the networks of a cluster.
+            // The host's proxy cannot reach the cluster's networks.
             .envs([("NO_PROXY", "*"), ("no_proxy", "*")])
             .envs(&self.env)
             .env(RUN_VARIABLE, run)
@@ -90,14 +90,14 @@ impl Process {
     }
 }
 
-/// A test run. When it is dropped, everything that it has started ends.
+/// A test run. Dropping it stops everything that it started.
 pub struct Guard {
     folder: PathBuf,
     script: Child,
 }
 
 impl Guard {
-    /// Begins a run, and cleans up after runs that were killed.
+    /// Starts a run, and cleans up after runs that were killed.
     pub fn start() -> anyhow::Result<Self> {
         let failed = "failed to make the folder of a test run";
         let user = rustix::process::getuid().as_raw();
@@ -107,7 +107,7 @@ impl Guard {
             .arg(root)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // Ctrl-C in a terminal must not reach the script, which ends when its stdin closes.
+            // Ctrl-C in a terminal must not reach the script, which exits when its stdin closes.
             .process_group(0)
             .spawn()
             .context(failed)?;
@@ -123,18 +123,19 @@ impl Guard {
         })
     }
 
-    /// Returns the folder of this run, which is removed at its end.
+    /// Returns the run directory, which is removed when the run ends.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Returns a short name that no other test run on this machine has. The names of network
-    /// namespaces and control groups begin with it and a hyphen, and are removed at the end.
+    /// Returns a short name that is unique among test runs on this machine. Network namespaces and
+    /// cgroups whose names start with it and a hyphen are removed when the run ends.
     pub fn run_name(&self) -> String {
         format!("kairos-{}", self.script.id())
     }
 
-    /// Starts a process. If there is no such program, it ends with 127, and its log says why.
+    /// Starts a process. If the command does not exist, the process exits with 127 and its log says
+    /// why.
     pub fn spawn(&self, process: &Process) -> anyhow::Result<ProcessHandle> {
         let failed = || format!("failed to start {}", process.name);
         let mut command = process.command(&self.folder).with_context(failed)?;
@@ -168,7 +169,7 @@ impl Drop for Guard {
     }
 }
 
-/// A process of a run. It does not end when the handle is dropped, but with the run.
+/// A process of a run. It stops with the run, not when this handle is dropped.
 #[derive(Clone)]
 pub struct ProcessHandle {
     pid: Pid,
@@ -201,12 +202,12 @@ impl ProcessHandle {
         lines[lines.len().saturating_sub(count)..].join("\n")
     }
 
-    /// Returns how the process has ended, or none while it runs.
+    /// Returns the exit status, or `None` while the process is running.
     pub fn exit(&self) -> Option<ExitStatus> {
         *self.ended.borrow()
     }
 
-    /// Waits for the end of the process.
+    /// Waits for the process to exit.
     pub async fn wait(&self) -> anyhow::Result<()> {
         let mut ended = self.ended.clone();
         let waited = ended.wait_for(Option::is_some).await;
@@ -215,18 +216,18 @@ impl ProcessHandle {
             .with_context(|| format!("failed to wait for the end of {}", self.name))
     }
 
-    /// Sends a signal to the process, not to its group. Does nothing if the process has ended.
+    /// Sends a signal to the process, not to its group. Does nothing if the process has exited.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         self.send(|| kill_process(self.pid, signal))
     }
 
-    /// Sends SIGKILL to the process and its group. Use [`Self::wait`] to wait for the end.
+    /// Sends SIGKILL to the process and its group. Use [`Self::wait`] to wait for it to exit.
     pub fn kill(&self) -> anyhow::Result<()> {
         self.send(|| kill_process_group(self.pid, Signal::KILL))
     }
 
     fn send(&self, send: impl FnOnce() -> rustix::io::Result<()>) -> anyhow::Result<()> {
-        // The ID of an ended process may belong to another one by now.
+        // The PID of an exited process may have been reused.
         if self.exit().is_some() {
             return Ok(());
         }

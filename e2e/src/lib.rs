@@ -1,9 +1,9 @@
 //! Test clusters: a real Kubernetes control plane, simulated and real nodes, and helpers for tests.
 //!
-//! - [`assets`]: the programs of a cluster, built once by Go and cached.
+//! - [`assets`]: the binaries of a cluster, downloaded or built once and cached.
 //! - [`chart`]: renders the Helm chart, and the kustomize components from it.
 //! - [`cluster`]: the control plane, simulated nodes, namespaces of tests, the audit log.
-//! - [`guard`]: starts processes, and ends everything that a run has started, also after a panic or
+//! - [`guard`]: starts processes, and stops everything that a run started, even after a panic or
 //!   SIGKILL.
 //! - [`images`]: container images made on this machine, and the registry that serves them.
 //! - [`machine`]: a cluster whose only node is a virtual machine that boots Kairos.

@@ -32,7 +32,7 @@ use page::Computer;
 pub use versions::{DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, image};
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
-/// and longer if the machine goes back by itself.
+/// and longer if the machine falls back.
 const TIMEOUT: Duration = Duration::from_mins(70);
 /// Timeout for the start of the operator. Without hardware virtualization, it takes some minutes.
 const START: Duration = Duration::from_mins(20);
@@ -52,7 +52,8 @@ pub struct Site {
     /// The time of each step so far.
     pub times: Times,
     computer: Computer,
-    // The last field is dropped last. With k3s, this cluster provides only registry and network.
+    // Fields are dropped in order, so this is dropped last. With k3s, this cluster provides only
+    // the registry and the network.
     _cluster: Arc<Cluster>,
 }
 
@@ -150,8 +151,8 @@ impl Site {
         Ok(())
     }
 
-    /// Returns a line for the container of each controller: how often it was started again, its
-    /// Pod, and how it has ended the last time. Only for k3s.
+    /// Returns a line for each controller's container: its restart count, its Pod, and its last
+    /// termination state. Only for k3s.
     pub async fn restarts(&self) -> anyhow::Result<String> {
         let container = ".status.containerStatuses[0]";
         let script = format!(
@@ -170,8 +171,8 @@ impl Site {
         answer
     }
 
-    /// Returns the status of an upgrade, or none if the API server does not answer: it is on the
-    /// machine, which reboots.
+    /// Returns the status of an upgrade, or `None` if the API server does not respond, because it
+    /// runs on the rebooting machine.
     pub async fn status(&self, name: &str) -> Option<NodeOpUpgradeStatus> {
         let api = self.upgrades();
         let answer = timeout(REQUEST, api.get(name)).await;
@@ -182,7 +183,7 @@ impl Site {
         Api::namespaced(self.machine.client().clone(), NAMESPACE)
     }
 
-    /// Upgrades the machine, and returns its entry in the final status. Each step gets a time.
+    /// Upgrades the machine, and returns its entry in the final status. Each step is timed.
     pub async fn upgrade(&mut self, upgrade: &Upgrade) -> anyhow::Result<NodeStatus> {
         let version = upgrade.version;
         let name = upgrade.name();
@@ -231,8 +232,7 @@ impl Site {
         Ok(entry)
     }
 
-    /// Writes the image of this version into an upgrade, and reports whether the API server has
-    /// answered.
+    /// Sets an upgrade's image to this version, and reports whether the API server responded.
     async fn edit(&self, name: &str, version: &str) -> bool {
         let patch = Patch::Merge(json!({"spec": {"image": image(version)}}));
         let (api, params) = (self.upgrades(), PatchParams::default());
@@ -255,7 +255,7 @@ impl Site {
 pub struct Upgrade {
     /// The version to upgrade to.
     pub version: &'static str,
-    /// It begins by the command of docs/one-node.md.
+    /// The upgrade is started with the command from docs/one-node.md.
     pub by_page: bool,
     /// The field `fallbackAfterSeconds`.
     pub fallback_after: Option<i32>,
@@ -281,7 +281,7 @@ async fn start_controllers(
     cluster: &Cluster,
     nodes: &RealNodes,
 ) -> anyhow::Result<Vec<ProcessHandle>> {
-    // Like a k3s server, the machine stands for the control plane of a single-node cluster.
+    // Like a k3s server, the machine acts as the control-plane node of a single-node cluster.
     let role = json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}});
     let api: Api<Node> = Api::all(cluster.client()?);
     let (params, patch) = (PatchParams::default(), Patch::Merge(role));
@@ -308,8 +308,8 @@ async fn start_controllers(
     Ok(running)
 }
 
-/// Stores an image of each version. They differ in a layer, so a node pulls most of it only once,
-/// or never if it has imported that of the installed version from a file.
+/// Stores an image for each version. They differ in one layer, so a node pulls most of the content
+/// only once, or never if it imported the installed version's image from a file.
 fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     let installed = system.image()?.finish()?;
     store.put_blobs(&image(INSTALLED), &installed)?;
@@ -355,7 +355,7 @@ impl Default for Times {
 }
 
 impl Times {
-    /// Ends a step, which began at the end of the last one.
+    /// Records a step, which started when the previous one finished.
     pub fn end(&mut self, step: impl Into<String>) {
         let (step, elapsed) = (step.into(), self.last.elapsed());
         progress(format!("{step}: {} s", elapsed.as_secs()));

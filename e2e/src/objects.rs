@@ -1,4 +1,4 @@
-//! Creates and changes objects of any kind from JSON. A request that fails ends the test.
+//! Creates and updates objects of any kind from JSON. A failed request fails the test.
 
 #![allow(
     clippy::missing_panics_doc,
@@ -46,7 +46,8 @@ pub async fn patch_status<K: DeserializeOwned>(api: &Api<K>, name: &str, status:
         .unwrap()
 }
 
-/// Waits until the API server permits a request of this user. It learns of new rights from a cache.
+/// Waits until the API server authorizes a request by this user. New RBAC permissions reach it
+/// through a cache.
 pub async fn until_permitted(client: &Client, user: &str, request: Value) {
     let api: Api<SubjectAccessReview> = Api::all(client.clone());
     let spec = json!({"user": user, "resourceAttributes": request});
@@ -79,7 +80,7 @@ pub async fn set_pod_security(client: &Client, namespace: &str, level: &str) {
     .await;
 }
 
-/// Deletes an object. The garbage collector deletes what belongs to it.
+/// Deletes an object. The garbage collector deletes its dependents.
 pub async fn delete<K>(api: &Api<K>, name: &str)
 where
     K: Clone + Debug + DeserializeOwned,

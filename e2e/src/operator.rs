@@ -1,5 +1,5 @@
-//! Runs the operator on a test cluster: installs its rights from `deploy`, and starts its
-//! controllers as processes of this machine, each with its own ServiceAccount.
+//! Runs the operator on a test cluster: installs its RBAC manifests from `deploy`, and starts its
+//! controllers as local processes, each with its own ServiceAccount.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -73,19 +73,19 @@ const COMPONENTS: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// The files that every controller needs, and a policy that refuses Pods of the controllers with a
-/// token.
+/// The files that every controller needs, and a policy that denies the controllers' Pods and Jobs
+/// if they have a ServiceAccount token.
 const ALL_CONTROLLERS: [&str; 2] = [
     include_str!("../../deploy/default/namespace.yaml"),
     include_str!("no-token.yaml"),
 ];
 
-/// Installs the custom resources, and the ServiceAccount and rights of the nodeop-controller.
+/// Installs the CRDs, and the ServiceAccount and RBAC permissions of the nodeop-controller.
 pub async fn install(cluster: &Cluster) -> anyhow::Result<()> {
     install_controllers(cluster, &["nodeop-controller"]).await
 }
 
-/// Installs the custom resources, and the ServiceAccount and rights of each of these controllers.
+/// Installs the CRDs, and the ServiceAccount and RBAC permissions of each of these controllers.
 pub async fn install_controllers(cluster: &Cluster, names: &[&str]) -> anyhow::Result<()> {
     cluster.install_crds().await?;
     for text in ALL_CONTROLLERS {
@@ -102,8 +102,7 @@ pub async fn install_controllers(cluster: &Cluster, names: &[&str]) -> anyhow::R
     Ok(())
 }
 
-/// Returns the user as whom a controller sends its requests. Without a name, returns the common
-/// beginning of all users.
+/// Returns a controller's user name. Without a name, returns the prefix common to all controllers.
 pub fn user(controller: &str) -> String {
     format!("system:serviceaccount:{NAMESPACE}:{controller}")
 }
@@ -161,13 +160,12 @@ impl Controller {
         self
     }
 
-    /// Reads from `file` how far the clock of the controller is ahead of that of the machine, such as
-    /// `+60s`, each time that the controller asks for the time. Blocks while it downloads a library the
-    /// first time.
+    /// Offsets the controller's clock by the value in `file`, such as `+60s`, which is reread
+    /// whenever the controller reads the time. Blocks while it downloads a library the first time.
     pub fn clock_from(mut self, file: &Path) -> anyhow::Result<Self> {
         let settings = [
             ("LD_PRELOAD", assets::faketime()?.display().to_string()),
-            // Timers use the monotonic clock, which nobody can set.
+            // Timers use the monotonic clock, which cannot be set.
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),
@@ -176,8 +174,8 @@ impl Controller {
         Ok(self)
     }
 
-    /// Starts the controller. It ends with the cluster. A process with the same identity takes over
-    /// the Lease of its predecessor at once.
+    /// Starts the controller, which stops with the cluster. A process with the same identity takes
+    /// over its predecessor's Lease immediately.
     pub fn start(&self, cluster: &Cluster) -> anyhow::Result<ProcessHandle> {
         let program = binary(self.name)?;
         let mut argv = vec![
@@ -202,7 +200,7 @@ impl Controller {
 }
 
 /// Serves an image of the node agent to `nodes` and returns its name, for manifests and the
-/// controller's flag. The program is at `/node-agent` in the image.
+/// controller's flag. The binary is at `/node-agent` in the image.
 pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
     let agent = static_agent()?;
     let image = Image::of_programs(ImageConfig::default(), &[("node-agent", &agent)])?;
@@ -210,7 +208,7 @@ pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
     Ok(AGENT_IMAGE)
 }
 
-/// Returns the image of a controller, with the programs of this build.
+/// Returns the image of a controller, with the binaries from this build.
 pub fn controller_image(name: &str) -> anyhow::Result<Image> {
     let image = images::program_with_libraries(&format!("/{name}"), &binary(name)?)?;
     match name {

@@ -1,4 +1,4 @@
-//! Ports for servers that cannot choose one themselves and report it.
+//! Ports for servers that cannot pick a free port and report it.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -7,8 +7,8 @@ use anyhow::Context;
 /// Attempts to find a free port.
 const ATTEMPTS: u32 = 1000;
 
-/// A port on loopback for a server that starts later. No other test gets the port before this value
-/// is dropped, also while the server restarts.
+/// A loopback port for a server that starts later. No other test gets the port until this value is
+/// dropped, even while the server restarts.
 #[derive(Debug)]
 pub struct Port {
     /// The address with this port.

@@ -1,5 +1,5 @@
-//! A proxy between one client and the API server, which can keep an answer back. It speaks plain HTTP
-//! to the client, and passes its Authorization header on.
+//! A proxy between one client and the API server that can withhold responses. It speaks plain HTTP
+//! to the client, and forwards its Authorization header.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -22,15 +22,16 @@ use crate::cluster::Cluster;
 
 type Hook = dyn Fn(&Method, &str) -> bool + Send + Sync;
 
-/// A running proxy. Dropping it ends the proxy.
+/// A running proxy. Dropping it stops the proxy.
 pub struct Proxy {
     address: SocketAddr,
     task: JoinHandle<()>,
 }
 
 impl Proxy {
-    /// Starts a proxy. `keeps_back` gets method and path of each request that the API server has
-    /// answered. If it returns true, the client loses the connection instead of getting the answer.
+    /// Starts a proxy. `keeps_back` receives the method and path of each request that the API
+    /// server has responded to. If it returns true, the client loses the connection instead of
+    /// receiving the response.
     pub async fn start(
         cluster: &Cluster,
         keeps_back: impl Fn(&Method, &str) -> bool + Send + Sync + 'static,

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// Timeout for any expected change. Shorter than the five minutes after which each controller reads
-/// its objects again, which would hide an event that it has missed.
+/// Timeout for any expected change. Shorter than the controllers' five-minute resync, which would
+/// hide a missed event.
 pub const TIMEOUT: Duration = Duration::from_mins(4);
 
-/// Limits of the polling interval, which is a part of the time waited so far. Polls cost the API
-/// server much time, and with a longer interval a long wait takes only a little longer.
+/// Bounds of the polling interval, which is a fraction of the time waited so far. Polls are
+/// expensive for the API server, and a longer interval adds little to a long wait.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
 const PART: u32 = 20;
 
-/// Polls until `holds` is true. Reports whether this happened in time, so that the caller can say
-/// what it saw last.
+/// Polls until `holds` is true. Reports whether this happened before the timeout, so that the
+/// caller can report the last observed state.
 pub async fn until(holds: impl AsyncFnMut() -> bool) -> bool {
     within(TIMEOUT, holds).await
 }
@@ -33,8 +33,8 @@ pub async fn within(timeout: Duration, mut holds: impl AsyncFnMut() -> bool) -> 
             return false;
         }
         let interval = (waited / PART).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        // A poll by kubectl takes much more of the processors than a request. But one that gets no
-        // answer must not use up the timeout.
+        // A poll through kubectl uses much more CPU than a request. But one that gets no response
+        // must not use up the timeout.
         sleep(interval.max(took.min(MAX_INTERVAL) * 4)).await;
     }
 }

@@ -1,5 +1,4 @@
-//! A namespace for one test, and what tests do with the objects in it. A request that fails ends
-//! the test.
+//! A per-test namespace, with helpers for the objects in it. A failed request fails the test.
 
 #![allow(
     clippy::missing_panics_doc,
@@ -40,7 +39,7 @@ use crate::{objects, operator, wait};
 /// How much of a controller's log a failed test shows, in bytes.
 const MAX_LOG_BYTES: usize = 4000;
 
-/// A kind of objects in namespaces.
+/// A namespaced resource kind.
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -102,11 +101,11 @@ pub fn condition<'a>(status: &'a impl Status, name: &str) -> &'a Condition {
 
 /// A namespace for one test. `K` is the custom resource that the test is about.
 pub struct World<K> {
-    /// A client with all rights.
+    /// An admin client.
     pub client: Client,
     namespace: TempNamespace,
     kind: PhantomData<K>,
-    /// The cluster of the namespace. It must end last, and the last field is dropped last.
+    /// The namespace's cluster. It must be dropped last, and fields are dropped in order.
     pub cluster: Arc<Cluster>,
 }
 
@@ -219,7 +218,7 @@ where
         objects::patch(&self.api::<K>(), name, patch).await;
     }
 
-    /// Changes fields of the spec. Returns the refusal of the API server.
+    /// Updates fields of the spec. Returns the API server's error if it rejects the update.
     pub async fn edit(&self, name: &str, spec: Value) -> Result<(), String> {
         let patch = Patch::Merge(json!({"spec": spec}));
         let api = self.api::<K>();
@@ -232,8 +231,8 @@ where
         objects::delete(&self.api::<K>(), name).await;
     }
 
-    /// Waits until `holds` is true for the status, and returns the status. Many steps may take long
-    /// on a busy machine, so mainly the time without any change is limited.
+    /// Waits until `holds` is true for the status, and returns the status. Many steps can be slow
+    /// on a busy machine, so the timeout mainly applies to time without progress.
     pub async fn until(
         &self,
         name: &str,
@@ -260,13 +259,13 @@ where
         last
     }
 
-    /// Waits until the NodeOp or NodeOpUpgrade has ended, and returns its status.
+    /// Waits until the NodeOp or NodeOpUpgrade is finished, and returns its status.
     pub async fn ended(&self, name: &str) -> K::Status {
         let what = format!("{name} has ended");
         self.until(name, &what, has_ended).await
     }
 
-    /// Returns the end of each controller's log.
+    /// Returns the tail of each controller's log.
     fn logs(&self) -> String {
         let end = |name: &str| {
             let path = self.cluster.folder().join(format!("{name}.log"));

@@ -1,5 +1,5 @@
-//! Tests the node-labeller on real nodes: the labels come from the files of each node, and follow a
-//! reboot without a request.
+//! Tests the node-labeller on real nodes: labels are derived from each node's files, and are
+//! refreshed automatically after a reboot.
 
 #![allow(
     clippy::panic,
@@ -94,7 +94,7 @@ fn record(node: &Node) -> Value {
     text.map_or(Value::Null, |text| serde_json::from_str(text).unwrap())
 }
 
-/// Runs all cases on one cluster, because its start takes most of the time.
+/// Runs all cases on one cluster, because cluster startup dominates the run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_nodes_are_labeled_with_what_they_are_and_again_after_a_reboot() {
     let specs = [
@@ -120,7 +120,7 @@ async fn real_nodes_are_labeled_with_what_they_are_and_again_after_a_reboot() {
     let site = Site {
         client: cluster.client().unwrap(),
     };
-    // Neither a taint that evicts nor a cordon may keep the Pods of the labeller away.
+    // Neither a `NoExecute` taint nor a cordon may keep the labeller's Pods off a node.
     let hostile = json!({"spec": {"unschedulable": true, "taints": [
         {"key": "stay-away", "effect": "NoExecute"}, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}]}});
     objects::patch(&Api::<Node>::all(site.client.clone()), "kairos", hostile).await;

@@ -1,5 +1,5 @@
-//! Tests nodes that stay Ready although their network plugin is broken, so that no Pod can start or
-//! end there.
+//! Tests nodes that stay Ready although their CNI plugin is broken, so that Pods can neither start
+//! nor terminate there.
 
 #![allow(
     clippy::panic,

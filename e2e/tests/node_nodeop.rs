@@ -50,7 +50,7 @@ fn node_of(pod: &Pod) -> &str {
     pod.spec.as_ref().unwrap().node_name.as_deref().unwrap()
 }
 
-/// Runs all cases on one cluster, because its start takes most of the time.
+/// Runs all cases on one cluster, because cluster startup dominates the run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_op_runs_its_command_on_real_nodes() {
     let [control, first, second] = NODES;
@@ -84,7 +84,7 @@ async fn a_node_op_runs_its_command_on_real_nodes() {
 }
 
 async fn the_plugin_prints_the_output_of_each_node(world: &World<NodeOp>) {
-    // The last lines of the output must arrive although the command ends at once.
+    // The last lines of output must arrive even though the command exits immediately.
     let words = ["run", "--", "cat", "/host/etc/kairos-release"];
     let [stdout, progress] = kairos(&world.cluster, world.name(), TIMEOUT, &words).await;
     let mut lines: Vec<&str> = stdout.lines().collect();
@@ -158,7 +158,7 @@ async fn the_command_runs_as_root_although_the_image_names_another_user(
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
 }
 
-/// Finds what a test run has on this machine: files, network namespaces, control groups, mounts and
+/// Finds a test run's resources on this machine: files, network namespaces, cgroups, mounts and
 /// processes.
 fn traces(folder: &Path, name: &str) -> Vec<String> {
     // The name ends with a process ID, which can be a prefix of another run's process ID.

@@ -1,4 +1,4 @@
-//! `cargo xtask agent`: builds the node agent as a static binary, as images contain it.
+//! `cargo xtask agent`: builds the node agent as a static binary, the form in which images ship it.
 
 use std::process::ExitCode;
 

@@ -81,7 +81,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 }
 
 /// Returns the paths that differ from the generated content: missing, changed, or left over in a
-/// generated directory. Leaves out files that need helm, which `cargo xtask test --chart` checks.
+/// generated directory. Skips files that need helm, which `cargo xtask test --chart` checks.
 pub(crate) fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
     differing(workspace, &files(workspace)?)
 }
@@ -194,8 +194,8 @@ fn crd_file(directory: &str, crd: &Value) -> anyhow::Result<Generated> {
     Ok(Generated { path, content })
 }
 
-/// Returns YAML that readers of version 1.1 (kubectl) and 1.2 understand alike. Its first line
-/// names the source.
+/// Returns YAML that YAML 1.1 (kubectl) and 1.2 parsers interpret identically. Its first line names
+/// the source.
 fn yaml(value: &Value) -> anyhow::Result<String> {
     let options = serde_saphyr::ser_options! {
         // Pod templates are nested so deeply that wider indentation would double the size of a CRD.

@@ -1,4 +1,4 @@
-//! The released binaries of other projects that developers can supply to the tests and the demo.
+//! Third-party release binaries that developers can supply to the tests and the demo.
 
 use std::{
     fs,

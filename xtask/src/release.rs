@@ -106,8 +106,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// Removes the files of a previous release, which its checksums name. Otherwise, the checksums of
-/// this release would have them too.
+/// Removes the files listed in a previous release's checksums. Otherwise this release's checksums
+/// would include them too.
 fn remove_former(directory: &Path) -> anyhow::Result<()> {
     let sums = fs::read_to_string(directory.join("SHA256SUMS")).unwrap_or_default();
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
@@ -149,7 +149,7 @@ fn copy_bill(package: &str, from: &Path, name: &str, to: &Path) -> anyhow::Resul
     write(to, name, &bill)
 }
 
-/// Joins the images of a controller for all architectures, and copies their bills of materials.
+/// Combines a controller's images for all architectures into an index, and copies their SBOMs.
 /// Returns the digest of the index.
 fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<String> {
     let archives = arguments

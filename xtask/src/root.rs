@@ -20,7 +20,7 @@ use clap::ValueEnum;
 
 /// Where processes under sudo keep root file systems and the dumps of failed tests.
 const SUDO_CACHE: &str = "/var/cache/kairos-operator-e2e";
-/// Well below the time for which sudo remembers a password, which is 5 or 15 minutes by default.
+/// Well below sudo's credential cache timeout, which is 5 or 15 minutes by default.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 /// Inherited variables that processes under sudo need, in addition to `KAIROS_E2E_*`.
 const PRESERVED: [&str; 6] = [
@@ -43,7 +43,7 @@ Real nodes need root, because each runs a kubelet and containerd in namespaces o
 pub(crate) enum Root {
     /// This process is root.
     Current,
-    /// The command line that runs its further arguments as root.
+    /// The command-line prefix that runs its remaining arguments as root.
     Sudo(Vec<String>),
 }
 

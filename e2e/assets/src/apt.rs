@@ -39,7 +39,7 @@ fn installed(package: &str) -> bool {
 }
 
 pub(super) fn apt_get(arguments: &[&str], packages: &str) -> anyhow::Result<()> {
-    // apt refuses to run while another apt runs.
+    // apt does not run while another apt is running.
     let lock = super::cache_directory()?.join("apt.lock");
     let _lock = super::build::lock(&lock, "Debian packages", 30)?;
     let output = Command::new("apt-get")

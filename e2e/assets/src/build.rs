@@ -83,8 +83,8 @@ pub(super) fn ensure(tool: Tool, package: &GoPackage, module: &Module) -> anyhow
     Ok(binary)
 }
 
-/// Takes a lock in the cache directory. Dropping the file or the end of the process releases the
-/// lock. `seconds` is the time for which processes usually hold it.
+/// Takes a lock in the cache directory. Dropping the file or exiting releases the lock. `seconds`
+/// is how long processes usually hold it.
 pub(super) fn lock(path: &Path, name: &str, seconds: u64) -> anyhow::Result<File> {
     let failed = || format!("failed to lock {}", path.display());
     let file = File::create(path).with_context(failed)?;
@@ -108,10 +108,10 @@ fn flags(kubernetes: Option<&str>) -> Vec<String> {
     }
     vec![
         "-trimpath".to_owned(),
-        // Git refuses to read a checkout of another user.
+        // Git rejects a checkout owned by another user.
         "-buildvcs=false".to_owned(),
-        // The linker removes debug information, so the compiler need not write it. Without inlining
-        // and without proofs that indexes are in bounds, the compiler is faster.
+        // The linker strips debug information, so the compiler need not emit it. Disabling inlining
+        // and bounds-check elimination makes the compiler faster.
         "-gcflags=all=-dwarf=false -l -d=ssa/prove/off".to_owned(),
         "-gcflags=std=-dwarf=false".to_owned(),
         "-ldflags".to_owned(),

@@ -1,5 +1,5 @@
-//! Binaries from conda-forge, which has Kubernetes and others built. Each package gets a directory
-//! of its own in the cache.
+//! Prebuilt binaries from conda-forge, such as Kubernetes. Each package gets its own directory in
+//! the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The control groups of test nodes: one per node and hierarchy, so that nodes do not share
-//! /kubepods. Supports cgroup v1 and v2, as does firmware.sh, but only v1 has been run so far.
+//! The cgroups of test nodes: one per node and hierarchy, so that nodes do not share /kubepods.
+//! Supports cgroup v1 and v2, as does firmware.sh, but only v1 has been run so far.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -21,14 +21,14 @@ pub fn debian_binary(package: &str, binary: &str) -> anyhow::Result<PathBuf> {
     file(OLD_RELEASE, package, &format!("usr/bin/{binary}"))
 }
 
-/// Returns the path of the library that gives a binary another clock.
+/// Returns the path of libfaketime, which overrides a process's clock.
 pub fn faketime() -> anyhow::Result<PathBuf> {
     let directory = format!("usr/lib/{}-linux-gnu/faketime", std::env::consts::ARCH);
     let library = format!("{directory}/libfaketimeMT.so.1");
     file(OLD_RELEASE, "libfaketime", &library)
 }
 
-/// Returns the path of a package's file, in the version of a release. `path` has no first slash.
+/// Returns the path of a package's file, in the version of a release. `path` has no leading slash.
 pub(super) fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf> {
     if let Some(found) = find_cached(Path::new(&format!("debian/{release}/{package}/{path}")))? {
         // It can be a link to another directory of the package.

@@ -132,11 +132,12 @@ fn binary_of(image: &str, name: &str) -> anyhow::Result<PathBuf> {
     Ok(binary)
 }
 
-/// Copies an image to a new directory (blocking). `source` is written as skopeo wants it.
+/// Copies an image to a new directory (blocking). `source` uses skopeo's syntax.
 pub fn copy_image(source: &str, directory: &Path) -> anyhow::Result<()> {
     apt_install(&["skopeo"])?;
     let failed = || format!("failed to copy {source} to {}", directory.display());
-    // Written under another name and renamed, so that a killed run never leaves half an image.
+    // Written under a temporary name and renamed, so that a killed run never leaves a partial
+    // image.
     let unfinished = tempfile::tempdir_in(cache_directory()?).with_context(failed)?;
     let output = Command::new("skopeo")
         .args(["--insecure-policy", "copy", "--format", "oci"])

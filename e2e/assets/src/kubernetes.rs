@@ -1,5 +1,5 @@
-//! Tool modules for other Kubernetes versions than the newest one, derived from the `go.mod` of the
-//! other version.
+//! Tool modules for Kubernetes versions other than the newest, derived from that version's
+//! `go.mod`.
 
 use std::fs;
 use std::path::Path;
@@ -105,7 +105,8 @@ fn generate(
         .as_str()
         .context("the go command did not name the go.mod file")?;
     let theirs = fs::read_to_string(path).with_context(|| format!("failed to read {path}"))?;
-    // Written under another name and renamed, so that a killed run never leaves half a module.
+    // Written under a temporary name and renamed, so that a killed run never leaves a partial
+    // module.
     let unfinished =
         tempfile::tempdir_in(modules).context("failed to create a directory in the cache")?;
     fs::write(unfinished.path().join("go.mod"), go_mod(&theirs, version))

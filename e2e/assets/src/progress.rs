@@ -1,4 +1,4 @@
-//! Shows what takes long: a bar on a terminal, and elsewhere a line now and then.
+//! Progress reporting for slow work: a bar on a terminal, and periodic lines elsewhere.
 
 use std::io::{IsTerminal as _, stderr, stdout};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -6,9 +6,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Time between two lines about the same work. No output should be silent for ten seconds.
+/// Interval between progress lines for the same work. Output should never stall for ten seconds.
 const LINE_INTERVAL: Duration = Duration::from_secs(8);
-/// Time between two states of a bar.
+/// Interval between redraws of a bar.
 const BAR_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of characters of a full bar.
 const BAR_WIDTH: u64 = 20;
@@ -78,8 +78,8 @@ impl Drop for Progress {
     }
 }
 
-/// Keeps bars off the last line of the terminal while the guard lives, because another binary,
-/// such as cargo, draws there.
+/// Keeps bars off the terminal's last line until the returned guard is dropped, because another
+/// process, such as cargo, draws there.
 pub fn leave_last_line() -> MutexGuard<'static, ()> {
     LAST_LINE.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -48,7 +48,7 @@ pub const WEB_TOOLS: &[&str] = &["nginx-light", "tinyproxy-bin", "curl", "ca-cer
 /// Seconds that [`build`] takes on two cores, while Go builds binaries.
 const BUILD_SECONDS: u64 = 100;
 
-/// Documentation is a third of all files, and nobody reads it in a test.
+/// Documentation is a third of all files, and tests do not need it.
 const OPTIONS: [&str; 4] = [
     "--variant=minbase",
     "--dpkgopt=path-exclude=/usr/share/doc/*",

@@ -24,7 +24,7 @@ pub enum Reason {
         "real nodes need namespaces of their own with an overlay file system, and this machine denied them: {0}"
     )]
     Namespaces(String),
-    /// There is no control group hierarchy, or it is read-only.
+    /// There is no cgroup hierarchy, or it is read-only.
     #[error("real nodes need a writable control group hierarchy below /sys/fs/cgroup")]
     ControlGroups,
 }
@@ -66,8 +66,8 @@ pub fn real_nodes_possible() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Raises the kernel's limit until the machine restarts. Without this, kubelets would exit at their
-/// start, because a node takes about ten instances, and the usual limit of a user is 128.
+/// Raises the kernel's limit until the next reboot. Otherwise kubelets would exit at startup,
+/// because a node uses about ten instances and the usual per-user limit is 128.
 fn raise_inotify_limit() {
     const FILE: &str = "/proc/sys/fs/inotify/max_user_instances";
     const NEEDED: u32 = 512;

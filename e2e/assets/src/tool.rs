@@ -1,8 +1,8 @@
-//! The table of binaries: where each one comes from, in which version. Not in it are Prometheus and
+//! The table of binaries, with the source and version of each. It excludes Prometheus and
 //! libfaketime (`debian.rs`), and cargo-deny, which only `cargo xtask deny` needs.
 
-/// The version of Kubernetes that clusters run by default. conda-forge has it
-/// built, and the images in the examples suit it.
+/// The default Kubernetes version of clusters. conda-forge has prebuilt binaries for it, and it is
+/// compatible with the images in the examples.
 pub const KUBERNETES_VERSION: &str = "v1.34.3";
 /// The version of Kubernetes that the module in `e2e/tools` pins. One cluster of the tests runs it,
 /// with containerd 2, because new images of Kairos contain such versions. Go builds them.
@@ -11,7 +11,7 @@ pub const NEWEST_KUBERNETES: &str = "v1.36.3";
 /// A binary of the test cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Tool {
-    /// The API server's database.
+    /// etcd, the API server's database.
     Etcd,
     /// `kube-apiserver`
     KubeApiServer,
@@ -67,7 +67,7 @@ pub const OTHERS: [Tool; 5] = [
     Tool::CoreDns,
 ];
 
-/// A package that has a binary built.
+/// A package that contains a prebuilt binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Package {
     /// A package of conda-forge, and its version.

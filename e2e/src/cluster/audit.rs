@@ -30,7 +30,7 @@ pub struct AuditEvent {
     pub request_uri: String,
     /// The user who sent the request.
     pub user: AuditUser,
-    /// The requested object. Empty for paths that are not objects, such as /readyz.
+    /// The requested object. Empty for non-resource paths such as /readyz.
     #[serde(default)]
     pub object_ref: AuditObject,
     response_status: Option<AuditStatus>,
@@ -144,7 +144,7 @@ impl Audit {
         self.filter(|event| event.verb == verb)
     }
 
-    /// Selects the events that change something.
+    /// Selects the events of mutating requests.
     #[must_use]
     pub fn writes(self) -> Self {
         self.filter(|event| !matches!(event.verb.as_str(), "get" | "list" | "watch"))
@@ -172,13 +172,13 @@ impl Audit {
         self.filter(|event| event.object_ref.name == name)
     }
 
-    /// Selects the events answered with this HTTP status.
+    /// Selects the events with this HTTP response status.
     #[must_use]
     pub fn code(self, code: u16) -> Self {
         self.filter(|event| event.code() == code)
     }
 
-    /// Selects the events answered with a 2xx status.
+    /// Selects the events with a 2xx response status.
     #[must_use]
     pub fn succeeded(self) -> Self {
         self.filter(|event| (200..300).contains(&event.code()))

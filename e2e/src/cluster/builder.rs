@@ -20,8 +20,7 @@ use crate::progress;
 /// The parts of a control plane to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ControlPlane {
-    /// The API server and its database. They store and validate objects, and nothing acts on the
-    /// objects.
+    /// The API server and etcd. They store and validate objects, but no controller acts on them.
     #[default]
     ApiOnly,
     /// In addition, the controller manager and the scheduler.

@@ -1,5 +1,5 @@
-//! An HTTP proxy through which Pods on real nodes reach package archives. Their networks end at the
-//! control plane, so the proxy listens there and sends requests through this machine's network.
+//! An HTTP proxy through which Pods on real nodes reach package repositories. Their networks end at
+//! the control plane, so the proxy listens there and forwards requests through the host's network.
 
 use std::convert::Infallible;
 use std::io;

@@ -45,10 +45,10 @@ use crate::nodes::Authority;
 use control_plane::Addresses;
 use identities::Identities;
 
-/// Maximum time for a request of this library to the API server.
+/// Timeout for this library's requests to the API server.
 const REQUEST: Duration = Duration::from_mins(2);
 
-/// A running cluster. Dropping it ends all its processes and removes all its files.
+/// A running cluster. Dropping it stops all its processes and removes all its files.
 pub struct Cluster {
     guard: Guard,
     authority: Authority,
@@ -56,7 +56,7 @@ pub struct Cluster {
     /// The settings with which this process reaches the API server as admin.
     config: Config,
     addresses: Addresses,
-    /// The Kubernetes version that was asked for.
+    /// The requested Kubernetes version.
     kubernetes: Option<String>,
     full: bool,
     /// The first process of the API server, and how to start it again.
@@ -69,13 +69,13 @@ impl Cluster {
         Builder::default()
     }
 
-    /// Returns a new client with all rights. Each tokio runtime needs its own.
+    /// Returns a new admin client. Each tokio runtime needs its own.
     pub fn client(&self) -> anyhow::Result<Client> {
         Client::try_from(self.config.clone())
             .context("failed to make a client for the embedded cluster")
     }
 
-    /// Returns the connection settings with all rights, for clients that change the settings.
+    /// Returns the admin client configuration, for callers that need to modify it.
     pub fn config(&self) -> Config {
         self.config.clone()
     }
@@ -89,7 +89,7 @@ impl Cluster {
             .to_owned()
     }
 
-    /// Returns the path of a kubeconfig with all rights.
+    /// Returns the path of an admin kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.folder().join("admin.kubeconfig")
     }
@@ -105,13 +105,13 @@ impl Cluster {
         &self.addresses.url
     }
 
-    /// Returns the guard of this cluster's processes.
+    /// Returns the [`Guard`] that owns this cluster's processes.
     pub fn guard(&self) -> &Guard {
         &self.guard
     }
 
-    /// Returns the cluster's folder with logs, kubeconfigs and the audit log. It is removed at the
-    /// end.
+    /// Returns the cluster's directory, which holds logs, kubeconfigs and the audit log. It is
+    /// removed when the cluster stops.
     pub fn folder(&self) -> &Path {
         self.guard.folder()
     }
@@ -132,8 +132,8 @@ impl Cluster {
         })
     }
 
-    /// Starts a process that ends with the cluster. If its log path is empty, it logs to `NAME.log`
-    /// in the cluster's folder.
+    /// Starts a process that stops with the cluster. If its log path is empty, it logs to
+    /// `NAME.log` in the cluster's directory.
     pub fn spawn(&self, mut process: Process) -> anyhow::Result<ProcessHandle> {
         if process.log.as_os_str().is_empty() {
             process.log = self.folder().join(format!("{}.log", process.name));
@@ -197,7 +197,7 @@ impl Cluster {
         Ok(path)
     }
 
-    /// Returns all answered requests of the users whose names begin with `user`.
+    /// Returns all completed requests from users whose names start with `user`.
     pub fn audit_of(&self, user: &str) -> anyhow::Result<Audit> {
         Audit::read(&self.folder().join(control_plane::AUDIT_LOG), user)
     }

@@ -1,4 +1,4 @@
-//! A namespace for each test, written to a folder when the test fails.
+//! A per-test namespace that is dumped to a directory when the test fails.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -16,7 +16,7 @@ use crate::assets::{self, Tool};
 use crate::dumps::dump_folder;
 use crate::wait::TIMEOUT;
 
-/// Writes the objects, Events and logs of a namespace into a new folder.
+/// Dumps the objects, Events and logs of a namespace into a new directory.
 const DUMP: &str = r#"
 kubectl="$1 --kubeconfig=$2 --namespace=$3"
 mkdir -p "$4" && cd "$4" || exit
@@ -74,7 +74,7 @@ impl TempNamespace {
     }
 }
 
-/// Waits for the default ServiceAccount, without which the API server refuses Pods.
+/// Waits for the default ServiceAccount, without which the API server rejects Pods.
 async fn wait_for_service_account(client: &Client, namespace: &str) -> anyhow::Result<()> {
     let api: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
     let deadline = Instant::now() + TIMEOUT;

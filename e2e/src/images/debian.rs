@@ -1,4 +1,4 @@
-//! Images of a small Debian, for tools that Debian has as packages.
+//! Minimal Debian images, for tools that Debian packages.
 
 use std::path::Path;
 

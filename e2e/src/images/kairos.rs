@@ -1,5 +1,5 @@
-//! Test images of Kairos: busybox with a stand-in for `kairos-agent`, or with the files that
-//! bootable images are built from, and a small Debian with the real agent.
+//! Kairos test images: busybox with a stand-in for `kairos-agent` or with the files that bootable
+//! images are built from, and a minimal Debian with the real agent.
 
 use std::path::Path;
 
@@ -16,13 +16,13 @@ const AGENT: &str = include_str!("../../assets/kairos-agent.sh");
 /// The result of an upgrade to an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Upgrade {
-    /// The node boots the new system.
+    /// The node boots the new image.
     Works,
     /// The agent fails with "no space left on device".
     Fails,
-    /// The new system does not boot, and the node falls back to the previous system.
+    /// The new image does not boot, and the node falls back to the previous image.
     FallsBack,
-    /// The same on the node with this name. The other nodes boot the new system.
+    /// The same, but only on the node with this name. The other nodes boot the new image.
     FallsBackOn(&'static str),
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn kairos_system(
         command: vec!["bash".to_owned()],
         environment: vec![
             "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned(),
-            // The folder where the node shows its partitions to the agent.
+            // The directory where the node exposes its partitions to the agent.
             "GHW_CHROOT=/run/ghw".to_owned(),
         ],
         ..ImageConfig::default()

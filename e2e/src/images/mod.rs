@@ -1,5 +1,5 @@
-//! Makes container images from files of this machine, and serves them to test nodes from a
-//! read-only registry.
+//! Builds container images from local files, and serves them to test nodes from a read-only
+//! registry.
 
 mod debian;
 mod kairos;

@@ -1,8 +1,8 @@
-//! Completes image names of manifests as container runtimes do.
+//! Normalizes the image references in manifests as container runtimes do.
 
 use anyhow::bail;
 
-/// A complete image name.
+/// A fully qualified image reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Reference {
     /// Host, with a port if the name has one, such as `docker.io`.
@@ -41,13 +41,12 @@ impl Reference {
     }
 }
 
-/// Reports whether every part of a repository is safe as the name of a folder.
+/// Reports whether every component of a repository is safe as a directory name.
 pub(super) fn is_safe_path(repository: &str) -> bool {
     repository.split('/').all(is_safe)
 }
 
-/// Reports whether `part` is safe as a file name, which means that it cannot lead out of its
-/// folder.
+/// Reports whether `part` is safe as a file name, meaning that it cannot escape its directory.
 pub(super) fn is_safe(part: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | ':');
     !part.is_empty() && part.len() <= 128 && !part.starts_with('.') && part.chars().all(allowed)

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::store::Store;
 
-/// Serves the store in `folder` on `listen` until the process ends.
+/// Serves the store in `folder` on `listen` until the process exits.
 pub fn serve(listen: SocketAddr, folder: &Path) -> anyhow::Result<()> {
     let store = Store::open(folder)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -52,7 +52,7 @@ async fn accept(listen: SocketAddr, store: Store) -> io::Result<()> {
     }
 }
 
-/// The parts of a request that decide its answer.
+/// The parts of a request that determine its response.
 struct Question<'a> {
     method: &'a Method,
     path: &'a str,

@@ -1,5 +1,5 @@
-//! A folder of images: `blobs/HEX` has contents by SHA-256, `tags/HOST/REPOSITORY/:TAG` the digest
-//! of a manifest, and `passwords/HOST` the credentials for a host, `user:password` in base64.
+//! An on-disk image store: `blobs/HEX` holds content by SHA-256, `tags/HOST/REPOSITORY/:TAG` a
+//! manifest digest, and `passwords/HOST` a host's credentials as base64-encoded `user:password`.
 
 use std::fs;
 use std::io;
@@ -14,14 +14,14 @@ use oci_image::{Blobs, Image, digest, hex_digest};
 
 use super::reference::{Reference, is_safe, is_safe_path};
 
-/// A folder of images. It is cheap to clone, and can be written while a registry serves it.
+/// A directory of images. It is cheap to clone, and can be written while a registry serves it.
 #[derive(Debug, Clone)]
 pub struct Store {
     folder: PathBuf,
 }
 
 impl Store {
-    /// Opens the store in `folder`. Creates the folder if it is missing.
+    /// Opens the store in `folder`, creating the directory if it is missing.
     pub fn open(folder: impl Into<PathBuf>) -> anyhow::Result<Self> {
         let folder = folder.into();
         for part in ["blobs", "tags", "passwords"] {
@@ -32,7 +32,7 @@ impl Store {
         Ok(Self { folder })
     }
 
-    /// Returns the folder, for the registry's arguments.
+    /// Returns the directory, for the registry's arguments.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -167,7 +167,7 @@ impl Store {
     }
 }
 
-/// Returns the first JSON document, with the lists at `pointers` continued by those of the second.
+/// Returns the first JSON document, with the second one's lists at `pointers` appended to its own.
 fn joined(first: &[u8], second: &[u8], pointers: &[&str]) -> anyhow::Result<Value> {
     let mut first: Value = serde_json::from_slice(first)?;
     let second: Value = serde_json::from_slice(second)?;
@@ -180,7 +180,7 @@ fn joined(first: &[u8], second: &[u8], pointers: &[&str]) -> anyhow::Result<Valu
     Ok(first)
 }
 
-/// Writes another file and renames it, so that a reader never sees half of the content.
+/// Writes a temporary file and renames it, so that readers never see partial content.
 fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let folder = path
         .parent()

@@ -1,4 +1,4 @@
-//! The images that every cluster needs, and images of our own programs.
+//! The images that every cluster needs, and images of our own binaries.
 
 use std::path::Path;
 use std::process::Command;
@@ -39,7 +39,7 @@ pub fn busybox(busybox: &Path) -> anyhow::Result<Image> {
     Ok(image)
 }
 
-/// Returns the image of the first container of every Pod, which only keeps the Pod's namespaces.
+/// Returns the pause image, whose container only holds a Pod's namespaces.
 pub fn pause(busybox: &Path) -> anyhow::Result<Image> {
     let entrypoint = ["/bin/busybox", "sleep", "infinity"]
         .map(str::to_owned)
@@ -53,8 +53,8 @@ pub fn pause(busybox: &Path) -> anyhow::Result<Image> {
     )
 }
 
-/// Returns an image of a program that cargo has built, with the shared libraries that the program
-/// needs. `path` is the path of the program in the image. Otherwise like [`Image::of_programs`].
+/// Returns an image of a binary built by cargo, with the shared libraries that it needs. `path` is
+/// the binary's path in the image. Otherwise like [`Image::of_programs`].
 pub fn program_with_libraries(path: &str, source: &Path) -> anyhow::Result<Image> {
     let failed = || format!("failed to list the libraries of {}", source.display());
     let output = Command::new("ldd")
@@ -62,8 +62,7 @@ pub fn program_with_libraries(path: &str, source: &Path) -> anyhow::Result<Image
         .output()
         .with_context(failed)?;
     let list = String::from_utf8(output.stdout).with_context(failed)?;
-    // Lines are `NAME => /PATH (ADDRESS)` or `/PATH (ADDRESS)`. The library of the kernel has no
-    // path.
+    // Lines are `NAME => /PATH (ADDRESS)` or `/PATH (ADDRESS)`. The vDSO has no path.
     let libraries: Vec<&str> = list
         .lines()
         .filter_map(|line| line.split_whitespace().find(|word| word.starts_with('/')))

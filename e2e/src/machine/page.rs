@@ -1,5 +1,5 @@
-//! Runs the commands of docs/one-node.md as they stand there: on the machine, and on a computer
-//! that reaches it.
+//! Runs the commands of docs/one-node.md verbatim: on the machine, and on a workstation that can
+//! reach it.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -24,9 +24,9 @@ const PAGE: &str = include_str!("../../../docs/one-node.md");
 const COMMAND: Duration = Duration::from_mins(40);
 /// Environment variable with the file that `cargo xtask image --k3s` writes.
 const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
-/// What differs from the computer of an owner: ssh gets a key of its own, `cargo xtask test` has
-/// made the installation, and quay.io is [`published_images`]. `ip netns exec` has made a mount
-/// namespace, so the machine of the test keeps its /etc/hosts.
+/// Differences from an administrator's workstation: ssh gets its own key, `cargo xtask test` has
+/// built the installation bundle, and [`published_images`] replaces quay.io. `ip netns exec`
+/// creates a mount namespace, so the host's /etc/hosts is unchanged.
 const DIFFERENCES: &str = r#"set -e
 [ ! -e hosts ] || mount --bind hosts /etc/hosts
 ssh() { command ssh $SSH_OPTIONS "$@"; }
@@ -35,7 +35,7 @@ kubectl() { "$KUBECTL" "$@"; }
 cargo() { test "$*" = 'xtask image --k3s' || (cd "$CLONE" && HOME=$OWN_HOME "$CARGO" "$@"); }
 "#;
 
-/// The computer of the owner, which is a shell in the network of the machine.
+/// The administrator's workstation: a shell in the machine's network.
 pub(super) struct Computer {
     folder: PathBuf,
     network_namespace: String,
@@ -109,8 +109,8 @@ impl Computer {
         })
     }
 
-    /// Runs the commands of a section for this image, and returns their output. The first one that
-    /// fails ends it.
+    /// Runs the commands of a section for this image, and returns their output. Stops at the first
+    /// failure.
     pub(super) async fn follow(
         &self,
         machine: &Machine,
@@ -158,8 +158,8 @@ impl Computer {
     }
 }
 
-/// Returns the server of quay.io, which has one tag for the machine. It answers each request by a
-/// file in `folder`.
+/// Returns a stand-in for quay.io with one tag for the machine. It serves each request from a file
+/// in `folder`.
 fn published_images(folder: &Path, k3s_version: &str) -> anyhow::Result<Process> {
     let kubernetes = k3s_version.replace('+', "-");
     let tag = format!("12-standard-amd64-generic-{NEXT}-k3s-{kubernetes}");

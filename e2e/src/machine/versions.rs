@@ -1,6 +1,6 @@
 //! The names of the machine and of the Kairos versions that it is upgraded to.
 
-/// The address of the registry, which names of images have, because kairos-agent uses no mirror.
+/// The registry address. Image names include it, because kairos-agent does not use mirrors.
 pub(super) const REGISTRY: &str = "10.99.0.1:5000";
 /// The name of the node.
 pub const NODE: &str = "machine";

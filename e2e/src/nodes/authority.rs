@@ -7,8 +7,9 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 
-/// A certificate authority that exists as long as its cluster. The API server trusts it for
-/// clients, kubelets trust it for the API server as a client, and all trust it for servers.
+/// A CA that lives as long as its cluster. The API server trusts it for client certificates,
+/// kubelets trust it for the API server's client certificate, and all trust it for serving
+/// certificates.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -23,7 +24,7 @@ pub struct Credentials {
 }
 
 impl Authority {
-    /// Creates an authority with a new key.
+    /// Creates a CA with a new key.
     pub fn new() -> anyhow::Result<Self> {
         let failed = "failed to make the cluster's certificate authority";
         let mut parameters = CertificateParams::default();
@@ -41,18 +42,18 @@ impl Authority {
         Ok(Self { issuer })
     }
 
-    /// Returns the authority's own certificate in PEM.
+    /// Returns the CA certificate in PEM.
     pub fn certificate(&self) -> String {
         self.issuer.pem()
     }
 
-    /// Returns the authority's own certificate in DER.
+    /// Returns the CA certificate in DER.
     pub fn certificate_der(&self) -> Vec<u8> {
         self.issuer.der().to_vec()
     }
 
-    /// Issues a certificate. The API server takes `user` and `group` for the client's user and
-    /// group. A server has the certificate for `hosts`: names or IP addresses.
+    /// Issues a certificate. As a client certificate, it authenticates as `user` in `group`. As a
+    /// serving certificate, it is valid for `hosts`, which are DNS names or IP addresses.
     pub fn issue(
         &self,
         user: &str,

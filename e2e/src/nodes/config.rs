@@ -12,10 +12,10 @@ use crate::images::PAUSE;
 pub(super) struct NodeConfig<'a> {
     pub(super) spec: &'a NodeSpec,
     pub(super) address: Ipv4Addr,
-    /// The node's part of the Pod network, in CIDR notation.
+    /// The node's Pod CIDR.
     pub(super) pod_range: String,
-    /// The node's own control group, relative to the root of each hierarchy. None if systemd makes
-    /// the control groups of the node.
+    /// The node's own cgroup, relative to the root of each hierarchy. `None` if systemd manages the
+    /// node's cgroups.
     pub(super) control_group: Option<String>,
     /// 32 hexadecimal digits, the same for all boots.
     pub(super) machine_id: String,
@@ -136,7 +136,7 @@ base_runtime_spec = "/etc/containerd/base.json"
             "cgroupRoot": self.control_group.as_deref().unwrap_or("/"),
             "failCgroupV1": false,
             "failSwapOn": false,
-            // All nodes share the memory and the disk of one machine, so no shortage of them must
+            // All nodes share one machine's memory and disk, so memory or disk pressure must not
             // evict Pods.
             "enforceNodeAllocatable": [],
             "evictionHard": {
@@ -187,7 +187,7 @@ fn kube_proxy() -> Value {
         "clientConnection": { "kubeconfig": "/etc/kubernetes/kube-proxy.kubeconfig" },
         "mode": "iptables",
         "clusterCIDR": super::network::ALL_PODS,
-        // The connection table belongs to the machine, so kube-proxy must not change its size.
+        // The conntrack table belongs to the host, so kube-proxy must not resize it.
         "conntrack": { "maxPerCore": 0 },
     })
 }

@@ -25,14 +25,14 @@ pub enum End {
     PowerOff,
     /// The power was cut, and the node stays off.
     PowerCut,
-    /// The init process has ended with this status, as a shell reports it. The node is broken and
+    /// The init process exited with this status, as a shell reports it. The node is broken and
     /// stays off.
     Failed(i32),
 }
 
 impl End {
-    /// In a PID namespace, reboot(2) ends the init process with SIGHUP, or with SIGINT to power
-    /// off. A shell adds 128 to the signal.
+    /// In a PID namespace, reboot(2) terminates the init process with SIGHUP, or with SIGINT to
+    /// power off. A shell adds 128 to the signal number.
     fn from_status(status: i32) -> Self {
         match status {
             129 => Self::Reboot,

@@ -91,8 +91,8 @@ const SYSTEM_PACKAGES: &[&str] = &[
     "udev",
 ];
 
-/// What the installer of Kairos does at its end: GRUB gets the file by which it falls back from a
-/// system that does not boot.
+/// The last step of the Kairos installer: installs the GRUB file that falls back from an image that
+/// does not boot.
 const AFTER_INSTALL: &str = "
 mount -o remount,rw /run/initramfs/cos-state
 kairos-agent run-stage after-install
@@ -107,7 +107,7 @@ const RELEASE_FILE: &str = "etc/kairos-release";
 /// Port of the API server of k3s.
 const API_SERVER_PORT: u16 = 6443;
 
-/// Hardware addresses of the network card, and of the link to the control plane.
+/// MAC addresses of the network card and of the link to the control plane.
 const CARDS: [&str; 2] = ["52:54:00:00:00:01", "52:54:00:00:00:02"];
 
 /// Timeout for a command on the machine, such as an upgrade by kairos-agent.
@@ -164,7 +164,7 @@ pub struct System {
 }
 
 impl System {
-    /// Makes a Kairos system of this version from Debian packages, in a new folder (blocking).
+    /// Builds a Kairos system of this version from Debian packages, in a new directory (blocking).
     /// Needs root.
     pub fn make(folder: &Path, version: &str, distribution: Distribution) -> anyhow::Result<Self> {
         let init = assets::kairos_binary("kairos-init")?
@@ -232,7 +232,7 @@ fn release_with_k3s(release: &str, version: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// A running machine. It ends with the guard of its cluster.
+/// A running machine. It stops when its cluster's `Guard` is dropped.
 pub struct Machine {
     name: String,
     network_namespace: String,
@@ -278,7 +278,7 @@ impl Machine {
         let network_namespace = control_plane.network_namespace.to_owned();
         let cable = network::connect_machine(&network_namespace)?;
         fs::create_dir_all(dump_folder(name))?;
-        // Outside the cluster's folder, which is removed at the end.
+        // Outside the cluster's directory, which is removed when the cluster stops.
         let console = dump_folder(name).join(format!("{log}.log"));
         let process = Process::new(name, qemu(&disk, &console), folder.join("qemu.log"))
             .network_namespace(&network_namespace);
@@ -309,7 +309,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Waits until k3s has written its kubeconfig, and returns a client with all rights.
+    /// Waits until k3s has written its kubeconfig, and returns an admin client.
     async fn connect(&self, api_server: SocketAddr) -> anyhow::Result<Client> {
         let mut text = Err(anyhow!("it was not asked for"));
         let has_started = wait::within(BOOT, async || {
@@ -327,12 +327,12 @@ impl Machine {
         Ok(Client::try_from(config)?)
     }
 
-    /// Returns a client of the machine's cluster, with all rights.
+    /// Returns an admin client for the machine's cluster.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Returns the kubeconfig of the machine's cluster, with all rights.
+    /// Returns the admin kubeconfig of the machine's cluster.
     pub fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
     }
@@ -420,7 +420,7 @@ impl Machine {
         Ok(boot_id(&node))
     }
 
-    /// Waits until the API server reports the node as Ready in another boot than `left`.
+    /// Waits until the API server reports the node as Ready with a boot ID other than `left`.
     pub async fn wait_ready(&self, left: &str) -> anyhow::Result<()> {
         let nodes: Api<KubernetesNode> = Api::all(self.client.clone());
         let is_ready = wait::within(BOOT, async || {
@@ -449,8 +449,8 @@ fn boot_id(node: &KubernetesNode) -> String {
     info.map(|info| info.boot_id.clone()).unwrap_or_default()
 }
 
-/// Returns the command line of QEMU. Emulated processors are old ones, because new instructions
-/// cost more than they save.
+/// Returns the QEMU command line. It emulates an old CPU model, because emulating newer
+/// instructions costs more than they save.
 fn qemu(disk: &Path, console: &Path) -> Vec<String> {
     let accelerator = if has_hardware_virtualization() {
         "-accel kvm -cpu host"
@@ -476,14 +476,14 @@ fn qemu(disk: &Path, console: &Path) -> Vec<String> {
     .collect()
 }
 
-/// Reports whether KVM uses the processor. Other kinds of KVM run only guests that are made for
+/// Reports whether KVM uses hardware virtualization. Other kinds of KVM run only guests built for
 /// them.
 fn has_hardware_virtualization() -> bool {
     let is_loaded = |module: &&str| Path::new("/sys/module").join(module).exists();
     Path::new("/dev/kvm").exists() && ["kvm_intel", "kvm_amd"].iter().any(is_loaded)
 }
 
-/// Returns the cloud config with the files of the node, and a user who may do everything.
+/// Returns the cloud config with the node's files and a user with full privileges.
 fn cloud_config(
     control_plane: &ControlPlane<'_>,
     distribution: &Distribution,

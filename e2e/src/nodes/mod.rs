@@ -1,5 +1,6 @@
 //! Real Kubernetes nodes on this machine: kubelet, containerd and runc, with real reboots.
-//! docs/decisions/test-clusters.md says how they are made, and what tests must not do on them.
+//! docs/decisions/test-clusters.md describes how they are built, and what tests must not do on
+//! them.
 
 mod authority;
 mod config;
@@ -23,9 +24,9 @@ pub use node::Node;
 pub use spec::{BootState, NodeSpec};
 pub use start::{ControlPlane, RealNodes};
 
-/// Waits until no other test has the returned file open. For tests that put a loop device on a
-/// `passive.img`, and for those in which nodes must not see one: the loop devices of a machine are
-/// seen in all its namespaces.
+/// Takes an exclusive lock, held while the returned file is open. It serializes tests that attach a
+/// loop device to a `passive.img` with tests whose nodes must not see one, because loop devices are
+/// visible in all namespaces of a machine.
 pub fn lock_passive_image() -> io::Result<File> {
     let lock = File::create(env::temp_dir().join("kairos-operator-e2e-passive-image"))?;
     lock.lock()?;

@@ -22,7 +22,7 @@ pub(super) const MACHINE_GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
 /// Port of the registry on [`GATEWAY`].
 pub(super) const REGISTRY_PORT: u16 = 5000;
 
-/// The range of the Pods of all nodes.
+/// The Pod CIDR of the whole cluster.
 pub(super) const ALL_PODS: &str = "10.244.0.0/16";
 
 /// Maximum number of nodes, limited by the addresses.
@@ -33,7 +33,7 @@ pub(super) fn address(index: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 99, 0, 11 + index)
 }
 
-/// Returns the range of the Pods of the node with this index, from 0.
+/// Returns the Pod CIDR of the node with this zero-based index.
 pub(super) fn pod_range(index: u8) -> String {
     format!("10.244.{}.0/24", u16::from(index) + 1)
 }

@@ -1,4 +1,4 @@
-//! A running node, and the faults that a test can cause on it.
+//! A running node, and the faults that a test can inject into it.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -18,21 +18,22 @@ use super::spec::BootState;
 use crate::guard::ProcessHandle;
 use crate::wait::{self, TIMEOUT};
 
-/// Maximum time for a request to the API server.
+/// Timeout for a request to the API server.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Environment variable of every process of a node's boot, with the node's folder as value.
+/// Environment variable set on every process of a node's boot. Its value is the node's directory.
 pub(super) const FOLDER_VARIABLE: &str = "NODE_FOLDER";
 
-/// The interval at which a waiting function checks the state.
+/// Polling interval of the functions that wait.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// A node. It continues to run when this is dropped, and ends with its guard.
+/// A node. It keeps running when this is dropped, and stops with its `Guard`.
 #[derive(Clone)]
 pub struct Node {
     pub(super) name: String,
     pub(super) address: Ipv4Addr,
-    /// Folder with the node's files outside its own file system. The scripts name the files.
+    /// Directory with the node's files outside its own file system. The scripts define the file
+    /// names.
     pub(super) folder: PathBuf,
     pub(super) firmware: ProcessHandle,
     pub(super) cable: Cable,
@@ -70,8 +71,8 @@ impl Node {
         }
     }
 
-    /// Returns a file that the node, or a Pod with a host mount, has written. `path` is absolute.
-    /// Returns none if nobody has written the file.
+    /// Returns a file written by the node or by a Pod with a host mount. `path` is absolute.
+    /// Returns `None` if the file has not been written.
     pub fn written_file(&self, path: &str) -> Option<String> {
         fs::read_to_string(self.written_path(path)).ok()
     }
@@ -104,13 +105,13 @@ impl Node {
         fs::read_to_string(self.folder.join("state").join(name)).ok()
     }
 
-    /// Cuts the power: all processes of the node end without warning. The node stays off until
-    /// [`Node::power_on`]. Between two boots, this waits for the next one.
+    /// Cuts the power: all processes of the node are killed without warning. The node stays off
+    /// until [`Node::power_on`]. Between two boots, this waits for the next one.
     pub async fn power_cut(&self) -> anyhow::Result<()> {
         self.end_with(Signal::KILL).await
     }
 
-    /// Shuts the node down in order, without a message to the cluster. The node stays off until
+    /// Shuts the node down gracefully, without notifying the cluster. The node stays off until
     /// [`Node::power_on`].
     pub async fn stop(&self) -> anyhow::Result<()> {
         self.end_with(Signal::USR2).await
@@ -248,7 +249,7 @@ impl Node {
             fs::write(&power_cut, "")?;
         }
         if let Err(error) = pidfd_send_signal(&process, signal) {
-            // The node has ended by itself in the meantime, so its next end is not a power cut.
+            // The node has exited on its own in the meantime, so its next exit is not a power cut.
             fs::remove_file(&power_cut).ok();
             return Err(error.into());
         }
@@ -265,8 +266,8 @@ impl Node {
     pub(super) fn process(&self, pid: i32) -> anyhow::Result<OwnedFd> {
         let known = Pid::from_raw(pid).context("no process id")?;
         let process = pidfd_open(known, PidfdFlags::empty())?;
-        // The handle refers to one process, even if its ID is reused. So check only now which
-        // process it is.
+        // The handle refers to one process even if its PID is reused, so check the process's
+        // identity only after opening it.
         let [own, its] = [
             "/proc/self/ns/pid".to_owned(),
             format!("/proc/{pid}/ns/pid"),

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 /// The boot state of a Kairos node, as the kernel command line shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum BootState {
-    /// The active system.
+    /// The active image.
     #[default]
     Active,
-    /// The fallback system.
+    /// The passive image.
     Passive,
-    /// The recovery system.
+    /// The recovery image.
     Recovery,
     /// The kernel command line does not show the boot state.
     Unknown,
@@ -56,12 +56,12 @@ pub struct NodeSpec {
     pub kairos_release: Option<String>,
     /// The boot state that /proc/cmdline shows.
     pub boot_state: BootState,
-    /// The boot state that the marker file in /run/cos shows. If absent, the folder does not exist,
-    /// as on a node without Kairos.
+    /// The boot state that the marker file in /run/cos shows. If absent, the directory does not
+    /// exist, as on a node without Kairos.
     pub marker: Option<BootState>,
     /// True if the node has the partitions of a Kairos node and boots a system from them.
     pub kairos_disk: bool,
-    /// True if the check before an upgrade finds what a node needs to go back by itself.
+    /// True if the upgrade preflight finds the prerequisites for automatic fallback.
     pub can_go_back: bool,
     /// True if privileged Pods can use loop devices. On a node with `kairos_disk`, they always can.
     pub loop_devices: bool,
@@ -119,8 +119,8 @@ impl NodeSpec {
         self.kairos_release(release)
     }
 
-    /// Gives the node the files by which the check before an upgrade sees that the node could go back
-    /// by itself: the folder of systemd, and what GRUB of Kairos remembers. Nothing uses them.
+    /// Adds the files that the upgrade preflight checks for automatic fallback: the systemd
+    /// directory and the Kairos GRUB environment. Nothing else uses them.
     #[must_use]
     pub fn can_go_back(mut self) -> Self {
         self.can_go_back = true;

@@ -26,7 +26,7 @@ use crate::binaries::server_program;
 use crate::guard::{Guard, Process, ProcessHandle};
 use crate::images::{self, BUSYBOX, Image, PAUSE, Store};
 
-/// Maximum time for a request to the API server.
+/// Timeout for a request to the API server.
 const REQUEST: Duration = Duration::from_mins(1);
 
 /// The scripts of a node. The first two run outside the node.
@@ -43,9 +43,9 @@ const COMMAND_LINE: &str = include_str!("../../assets/node/cmdline.sh");
 
 /// The control plane that nodes join.
 pub struct ControlPlane<'a> {
-    /// The guard of the run.
+    /// The `Guard` that owns the run's processes.
     pub guard: &'a Guard,
-    /// A client with all rights.
+    /// An admin client.
     pub client: Client,
     /// Name of the network namespace in which the control plane listens on [`GATEWAY`], the address
     /// of a bridge.
@@ -54,13 +54,13 @@ pub struct ControlPlane<'a> {
     pub api_server: &'a str,
     /// Address of the cluster's DNS server.
     pub cluster_dns: &'a str,
-    /// The authority that the API server trusts for clients and for kubelets as servers.
+    /// The CA that the API server trusts for client certificates and kubelet serving certificates.
     pub authority: &'a Authority,
-    /// The Kubernetes version that was asked for, which nodes run too.
+    /// The requested Kubernetes version, which the nodes also run.
     pub kubernetes: Option<&'a str>,
 }
 
-/// The real nodes of a cluster. They end with the guard.
+/// The real nodes of a cluster. They stop when the `Guard` is dropped.
 pub struct RealNodes {
     nodes: Vec<Node>,
     images: Store,
@@ -148,7 +148,7 @@ impl RealNodes {
     }
 }
 
-/// The root file system and the programs of nodes.
+/// The root file system and the binaries of nodes.
 struct Parts {
     root: PathBuf,
     programs: Vec<PathBuf>,
@@ -215,9 +215,9 @@ async fn put_labels(client: &Client, spec: &NodeSpec) -> anyhow::Result<()> {
 /// The files that all nodes of a run share.
 struct SharedFiles {
     folder: PathBuf,
-    /// Lower folders of every node's overlay, uppermost first.
+    /// Lower directories of every node's overlay, uppermost first.
     lower: String,
-    /// The root file system, which is the last of these folders.
+    /// The root file system, which is the last of these directories.
     root: PathBuf,
 }
 
@@ -252,7 +252,7 @@ impl SharedFiles {
             }
             for program in &parts.programs {
                 let target = programs.join(program.file_name().unwrap_or_default());
-                // The programs are large, so they are linked if the cache is on the same file
+                // The binaries are large, so they are hard-linked if the cache is on the same file
                 // system.
                 fs::hard_link(program, &target)
                     .or_else(|_| fs::copy(program, &target).map(|_| ()))?;

@@ -17,14 +17,14 @@ use crate::{objects, wait};
 /// Label by which the NodeOps of a test select its nodes. Its value is the namespace.
 pub const LABEL: &str = "test-world";
 
-/// Reports whether a NodeOp or NodeOpUpgrade has ended, by its conditions.
+/// Reports whether a NodeOp or NodeOpUpgrade is finished, according to its conditions.
 pub fn has_ended(status: &impl Status) -> bool {
     let mut conditions = status.conditions().iter();
     conditions
         .any(|found| ["Complete", "Failed"].contains(&&*found.type_) && found.status == "True")
 }
 
-/// Reports whether new Pods are kept away from the node.
+/// Reports whether the node is unschedulable.
 pub fn is_cordoned(node: &Node) -> bool {
     let spec = node.spec.as_ref();
     spec.and_then(|spec| spec.unschedulable) == Some(true)
@@ -93,7 +93,7 @@ impl World<NodeOp> {
     pub async fn reboot_pods(&self, node: &str) -> Vec<Pod> {
         let mut pods: Vec<Pod> = self.list().await;
         pods.retain(|pod| {
-            // A label has only the beginning of a long name.
+            // A label holds only a prefix of a long name.
             let whole = pod.annotations().get(LABEL_NODE);
             let name = whole.or(pod.labels().get(LABEL_NODE));
             pod.labels().contains_key(LABEL_REBOOT) && name.is_some_and(|found| found == node)
@@ -137,7 +137,7 @@ impl World<NodeOp> {
         left
     }
 
-    /// Creates simulated nodes, and waits until they are Ready. Their names begin with the
+    /// Creates simulated nodes, and waits until they are Ready. Their names start with the
     /// namespace.
     pub async fn nodes(&self, count: usize, labels: &[(&str, &str)]) -> Vec<String> {
         let names = (0..count).map(|index| format!("{}-node-{index}", self.name()));

@@ -13,13 +13,13 @@ use crate::objects;
 const DOWN: &str = "test/down";
 
 impl World<NodeOp> {
-    /// Returns the ID of the node's present boot.
+    /// Returns the node's current boot ID.
     pub async fn boot_id(&self, node: &str) -> String {
         let status = self.node(node).await.status.unwrap();
         status.node_info.unwrap().boot_id
     }
 
-    /// Reports whether a reboot Pod may end the present boot of the node.
+    /// Reports whether a reboot Pod is allowed to end the node's current boot.
     pub async fn may_reboot(&self, node: &str) -> bool {
         let boot = self.boot_id(node).await;
         let pods = self.reboot_pods(node).await;
@@ -49,7 +49,7 @@ impl World<NodeOp> {
         self.comes_up(node).await;
     }
 
-    /// Makes the node not Ready until [`Self::comes_up`].
+    /// Makes the node `NotReady` until [`Self::comes_up`].
     pub async fn goes_down(&self, node: &str) {
         self.set_down(node, json!("yes")).await;
         let ready = json!({"type": "Ready", "status": "False", "reason": "Down", "message": ""});

@@ -1,4 +1,4 @@
-//! Tests that a real API server answers evictions as the drain of the nodeop-controller expects.
+//! Tests that a real API server responds to evictions as the nodeop-controller's drain expects.
 
 use e2e::cluster::TempNamespace;
 use e2e::world::Namespaced;
@@ -18,7 +18,7 @@ struct Shop {
     namespace: TempNamespace,
 }
 
-/// HTTP code and body of an answer.
+/// HTTP status code and body of a response.
 struct Answer {
     code: u16,
     body: Value,
@@ -56,7 +56,7 @@ impl Shop {
         created.uid().unwrap()
     }
 
-    /// Creates a budget for all Pods with the label `app=db`. The test sets the status, because no
+    /// Creates a PDB for all Pods with the label `app=db`. The test sets the status, because no
     /// controller manager runs.
     async fn budget(&self, name: &str, status: Value) {
         let budgets: Api<PodDisruptionBudget> = self.api();
@@ -101,7 +101,7 @@ impl Answer {
     }
 }
 
-/// Returns the status of a budget that allows no eviction, because it needs every healthy Pod.
+/// Returns the status of a PDB that allows no eviction, because it needs every healthy Pod.
 fn exhausted() -> Value {
     json!({"observedGeneration": 1, "disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1})
 }
@@ -182,7 +182,7 @@ async fn a_webhook_that_does_not_answer_is_a_500_that_names_it() {
     });
     let configuration = json!({"metadata": {"name": namespace}, "webhooks": [webhook]});
     objects::create(&webhooks, configuration).await;
-    // There is no Pod, so the answer is a 404 until the API server has noticed the webhook.
+    // There is no Pod, so the response is a 404 until the API server has loaded the webhook.
     let answer = wait::eventually("the webhook is called", async || {
         let answer = shop.evict("db-0", json!({})).await;
         (answer.code != 404).then_some(answer)
@@ -190,7 +190,7 @@ async fn a_webhook_that_does_not_answer_is_a_500_that_names_it() {
     .await;
     objects::delete(&webhooks, namespace).await;
     assert_eq!(answer.code, 500, "{}", answer.body);
-    // The controllers find the name by these words.
+    // The controllers extract the name by matching this text.
     let message = answer.body["message"].as_str().unwrap();
     let words = "failed calling webhook \"policy.example.com\"";
     assert!(message.contains(words), "{message}");

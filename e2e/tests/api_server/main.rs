@@ -1,4 +1,4 @@
-//! Tests how the API server handles our custom resources, rights, policies and evictions.
+//! Tests how the API server handles our custom resources, RBAC permissions, policies and evictions.
 
 #![allow(
     clippy::expect_used,

@@ -1,5 +1,5 @@
-//! Tests which rights the API server gives each controller, and that the Pods which the controllers
-//! create have no rights.
+//! Tests each controller's RBAC permissions, and that the Pods that the controllers create have
+//! none.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ const NEVER: [&str; 14] = [
     "clusterrolebindings",
     "customresourcedefinitions",
 ];
-/// Verbs with which a controller could extend its rights.
+/// Verbs with which a controller could escalate its privileges.
 const NEVER_VERBS: [&str; 4] = ["*", "impersonate", "escalate", "bind"];
 
 const VERBS: [&str; 8] = [

@@ -1,5 +1,5 @@
-//! Applies the manifests in the older, flat form, supplies what they mention, and reads back what
-//! was built. `serving.rs` tests the manifest that uploads to a web server.
+//! Applies the manifests in the older, flat form, creates the objects that they reference, and
+//! reads back the build output. `serving.rs` tests the manifest that uploads to a web server.
 
 use e2e::cluster::Cluster;
 use futures::future::FutureExt as _;
@@ -69,7 +69,7 @@ pub(crate) async fn every_older_manifest_is_built(cluster: &Cluster, site: &Site
     site.read_volumes("read-older-files", SCRIPT).await;
 }
 
-/// Creates the Secrets that the manifests mention and do not have.
+/// Creates the Secrets that the manifests reference but do not define.
 async fn supply(site: &Site) {
     let config = json!({"cloud-config.yaml": "#cloud-config\nhostname: advanced\n"});
     site.secret("cloud-config-secret", "Opaque", config).await;

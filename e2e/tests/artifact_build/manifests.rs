@@ -1,5 +1,5 @@
-//! Applies the manifests of `data/compat/nested`, supplies what they mention, and reads back what
-//! was built.
+//! Applies the manifests in `data/compat/nested`, creates the objects that they reference, and
+//! reads back the build output.
 
 use std::fs;
 
@@ -94,7 +94,7 @@ pub(crate) async fn every_manifest_is_built(cluster: &Cluster, site: &Site, cert
     an_edit_of_the_files_builds_no_image(site).await;
 }
 
-/// Creates what the manifests mention and do not have. The builds wait for it.
+/// Creates the objects that the manifests reference but do not define. The builds wait for them.
 async fn supply(cluster: &Cluster, site: &Site) {
     let config = json!({"cloud-config": "#cloud-config\nhostname: from-the-ui\n"});
     site.secret(&format!("{WEB_UI}-cloud-config"), "Opaque", config)

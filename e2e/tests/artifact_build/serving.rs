@@ -1,5 +1,5 @@
-//! Tests `deploy/nginx` and the upload exporter from the README of the Go operator: uploads through
-//! the Service, and downloads through it and through the NodePort, which takes no uploads.
+//! Tests `deploy/nginx` and the upload exporter from the Go operator's README: uploads through the
+//! Service, and downloads through both the Service and the NodePort, which rejects uploads.
 
 use std::path::Path;
 

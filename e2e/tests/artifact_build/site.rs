@@ -18,8 +18,8 @@ use crate::TOOLS;
 /// Directory on the node with a subdirectory for each volume that [`Site::volume`] creates.
 const VOLUMES: &str = "/var/lib/volumes";
 
-/// Runs builds, at most `at_once` at a time. Each runs to its end even if another one fails, so
-/// that one run shows all failures.
+/// Runs builds, at most `at_once` at a time. Each runs to completion even if another fails, so that
+/// one run shows all failures.
 pub(crate) async fn run_all(builds: Vec<LocalBoxFuture<'_, ()>>, at_once: usize) {
     let ends: Vec<_> = stream::iter(builds)
         .map(|build| AssertUnwindSafe(build).catch_unwind())

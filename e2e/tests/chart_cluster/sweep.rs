@@ -1,4 +1,4 @@
-//! Removes what earlier tests have left in the cluster, even if they were interrupted.
+//! Removes what earlier tests left in the cluster, even if they were interrupted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

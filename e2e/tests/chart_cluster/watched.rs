@@ -46,8 +46,8 @@ fn node_op(image: &str) -> Value {
     })
 }
 
-/// A deleted namespace takes its Roles along, and also the Job of an operation. Only the finalizer
-/// keeps the NodeOp until the controller runs again.
+/// Deleting a namespace deletes its Roles and an operation's Job. Only the finalizer keeps the
+/// NodeOp until the controller runs again.
 #[tokio::test]
 async fn in_watched_namespaces_roles_suffice_also_after_one_of_them_is_deleted() {
     let site = Site::new().await;

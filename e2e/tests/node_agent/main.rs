@@ -1,5 +1,5 @@
-//! Tests the node agent without a controller: what its Pods do to real nodes. The Pods are built as by
-//! the nodeop-controller.
+//! Tests the node agent without a controller: the effect of its Pods on real nodes. The Pods are
+//! built the way the nodeop-controller builds them.
 
 #![allow(
     clippy::panic,
@@ -19,8 +19,8 @@ use e2e::wait::TIMEOUT;
 use pods::{AgentPod, Pods};
 use serde_json::json;
 
-/// Runs all cases on one cluster, because its start takes most of the time. The cases of different
-/// nodes run in parallel.
+/// Runs all cases on one cluster, because cluster startup dominates the run time. Cases on
+/// different nodes run in parallel.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_agent_reboots_nodes_once_and_only_out_of_the_boot_that_it_names() {
     let machine = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();

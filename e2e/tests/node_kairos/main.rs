@@ -40,7 +40,7 @@ struct Site {
     world: World<NodeOpUpgrade>,
 }
 
-/// Runs all cases on one node, because its start and its reboots take most of the time.
+/// Runs all cases on one node, because its startup and reboots dominate the run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_real_agent_upgrades_a_node_which_boots_what_it_has_written() {
     let agent = flags::program("kairos-agent");

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::NODES;
 use crate::site::Site;
 
-/// Seconds that the host takes to go down: longer than a Pod usually needs to end.
+/// Seconds that the host takes to shut down: longer than a Pod usually takes to terminate.
 const GOES_DOWN_SECONDS: u32 = 12;
 
 /// The node still looks healthy, and its reboot Pod unnecessary. The controller must not

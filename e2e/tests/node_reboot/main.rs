@@ -24,7 +24,7 @@ use workload::Workload;
 
 const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
 
-/// Runs all cases on one cluster, because its start takes most of the time.
+/// Runs all cases on one cluster, because cluster startup dominates the run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_ops_drain_and_reboot_real_nodes() {
     let machine = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
@@ -138,7 +138,7 @@ async fn a_failed_command_reboots_nothing_and_a_corrected_operation_follows(site
     );
 }
 
-/// The command may have rebooted the node itself, and would do so again for ever.
+/// The command may have rebooted the node itself, and would keep doing so forever.
 async fn power_that_fails_in_a_command_fails_the_node_although_retries_are_left(site: &Site<'_>) {
     let node = NODES[2];
     let spec = json!({

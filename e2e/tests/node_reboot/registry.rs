@@ -12,8 +12,8 @@ const HOST: &str = "registry.shop.example.com";
 pub(crate) async fn an_operation_completes_although_the_drain_stops_its_registry(site: &Site<'_>) {
     let name = NODES[1];
     let images = site.nodes.images();
-    // The kubelet asks the registry for the tag `latest` at each start, unless the Pod says
-    // otherwise.
+    // The kubelet pulls the `latest` tag at every container start, unless the Pod sets another pull
+    // policy.
     let [tool, check] = ["tool", "check"].map(|image| format!("{HOST}/{image}:latest"));
     for image in [&tool, &check] {
         images.put(image, site.nodes.busybox().unwrap()).unwrap();

@@ -1,4 +1,5 @@
-//! Tests a node that loses its network between the end of its command and the kubelet's report.
+//! Tests a node that loses its network after its command exits but before the kubelet reports the
+//! result.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::site::Site;
 
 /// Time for which the test checks that the node does not reboot.
 const SILENCE: Duration = Duration::from_secs(6);
-/// The command writes the first file, and ends when the test has written the second file.
+/// The command writes the first file, and exits once the test has written the second.
 const BEGUN: &str = "/var/lib/stall-begun";
 const GO: &str = "/var/lib/stall-go";
 /// The command writes this file last.

@@ -19,7 +19,7 @@ enum Values {
     All(Vec<&'static str>),
     /// The name of the controller.
     Own,
-    /// Values that only the running controller knows, at most so many.
+    /// Values that are known only at run time, up to this many.
     Other(usize),
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
     }
 }
 
-/// Checks that the page has each metric with its type, its labels, and at least so many series.
+/// Checks that the page lists each metric with its type, its labels, and a sufficient series limit.
 pub(crate) fn check_bounds(controller: &str, text: &str) {
     let metrics = metrics();
     for (name, family) in read(text) {

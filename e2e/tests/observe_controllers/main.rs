@@ -39,7 +39,7 @@ async fn the_listed_metrics_exist_and_every_dashboard_panel_has_data_after_some_
     }
     prometheus.rules_are_healthy().await;
     let mut empty = Vec::new();
-    // A controller that answers late has no data for a second.
+    // A controller that responds late has no data for a second.
     wait::until(async || {
         empty = dashboards::panels_without_data(&prometheus).await;
         empty.is_empty()

@@ -103,7 +103,7 @@ impl Prometheus {
         for rule in rules {
             assert_eq!(rule["health"], "ok", "{rule:#}");
         }
-        // A controller that answers late is missing for a second.
+        // A controller that responds late is missing for a second.
         eventually("no alert says that a controller is missing", async || {
             let data = self.ask("/api/v1/alerts").await;
             let mut alerts = data["alerts"].as_array().unwrap().iter();

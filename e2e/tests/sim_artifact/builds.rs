@@ -1,4 +1,4 @@
-//! Tests builds from their creation to their files.
+//! Tests builds from creation to output files.
 
 use api_types::osartifact::ArtifactPhase;
 use e2e::objects;

@@ -1,4 +1,4 @@
-//! Tests exporters, and what a deleted artifact leaves.
+//! Tests exporters, and what remains after an artifact is deleted.
 
 use api_types::osartifact::{ArtifactPhase, OSArtifact};
 use e2e::objects;

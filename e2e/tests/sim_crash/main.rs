@@ -1,6 +1,6 @@
-//! Kills or freezes controllers during their work. Nothing may happen twice, and the work must
-//! succeed. The module `simulation` of the nodeop-controller tries far more crashes, without a real
-//! API server.
+//! Kills or freezes controllers while they work. No action may be repeated, and the work must
+//! succeed. The nodeop-controller's `simulation` module covers far more crashes, without a real API
+//! server.
 
 #![allow(
     clippy::panic,
@@ -11,5 +11,5 @@
 mod leaders;
 mod writes;
 
-/// Rules for the Pods of simulated nodes: their image decides how they end.
+/// kwok stages for Pods on simulated nodes: a Pod's image determines its outcome.
 const STAGES: &str = include_str!("../sim_nodeop/stages.yaml");

@@ -90,7 +90,7 @@ async fn nodes_that_join_at_once_are_labeled_once_each_with_few_pods_and_a_kill_
     running.kill().unwrap();
     running.wait().await.unwrap();
     let _again = controller.start(&cluster).unwrap();
-    // The Pods of the killed process end beside the new ones.
+    // The killed process's Pods finish alongside the new ones.
     until_labeled(&nodes, &pods, NODES, 2 * PODS_IN_FLIGHT).await;
 
     for (name, expected) in [("old", Some("v3.5.0")), ("plain-old", None)] {

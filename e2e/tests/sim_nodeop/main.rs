@@ -24,7 +24,7 @@ use tokio::sync::OnceCell;
 /// A namespace for one test.
 type World = e2e::world::World<NodeOp>;
 
-/// Rules for the Pods of simulated nodes: their image decides how they end.
+/// kwok stages for Pods on simulated nodes: a Pod's image determines its outcome.
 const STAGES: &str = include_str!("stages.yaml");
 /// With this plugin, `blockOwnerDeletion` requires permission to update the owner's finalizers.
 const PLUGIN: &str = "--enable-admission-plugins=OwnerReferencesPermissionEnforcement";

@@ -81,7 +81,7 @@ async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
     let world = World::new(cluster().await, "plugin-interrupt").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
-    // A shell lets jobs in the background ignore SIGINT, and the plugin handles it only without --keep.
+    // A shell makes background jobs ignore SIGINT, and the plugin handles it only without --keep.
     for (flag, signal, left) in [
         ("--stop-on-failure", Signal::INT, 0),
         ("--keep", Signal::TERM, 1),
@@ -265,7 +265,7 @@ async fn a_preview_shows_the_nodes_of_an_upgrade_and_leaves_nothing_behind() {
     for shown in ["nodes in starting order: 2", &nodes[1], &checked] {
         assert!(output.stdout.contains(shown), "{output:?}");
     }
-    // Kubernetes deletes what belongs to the upgrade a moment later.
+    // The garbage collector deletes the upgrade's dependents shortly afterwards.
     eventually("nothing is left", async || {
         let left = ["get", "nodeopupgrades,nodeops,pods", "-o", "name"];
         world.kubectl(&left).await.is_empty().then_some(())

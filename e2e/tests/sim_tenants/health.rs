@@ -1,4 +1,5 @@
-//! A health check reads only what is allowed for health checks, and cannot freeze the controller.
+//! Tests that a health check reads only what health checks are permitted to read, and cannot hang
+//! the controller.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The memory of the nodeop-controller does not depend on what tenants write or send.
+//! Tests that the nodeop-controller's memory usage does not depend on what tenants write or send.
 
 use api_types::names::LABEL_NODEOP;
 use e2e::wait::eventually;

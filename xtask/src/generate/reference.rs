@@ -1,5 +1,5 @@
-//! Generates the reference pages from the schemas of the CRDs. They contain
-//! the texts of `kubectl explain`, with defaults and rules.
+//! Generates the reference pages from the CRD schemas. They contain the same descriptions as
+//! `kubectl explain`, plus defaults and validation rules.
 
 use std::fmt::Write as _;
 
@@ -177,7 +177,7 @@ fn limits(field: &Value) -> Vec<String> {
     limits
 }
 
-/// Returns a limit without a fraction, because all numbers in the schema have one.
+/// Formats a limit without a fractional part, because the schema stores all numbers as floats.
 fn plain(value: &Value) -> String {
     match (value.as_str(), value.as_f64()) {
         (Some(text), _) => text.to_owned(),

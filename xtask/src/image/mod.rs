@@ -68,8 +68,8 @@ impl Arguments {
     }
 }
 
-/// Parses the prefix of image names. Makes it lower case, because registries reject capitals and
-/// the name of a GitHub owner can have them.
+/// Parses the prefix of image names and lowercases it, because registries reject uppercase letters
+/// and a GitHub owner's name can contain them.
 #[expect(
     clippy::unnecessary_wraps,
     reason = "the signature is the argument parser's"

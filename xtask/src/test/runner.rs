@@ -18,7 +18,7 @@ use crate::{
     workspace::{Workspace, compile},
 };
 
-/// Time between two lines that report that tests are still running.
+/// Interval between progress lines while tests are running.
 const LINE_INTERVAL: Duration = Duration::from_secs(8);
 /// Number of test files that run at once, because most of them wait for Pods, reboots and leases.
 const CONCURRENT_FILES: usize = 4;

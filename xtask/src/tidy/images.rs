@@ -1,4 +1,4 @@
-//! Checks that defaults, examples and documents name the same versions of the images of Kairos.
+//! Checks that defaults, examples and documentation use the same versions of the Kairos images.
 
 /// The images that defaults, examples and docs may name. After a new release, change its version
 /// here: the check then reports each place that has the old one.

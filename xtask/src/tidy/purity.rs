@@ -7,8 +7,8 @@ const PURE: [&str; 8] = [
 ];
 const TO_OBSERVE: &str = "read the value in `observe`, and pass it as an argument";
 const TO_REASON: &str = "read a reason or a field, because a message is for people and may change";
-/// The types and calls that reach the API server, read the time, or search the text of a message,
-/// each with what to do instead.
+/// The types and calls that reach the API server, read the clock, or search the text of a message,
+/// each with a suggested alternative.
 const IMPURE: [(&str, &str); 10] = [
     ("Client", TO_OBSERVE),
     ("Clock", TO_OBSERVE),

@@ -1,4 +1,4 @@
-//! The baselines: what the controller did, repeated by bare requests without any checks.
+//! The baselines: the controller's actions, replayed as bare requests without any checks.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -169,8 +169,8 @@ pub(crate) async fn jobs(
     Ok(start.elapsed())
 }
 
-/// Cordons, drains, runs, reboots, verifies and uncordons one node after the other, and returns the
-/// time that this takes.
+/// Cordons, drains, runs the command on, reboots, verifies and uncordons one node at a time, and
+/// returns the elapsed time.
 pub(crate) async fn rolling(site: &Site, created: &[Created]) -> anyhow::Result<Duration> {
     // No controller runs here. The simulated kubelets only finish Pods that have such an owner.
     let node_op = site.create_node_op(json!({})).await?;

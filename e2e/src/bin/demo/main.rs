@@ -216,7 +216,7 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
     images.put(&name, image).map(drop)
 }
 
-/// Makes what only the build of an OSArtifact needs, and serves its images.
+/// Prepares what only the OSArtifact build needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
     let debian = || root_file_system::with_packages(&assets::cache_directory()?, BUILD_TOOLS);
     assets::concurrently(|| debian().map(drop), wait_for_compiler)?;
