@@ -16,7 +16,7 @@ components:
 # - {name: artifact-controller, newName: registry.example.com/kairos/artifact-controller}
 # - {name: node-labeller, newName: registry.example.com/kairos/node-labeller}
 
-# Pods that these controllers create run the image of the controller. Remove an entry together with
+# Pods that these controllers create run an image of the operator. Remove an entry together with
 # its component. If you set images in your own overlay, set these variables there too.
 replacements:
 - source:
@@ -39,3 +39,13 @@ replacements:
       name: artifact-controller
     fieldPaths:
     - spec.template.spec.containers.[name=artifact-controller].env.[name=WORKER_IMAGE].value
+- source:
+    kind: Deployment
+    name: nodeop-controller
+    fieldPath: spec.template.spec.containers.[name=nodeop-controller].image
+  targets:
+  - select:
+      kind: Deployment
+      name: upgrade-controller
+    fieldPaths:
+    - spec.template.spec.containers.[name=upgrade-controller].env.[name=AGENT_IMAGE].value

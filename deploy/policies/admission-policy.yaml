@@ -32,6 +32,12 @@ spec:
     message: name the image in spec.image
   - expression: variables.images.all(image, image == '' || image.startsWith(variables.registry))
     messageExpression: "'use images of ' + variables.registry"
+  # The upgrade-controller names the operator's own image, which may be in another registry.
+  - expression: >-
+      !object.spec.?agentImage.hasValue() || object.spec.agentImage.startsWith(variables.registry) ||
+      request.userInfo.username == 'system:serviceaccount:kairos-operator:upgrade-controller' ||
+      (request.operation == 'UPDATE' && object.spec.?agentImage == oldObject.spec.?agentImage)
+    messageExpression: "'use images of ' + variables.registry"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -174,6 +174,8 @@ pub enum WatchdogBlocker {
     OldKairos,
     /// The image has no curl.
     NoCurl,
+    /// The image has no nsenter, which the trial of the watchdog needs.
+    NoNsenter,
     /// In its trial before the reboot, the watchdog did not see that the node is Ready.
     NodeUnreadable,
     /// The cloud config that starts the watchdog cannot be written.
@@ -190,6 +192,7 @@ impl WatchdogBlocker {
             Self::NoSystemd => "it does not run systemd",
             Self::OldKairos => "its version of Kairos can boot the former system only once",
             Self::NoCurl => "the image has no curl",
+            Self::NoNsenter => "the image has no nsenter",
             Self::NodeUnreadable => {
                 "the certificate of its kubelet does not show whether it is Ready"
             }

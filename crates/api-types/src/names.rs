@@ -58,6 +58,10 @@ pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 /// for the new NodeOp. New.
 pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
 
+/// Annotation on a NodeOp, set by the controller that owns it: how to retry it. The message of a
+/// failed NodeOp ends with this text instead of the advice to create another one. New.
+pub const ANNOTATION_RETRY_ADVICE: &str = "operator.kairos.io/retry-advice";
+
 /// Annotation on a Node, set by people: with [`VALUE_TRUE`], the node belongs to the control plane,
 /// although it has no role label that says so. New.
 pub const ANNOTATION_CONTROL_PLANE: &str = "operator.kairos.io/control-plane";
@@ -106,6 +110,9 @@ pub const CONTAINER_NAME: &str = "nodeop";
 
 /// Name of the container that runs the node agent. New.
 pub const AGENT_CONTAINER: &str = "agent";
+
+/// Name of the init container that provides the node agent for `spec.mountAgent`. New.
+pub const COPY_AGENT_CONTAINER: &str = "copy-agent";
 
 /// Environment variable of the command's container: the path at which the node's root file system
 /// is mounted.

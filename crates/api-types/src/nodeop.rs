@@ -87,6 +87,22 @@ pub struct NodeOpSpec {
     #[schemars(schema_with = "crate::schema::command")]
     pub command: Vec<String>,
 
+    /// The command may safely run more than once on a node. A retry then also runs after the node
+    /// has rebooted, which otherwise fails the node.
+    #[serde(default)]
+    pub idempotent: bool,
+
+    /// Image that has the node agent at /node-agent. The agent checks images, and reboots nodes. If
+    /// not set: that of the nodeop-controller, which changes when the operator is updated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schema::image")]
+    pub agent_image: Option<String>,
+
+    /// Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the
+    /// command, the preflight and the verification. It is a static binary that runs in any image.
+    #[serde(default)]
+    pub mount_agent: bool,
+
     /// Absolute path at which the node's root file system is mounted in the container. The command
     /// also finds it in the environment variable HOST_DIR.
     #[serde(default = "default_host_mount_path")]
@@ -118,7 +134,7 @@ pub struct NodeOpSpec {
     pub reboot_on_success: bool,
 
     /// Number of times that a failed command is retried on the same node. It is not retried if the
-    /// node has rebooted meanwhile.
+    /// node has rebooted meanwhile, unless it is idempotent.
     #[serde(default = "default_backoff_limit")]
     #[schemars(range(min = 0))]
     pub backoff_limit: i32,
@@ -182,6 +198,12 @@ pub struct NodeOpSpec {
     #[serde(default)]
     pub allow_control_plane_parallel: bool,
 
+    /// Start workers only after every selected control-plane node has succeeded or was skipped, and
+    /// none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set this
+    /// if workers must not get ahead of the control plane.
+    #[serde(default)]
+    pub require_control_plane: bool,
+
     /// Requests and limits of the containers.
     #[serde(flatten)]
     pub pod_resources: PodResources,
@@ -200,6 +222,9 @@ pub const FIXED_FIELDS: &[&str] = &[
     "image",
     "imagePullSecrets",
     "command",
+    "idempotent",
+    "agentImage",
+    "mountAgent",
     "hostMountPath",
     "cordon",
     "rebootOnSuccess",
@@ -257,6 +282,9 @@ impl Default for NodeOpSpec {
             image: None,
             image_pull_secrets: None,
             command: Vec::new(),
+            idempotent: false,
+            agent_image: None,
+            mount_agent: false,
             host_mount_path: default_host_mount_path(),
             cordon: false,
             uncordon_on_failure: false,
@@ -273,6 +301,7 @@ impl Default for NodeOpSpec {
             ttl_seconds_after_finished: default_ttl_seconds_after_finished(),
             paused: false,
             allow_control_plane_parallel: false,
+            require_control_plane: false,
             pod_resources: PodResources::default(),
             rollout: Rollout::default(),
         }

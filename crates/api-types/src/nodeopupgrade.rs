@@ -108,7 +108,7 @@ pub struct NodeOpUpgradeSpec {
     /// that was refused names the word to write here. Remove it after the upgrade, because it also
     /// applies to the next image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 8))]
+    #[schemars(length(max = 16))]
     pub allow: Option<Vec<Refusal>>,
 
     /// Write detailed logs of the upgrade.
@@ -213,6 +213,12 @@ pub enum Refusal {
     KubernetesSkew,
     /// With the image, the disk is so full that the kubelet deletes the images of drained Pods.
     ImageDiskFull,
+    /// The image is for another hardware model than the node, such as generic and rpi4.
+    OtherModel,
+    /// The image has no FIPS support, and the node has it.
+    NoFips,
+    /// The image was built with an older kairos-init than the node, and its kairos-agent rejects this.
+    OlderImage,
 }
 
 fn default_concurrency() -> Concurrency {

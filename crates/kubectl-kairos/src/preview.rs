@@ -86,6 +86,7 @@ pub(crate) fn preflight(
         node_selector: Some(selector::no_node()),
         include_nodes: first,
         image: planned.spec.image.clone(),
+        mount_agent: planned.spec.mount_agent,
         image_pull_secrets: planned.spec.image_pull_secrets.clone(),
         preflight: Some(PreflightCommand { command, ..check }),
         // Never runs, because the script always gives a reason to skip the node.

@@ -2,7 +2,7 @@
 
 use api_types::names::{
     AGENT_CONTAINER, ANNOTATION_CONTROL_PLANE, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME,
-    VALUE_TRUE,
+    COPY_AGENT_CONTAINER, VALUE_TRUE,
 };
 use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
@@ -399,7 +399,8 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     });
     all.filter(|found| {
         let name = found.name.as_str();
-        name == CONTAINER_NAME || name == AGENT_CONTAINER || name.starts_with(IMAGE_CONTAINER)
+        [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
+            || name.starts_with(IMAGE_CONTAINER)
     })
 }
 

@@ -18,7 +18,7 @@ use crate::cluster::{JobResult, is_controlled_by, job_result};
 use crate::context::Context;
 use crate::entry::{has_preflight, has_started};
 use crate::health::{self, Health};
-use crate::objects::{first_job, first_job_name, role_of};
+use crate::objects::{agent_image, first_job, first_job_name, role_of};
 use crate::reconcile_context::ReconcileContext;
 use crate::selection::{Selection, Stop};
 use crate::{control_plane, status, validate, windows};
@@ -38,7 +38,7 @@ pub async fn closed_gates(
         Err(error) => return Ok(vec![Blocker::new(reasons::INVALID_SPEC, error)]),
     };
     let mut closed = Vec::new();
-    if has_preflight(spec) && context.settings.agent_image.is_empty() {
+    if has_preflight(spec) && agent_image(spec, &context.settings).is_empty() {
         let message = "the nodeop-controller cannot check or reboot nodes, because it does not know \
                        the image of its node agent; set --agent-image in its Deployment";
         closed.push(Blocker::new(reasons::UNSUPPORTED, message));

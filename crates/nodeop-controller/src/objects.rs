@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::agent::NodeRole;
+use api_types::agent::{AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole};
 use api_types::names::{
-    AGENT_CONTAINER, CONTAINER_NAME, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR, ENV_NODE_IS_DRAINED,
-    ENV_NODE_NAME, ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_NODE, LABEL_NODEOP,
-    LABEL_NODEOPUPGRADE, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
+    AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR,
+    ENV_NODE_IS_DRAINED, ENV_NODE_NAME, ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_NODE,
+    LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec};
 use k8s_openapi::api::batch::v1::{
@@ -38,11 +38,6 @@ const LABEL_VALUE_LENGTH: usize = 63;
 /// Characters of the NodeOp's name, and of the node's name, in the name of a Job. With the hash and
 /// the suffix of a Pod, the name must fit into a label value.
 const SHOWN: usize = 22;
-/// Path of the node agent in its image.
-const AGENT: &str = "/node-agent";
-/// Path of the node agent in a volume, from which containers of other images start it.
-const AGENT_FOLDER: &str = "/kairos-node-agent";
-const COPIED_AGENT: &str = "/kairos-node-agent/node-agent";
 const AGENT_VOLUME: &str = "agent";
 const HOST_VOLUME: &str = "host-root";
 const REBOOT_SUFFIX: &str = "reboot";
@@ -80,9 +75,9 @@ pub struct BuildSettings {
     pub agent_image: String,
 }
 
-/// Reports whether a NodeOpUpgrade created this NodeOp. Its script can be repeated.
-pub fn is_upgrade(node_op: &NodeOp) -> bool {
-    node_op.labels().contains_key(LABEL_NODEOPUPGRADE)
+/// Returns the image of the node agent for an operation. Empty if it is unknown.
+pub fn agent_image<'a>(spec: &'a NodeOpSpec, settings: &'a BuildSettings) -> &'a str {
+    spec.agent_image.as_ref().unwrap_or(&settings.agent_image)
 }
 
 /// Returns the role that the commands of an operation are told for this node.
@@ -211,7 +206,7 @@ pub fn job(
     boot: Option<&str>,
 ) -> Job {
     let spec = &node_op.spec;
-    let boot = boot.filter(|_| !settings.agent_image.is_empty());
+    let boot = boot.filter(|_| !spec.idempotent && !agent_image(spec, settings).is_empty());
     let guard = boot.map(|boot| Container {
         security_context: Some(root_with_host_files()),
         volume_mounts: Some(vec![read_only(host_mount(spec))]),
@@ -223,7 +218,7 @@ pub fn job(
     });
     let mut command = Container {
         security_context: Some(privileged()),
-        volume_mounts: Some(vec![host_mount(spec)]),
+        volume_mounts: Some(command_mounts(spec, host_mount(spec))),
         resources: Some(resources(spec.pod_resources.resources.as_ref())),
         ..user_container(spec, settings, None, &spec.command, node)
     };
@@ -242,12 +237,16 @@ pub fn job(
             node_op,
             node,
             settings,
-            PodSpec {
-                init_containers: guard.map(|guard| vec![guard]),
-                containers: vec![command],
-                volumes: Some(vec![host_volume()]),
-                ..PodSpec::default()
-            },
+            with_mounted_agent(
+                spec,
+                settings,
+                PodSpec {
+                    init_containers: guard.map(|guard| vec![guard]),
+                    containers: vec![command],
+                    volumes: Some(vec![host_volume()]),
+                    ..PodSpec::default()
+                },
+            ),
         )),
     };
     Job {
@@ -266,6 +265,27 @@ pub fn job(
         }),
         status: None,
     }
+}
+
+/// Adds what `spec.mountAgent` asks for to a Pod: the volume, and the init container that fills it.
+fn with_mounted_agent(spec: &NodeOpSpec, settings: &BuildSettings, mut pod: PodSpec) -> PodSpec {
+    if spec.mount_agent {
+        let copy = Container {
+            name: COPY_AGENT_CONTAINER.to_owned(),
+            ..copy_agent_container(spec, settings)
+        };
+        pod.init_containers.get_or_insert_default().push(copy);
+        pod.volumes.get_or_insert_default().push(agent_volume());
+    }
+    pod
+}
+
+fn copy_agent_container(spec: &NodeOpSpec, settings: &BuildSettings) -> Container {
+    without_rights(agent_container(
+        spec,
+        settings,
+        &["copy", "--to", MOUNTED_AGENT_PATH],
+    ))
 }
 
 fn no_retry_in_other_boot() -> PodFailurePolicy {
@@ -308,8 +328,7 @@ pub fn preflight_pod(
 ) -> Pod {
     let spec = &node_op.spec;
     let check = spec.preflight.as_ref();
-    let copy = agent_container(spec, settings, &["copy", "--to", COPIED_AGENT]);
-    let mut containers = vec![without_rights(copy)];
+    let mut containers = vec![copy_agent_container(spec, settings)];
     containers.extend(image_containers(spec, settings));
     if let Some(check) = check {
         let container = user_container(spec, settings, check.image.as_ref(), &check.command, node);
@@ -349,14 +368,15 @@ fn image_containers(spec: &NodeOpSpec, settings: &BuildSettings) -> Vec<Containe
         if containers.iter().any(|known| known.image == image) {
             continue;
         }
+        // The kubelet looks a tag such as `latest` up in the registry, and later containers use the
+        // pulled image. The image of the agent must work without a registry, as in a rollback.
+        let is_agent = image.as_deref() == Some(agent_image(spec, settings));
         let program = command.first().map_or("", String::as_str);
         containers.push(without_rights(Container {
             name: format!("{IMAGE_CONTAINER}{}", containers.len()),
             image,
-            // So the kubelet looks a tag such as `latest` up in the registry. Later containers use
-            // the pulled image.
-            image_pull_policy: None,
-            command: Some(vec![COPIED_AGENT.to_owned()]),
+            image_pull_policy: is_agent.then(|| "IfNotPresent".to_owned()),
+            command: Some(vec![MOUNTED_AGENT_PATH.to_owned()]),
             args: Some(plain(&["image", "--program", program])),
             ..agent_container(spec, settings, &[])
         }));
@@ -423,11 +443,14 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
             ..without_rights(agent_container(spec, settings, &["--version"]))
         },
     };
-    let pod_spec = PodSpec {
+    let mut pod_spec = PodSpec {
         containers: vec![container],
-        volumes: spec.verify.is_some().then(|| vec![host_volume()]),
         ..PodSpec::default()
     };
+    if spec.verify.is_some() {
+        pod_spec.volumes = Some(vec![host_volume()]);
+        pod_spec = with_mounted_agent(spec, settings, pod_spec);
+    }
     pod(node_op, node, settings, "verify", None, pod_spec)
 }
 
@@ -546,7 +569,7 @@ fn check_container(spec: &NodeOpSpec, is_privileged: bool, container: Container)
             privileged: is_privileged.then_some(true),
             ..root_with_host_files()
         }),
-        volume_mounts: Some(vec![read_only(host_mount(spec))]),
+        volume_mounts: Some(command_mounts(spec, read_only(host_mount(spec)))),
         resources: Some(resources(spec.pod_resources.preflight_resources.as_ref())),
         ..container
     }
@@ -556,9 +579,9 @@ fn check_container(spec: &NodeOpSpec, is_privileged: bool, container: Container)
 fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&str]) -> Container {
     Container {
         name: AGENT_CONTAINER.to_owned(),
-        image: Some(settings.agent_image.clone()),
+        image: Some(agent_image(spec, settings).to_owned()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
-        command: Some(vec![AGENT.to_owned()]),
+        command: Some(vec![AGENT_PATH.to_owned()]),
         args: Some(plain(arguments)),
         resources: Some(resources(spec.pod_resources.reboot_resources.as_ref())),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
@@ -622,11 +645,7 @@ fn without_rights(container: Container) -> Container {
             seccomp_profile: Some(runtime_default()),
             ..SecurityContext::default()
         }),
-        volume_mounts: Some(vec![VolumeMount {
-            name: AGENT_VOLUME.to_owned(),
-            mount_path: AGENT_FOLDER.to_owned(),
-            ..VolumeMount::default()
-        }]),
+        volume_mounts: Some(vec![agent_mount()]),
         ..container
     }
 }
@@ -670,6 +689,23 @@ fn agent_volume() -> Volume {
         empty_dir: Some(EmptyDirVolumeSource::default()),
         ..Volume::default()
     }
+}
+
+fn agent_mount() -> VolumeMount {
+    VolumeMount {
+        name: AGENT_VOLUME.to_owned(),
+        mount_path: MOUNTED_AGENT_DIRECTORY.to_owned(),
+        ..VolumeMount::default()
+    }
+}
+
+/// Returns the mounts of a container that runs a command from the spec.
+fn command_mounts(spec: &NodeOpSpec, host: VolumeMount) -> Vec<VolumeMount> {
+    let agent = spec.mount_agent.then(|| VolumeMount {
+        read_only: Some(true),
+        ..agent_mount()
+    });
+    [host].into_iter().chain(agent).collect()
 }
 
 /// Mounts the root of the host at the path that the NodeOp names.

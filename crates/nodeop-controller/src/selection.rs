@@ -17,7 +17,7 @@ use crate::cluster::{annotation, is_control_plane, is_protected, readiness, unsu
 use crate::control_plane::is_serialized;
 use crate::entry::{StepOutcome, has_preflight, has_started, is_finished, is_in_progress, role};
 use crate::nodes::{Owner, cordoned_by};
-use crate::objects::{is_upgrade, role_of};
+use crate::objects::role_of;
 
 /// Number of nodes that may run their preflight ahead of their slot, so that they have their images
 /// when it comes.
@@ -257,9 +257,8 @@ enum Workers<'a> {
 /// command without a failure limit, which therefore does not wait an hour for a dead control-plane node.
 fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<'a> {
     let spec = &view.node_op.spec;
-    let is_upgrade = is_upgrade(view.node_op);
     let has_failure_limit = spec.stop_on_failure || spec.rollout.max_failures.is_some();
-    if !(spec.disrupts() || has_failure_limit || is_upgrade) {
+    if !(spec.disrupts() || has_failure_limit || spec.require_control_plane) {
         return Workers::MayStart;
     }
     let mut unfinished = selected.iter().filter(|(name, node)| {
@@ -279,12 +278,12 @@ fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<
     // A kubelet must not get newer than its API server.
     let mut entries = view.control_plane_entries();
     if let Some((name, _)) = entries.find(|(_, entry)| entry.phase == NodePhase::Failed)
-        && (spec.reboot_on_success || is_upgrade)
+        && (spec.reboot_on_success || spec.require_control_plane)
     {
         return Workers::NeverStart(name);
     }
     match unfinished.next() {
-        Some((protected, _)) if is_upgrade => Workers::NeverStart(protected),
+        Some((protected, _)) if spec.require_control_plane => Workers::NeverStart(protected),
         _ => Workers::MayStart,
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use api_types::agent::NodeRole;
 use api_types::conditions::{add_kstatus, has_ended, reasons, types};
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_ADVICE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep, Phase,
 };
@@ -17,9 +17,8 @@ use operator_runtime::conditions;
 use operator_runtime::names::cut_text;
 
 use crate::blocker::Blocker;
-use crate::cluster::label;
+use crate::cluster::annotation;
 use crate::entry::{is_finished, is_in_progress};
-use crate::objects::is_upgrade;
 use crate::selection::{Selection, Stop};
 
 /// Size of the entries, in bytes, above which those of finished nodes keep only their result. The API
@@ -434,13 +433,8 @@ fn still_cordoned(entries: &BTreeMap<String, NodeStatus>, selection: &Selection)
 
 /// Says how to try again on the nodes that did not succeed.
 fn how_to_retry(node_op: &NodeOp) -> String {
-    if is_upgrade(node_op) {
-        let name = label(node_op, LABEL_NODEOPUPGRADE).unwrap_or_default();
-        let namespace = node_op.namespace().unwrap_or_default();
-        return format!(
-            "to try again on the nodes that did not succeed, run kubectl annotate nodeopupgrade {name} --namespace \
-             {namespace} --overwrite {ANNOTATION_RETRY_NODES}=\"$(date +%s)\""
-        );
+    if let Some(advice) = annotation(node_op, ANNOTATION_RETRY_ADVICE) {
+        return advice.to_owned();
     }
     format!(
         "to try again on the nodes that did not succeed, run kubectl kairos retry {} --namespace {}, \

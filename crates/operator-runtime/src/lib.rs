@@ -30,7 +30,6 @@ mod backoff;
 pub mod client;
 pub mod conditions;
 pub mod events;
-pub mod former_system;
 pub mod lease;
 pub mod logging;
 pub mod merge_patch;

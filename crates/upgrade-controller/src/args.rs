@@ -20,7 +20,7 @@ pub struct Args {
     #[command(flatten)]
     pub namespaces: Namespaces,
 
-    /// Deadlines of the NodeOps.
+    /// Flags for the NodeOps that the controller creates.
     #[command(flatten)]
     pub settings: BuildSettings,
 }

@@ -41,7 +41,7 @@ pub struct World<'a> {
     /// The message with which the API server refused the request of this reconcile, if it did.
     pub refusal: Option<&'a str>,
     /// Settings from the controller's flags.
-    pub settings: BuildSettings,
+    pub settings: &'a BuildSettings,
 }
 
 /// A request about the NodeOp.

@@ -1,5 +1,5 @@
 //! Creates one NodeOp of the same name for each NodeOpUpgrade, and copies its progress to the
-//! status. The nodeop-controller runs the script in [`build`] on the nodes.
+//! status. The nodeop-controller runs the NodeOp, whose commands are subcommands of the node agent.
 
 pub mod apply;
 pub mod args;

@@ -5,7 +5,7 @@ use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use strum::{EnumIter, EnumString, IntoEnumIterator as _};
+use strum::{EnumIter, IntoEnumIterator as _};
 
 mod phases;
 
@@ -24,8 +24,8 @@ pub enum NodeResult {
     Failed,
 }
 
-/// Why a node ended as it did. The script reports some of these words.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue, EnumIter, EnumString)]
+/// Why a node ended as it did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue, EnumIter)]
 pub enum EndReason {
     /// Upgraded.
     Done,

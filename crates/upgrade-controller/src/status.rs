@@ -4,6 +4,7 @@ mod report;
 
 use std::collections::BTreeMap;
 
+use api_types::agent::{UpgradeCode, WatchdogBlocker, code_of};
 use api_types::conditions::{add_kstatus, has_ended, reasons, types};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus,
@@ -27,8 +28,6 @@ const MAX_FAILED_NODES: usize = 50;
 /// Minimum time between two writes that report only progress.
 const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 
-/// Report of a node that goes back to its former system by itself if the new one does not join.
-const GUARDED: &str = "Guarded";
 /// What a node that has not come back says about its image if it goes back by itself.
 const NEITHER_JOINED: &str = "; by now it has booted its former system too, so the image is probably not the cause; \
     look at its console, its power and its network";
@@ -129,16 +128,32 @@ fn all_nodes(
         // A node that has never rebooted has not tried the new system, so it needs no fallback.
         let has_rebooted = entry.state != Some(NodeState::NotRebooted);
         if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted {
-            let advice = match entry.report.as_deref() {
-                Some(GUARDED) => NEITHER_JOINED.to_owned(),
-                Some(obstacle) => format!("; it does not go back by itself ({obstacle}){WAY_BACK}"),
+            let report = entry.report.as_deref().unwrap_or_default();
+            let advice = match code_of::<WatchdogBlocker>(report) {
+                Some(blocker) => format!("; it does not go back by itself ({blocker}){WAY_BACK}"),
+                None if code_of(report) == Some(UpgradeCode::Guarded) => NEITHER_JOINED.to_owned(),
                 None => WAY_BACK.to_owned(),
             };
             entry.message.get_or_insert_default().push_str(&advice);
         }
+        note_missing_watchdog(&mut entry);
         nodes.insert(name, entry);
     }
     nodes
+}
+
+/// Warns in the message of a node in progress that it will not fall back by itself, and says why.
+fn note_missing_watchdog(entry: &mut NodeStatus) {
+    let blocker = entry.report.as_deref().and_then(code_of::<WatchdogBlocker>);
+    let Some(blocker) = blocker.filter(|_| !entry.phase.is_terminal()) else {
+        return;
+    };
+    let message = entry.message.get_or_insert_default();
+    if !message.is_empty() {
+        message.push_str("; ");
+    }
+    message.push_str("the rollback watchdog is not armed: ");
+    message.push_str(blocker.explanation());
 }
 
 /// Counts the nodes that were done before this NodeOp.

@@ -9,6 +9,7 @@ use crate::build::BuildSettings;
 impl Default for BuildSettings {
     fn default() -> Self {
         Self {
+            agent_image: Some("nodeop-controller:1".to_owned()),
             preflight_deadline_seconds: 1800,
             upgrade_deadline_seconds: 7200,
         }

@@ -1,59 +1,175 @@
-//! Runs the command of an upgrade with the arguments and the environment of the Job that the
-//! upgrade-controller and the nodeop-controller build.
+//! Runs the steps of an upgrade with the arguments, the environment and the mounts of the Pods that
+//! the upgrade-controller and the nodeop-controller build. `node_upgrade` runs the same Pods with a
+//! real kubelet, and takes minutes.
 
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+#![allow(
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test ends at the first surprise"
+)]
 
-use std::fs;
-use std::process::Command;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use api_types::NodeOpUpgrade;
+use api_types::{NodeOp, NodeOpUpgrade};
 use clap::Parser as _;
-use k8s_openapi::api::core::v1::Node;
-use nodeop_controller::objects;
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kairos_host::programs::Programs;
+use node_agent::container::{Container, Exit, Linux};
+use nodeop_controller::objects::{self, BuildSettings};
+use serde_json::json;
 
-/// Upgrades a node with these labels from Kubernetes 1.36 to 1.37. Returns the termination message.
-fn termination_message(labels: &Value) -> String {
+const AGENT_IMAGE: &str = "nodeop-controller:pinned";
+
+/// Returns the NodeOp of an upgrade, and the flags of a nodeop-controller that was updated since.
+fn operation() -> (NodeOp, BuildSettings) {
     let upgrade = json!({"metadata": {"name": "to-v2"}, "spec": {"image": "kairos:v2"}});
     let upgrade: NodeOpUpgrade = serde_json::from_value(upgrade).unwrap();
-    let node: Node = serde_json::from_value(json!({"metadata": {"labels": labels}})).unwrap();
-    let settings = upgrade_controller::args::Args::parse_from(["upgrade"]).settings;
-    let node_op = upgrade_controller::build::node_op::node_op(&upgrade, settings);
-    let settings = nodeop_controller::args::Args::parse_from(["nodeop"]).settings;
-    let job = objects::job(&node_op, "node-1", objects::role_of(&node), &settings, None);
-    let container = objects::dry_run_pod(job).spec.unwrap().containers.remove(0);
+    let flags =
+        upgrade_controller::args::Args::parse_from(["upgrade", "--agent-image", AGENT_IMAGE]);
+    let node_op = upgrade_controller::build::node_op::node_op(&upgrade, &flags.settings);
+    let flags = nodeop_controller::args::Args::parse_from(["nodeop", "--agent-image=updated"]);
+    (node_op, flags.settings)
+}
 
+fn node(role: &str) -> Node {
+    let system = k8s_openapi::api::core::v1::NodeSystemInfo {
+        kubelet_version: "v1.36.1".to_owned(),
+        ..Default::default()
+    };
+    let labels = json!({format!("node-role.kubernetes.io/{role}"): ""});
+    serde_json::from_value(json!({"metadata": {"labels": labels}, "status": {"nodeInfo": system}}))
+        .unwrap()
+}
+
+fn write_system(root: &Path, minor: u8) {
+    let release = format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.1\n");
+    fs::create_dir_all(root.join("etc")).unwrap();
+    fs::write(root.join("etc/kairos-release"), release).unwrap();
+}
+
+/// Acts as the kubelet of a node that runs Kubernetes 1.36, for an image with this minor version.
+/// Volumes become symlinks in a directory that stands for the root of the container.
+fn run(pod: Pod, image_minor: u8) -> Exit {
     let directory = tempfile::tempdir().unwrap();
-    let path = |path: &str| directory.path().join(path);
-    let release =
-        |minor: u8| format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.1\n");
-    for (root, minor) in [("host", 36), ("image", 37)] {
-        fs::create_dir_all(path(root).join("etc")).unwrap();
-        fs::write(path(root).join("etc/kairos-release"), release(minor)).unwrap();
+    let [host, root] = ["host", "root"].map(|name| directory.path().join(name));
+    write_system(&host, 36);
+    write_system(&root, image_minor);
+    symlink("/bin/true", root.join("kairos-agent")).unwrap();
+    let inside = |path: &str| root.join(path.trim_start_matches('/'));
+
+    let mut spec = pod.spec.unwrap();
+    let volumes = spec.volumes.iter().flatten().map(|volume| {
+        let source = match &volume.host_path {
+            Some(path) => host.join(path.path.trim_start_matches('/')),
+            None => directory.path().join("volumes").join(&volume.name),
+        };
+        fs::create_dir_all(&source).unwrap();
+        (volume.name.as_str(), source)
+    });
+    let volumes: BTreeMap<&str, PathBuf> = volumes.collect();
+
+    let copy = &spec.init_containers.as_ref().unwrap()[0];
+    assert_eq!(copy.image.as_deref(), Some(AGENT_IMAGE));
+    let arguments = copy.command.iter().chain(&copy.args).flatten();
+    let node_agent::Step::Copy(arguments) = node_agent::Args::parse_from(arguments).step else {
+        panic!("the first init container does not copy the agent");
+    };
+    let mount = &copy.volume_mounts.as_ref().unwrap()[0];
+    let file = arguments.to.strip_prefix(&mount.mount_path).unwrap();
+    File::create(volumes[&*mount.name].join(file)).unwrap();
+
+    let container = spec.containers.remove(0);
+    for mount in container.volume_mounts.unwrap() {
+        // kairos-agent copies everything else into the new system.
+        assert!(
+            mount.mount_path == "/host" || mount.mount_path.starts_with("/tmp/"),
+            "{mount:?}"
+        );
+        let target = inside(&mount.mount_path);
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        symlink(&volumes[&*mount.name], target).unwrap();
     }
-    std::os::unix::fs::symlink("/bin/true", path("kairos-agent")).unwrap();
     let command = container.command.unwrap();
-    let environment = container.env.unwrap().into_iter();
-    let output = Command::new(&command[0])
-        .args(&command[1..])
-        .env_clear()
-        .envs(environment.map(|variable| (variable.name, variable.value.unwrap())))
-        .env("PATH", format!("{}:/usr/bin:/bin", path("").display()))
-        .env("HOST_DIR", path("host"))
-        .env("KAIROS_UPGRADE_IMAGE_ROOT", path("image"))
-        .env("KAIROS_UPGRADE_TERMINATION_LOG", path("log"))
-        .env("KAIROS_UPGRADE_MOUNT", "false")
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    fs::read_to_string(path("log")).unwrap()
+    assert!(inside(&command[0]).is_file(), "{command:?}");
+    let node_agent::Step::Upgrade(arguments) = node_agent::Args::parse_from(command).step else {
+        panic!("the container runs no step of an upgrade");
+    };
+    let environment = container.env.unwrap().into_iter().map(|variable| {
+        let value = variable.value.unwrap();
+        let value = if value.starts_with('/') {
+            inside(&value).into()
+        } else {
+            value.into()
+        };
+        (variable.name.into(), value)
+    });
+    // With this PATH, a step finds no command that could change this machine.
+    let environment = environment.chain([("PATH".into(), root.clone().into())]);
+    let container = Container {
+        programs: Programs::new(environment, tempfile::tempfile().unwrap()),
+        root: root.clone(),
+        kernel: &Linux,
+    };
+    node_agent::upgrade::run(&arguments, &container)
+}
+
+fn assert_ends(exit: &Exit, code: u8, report: &str) {
+    let message = exit.message.as_deref().unwrap_or_default();
+    assert_eq!(
+        (exit.code, message.split(';').next()),
+        (code, Some(report)),
+        "{message}"
+    );
+}
+
+#[test]
+fn the_preflight_knows_the_versions_of_the_cluster() {
+    let (node_op, settings) = operation();
+    let preflight = |role: &str, api_server, minor| {
+        let nodes = [("node-1".to_owned(), Arc::new(node(role)))].into();
+        run(
+            objects::preflight_pod(&node_op, "node-1", &settings, &nodes, api_server),
+            minor,
+        )
+    };
+    assert_ends(&preflight("control-plane", None, 37), 0, "");
+    assert_ends(&preflight("control-plane", None, 38), 1, "KubernetesSkew");
+    assert_ends(
+        &preflight("control-plane", None, 35),
+        1,
+        "KubernetesDowngrade",
+    );
+    // The control plane has no Nodes.
+    assert_ends(
+        &preflight("worker", Some("v1.36.4+k0s"), 37),
+        1,
+        "KubernetesSkew",
+    );
+    assert_ends(&preflight("worker", Some("v1.37.0+k0s"), 37), 0, "");
 }
 
 /// The watchdog would boot 1.36 on a datastore that 1.37 has written.
 #[test]
 fn the_watchdog_is_not_armed_on_a_control_plane_node_that_changes_its_minor_version() {
-    let message = termination_message(&json!({"node-role.kubernetes.io/control-plane": ""}));
-    assert!(message.starts_with("KubernetesChange; "), "{message}");
-    let message = termination_message(&json!({}));
-    assert!(message.starts_with("NoSystemd; "), "{message}");
+    let (node_op, settings) = operation();
+    for (role, report) in [
+        ("control-plane", "KubernetesChange"),
+        ("worker", "NoSystemd"),
+    ] {
+        let role = objects::role_of(&node(role));
+        let job = objects::job(&node_op, "node-1", role, &settings, Some("boot-1"));
+        assert_ends(&run(objects::dry_run_pod(job), 37), 0, report);
+    }
+}
+
+#[test]
+fn verify_compares_the_node_with_the_image() {
+    let (node_op, settings) = operation();
+    let verify = |minor| run(objects::verify_pod(&node_op, "node-1", &settings), minor);
+    assert_ends(&verify(36), 0, "Upgraded v36-v1.36.1");
+    assert_ends(&verify(37), 1, "WrongVersion v36-v1.36.1");
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 const POLICY: &str = include_str!("../../../deploy/policies/admission-policy.yaml");
 const OPERATIONS: &str = "kairos-operations";
 const CONTROLLER: &str = "system:serviceaccount:kairos-operator:nodeop-controller";
+const UPGRADE_CONTROLLER: &str = "system:serviceaccount:kairos-operator:upgrade-controller";
 const JOB_CONTROLLER: &str = "system:serviceaccount:kube-system:job-controller";
 const ADMIN: &str = "an-admin";
 
@@ -113,6 +114,11 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
             ADMIN,
             node_op(json!({"image": ours, "preflight": check(ours), "verify": check(ours)})),
         ),
+        (ADMIN, node_op(json!({"image": ours, "agentImage": ours}))),
+        (
+            UPGRADE_CONTROLLER,
+            node_op(json!({"image": ours, "agentImage": "nodeop-controller:1"})),
+        ),
         (ADMIN, upgrade(ours)),
         (CONTROLLER, pod()),
         (CONTROLLER, job()),
@@ -131,6 +137,12 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
     let kept_out = [
         (ADMIN, "default", node_op(json!({"image": ours})), place),
         (ADMIN, "default", upgrade(ours), place),
+        (
+            ADMIN,
+            OPERATIONS,
+            node_op(json!({"image": ours, "agentImage": "busybox"})),
+            registry,
+        ),
         (
             ADMIN,
             OPERATIONS,

@@ -49,11 +49,13 @@ fn an_image_that_is_set_reaches_the_pods_that_a_controller_makes() {
     let default = folder.path().join("deploy/default");
     let path = default.join("kustomization.yaml");
     let images = "images:\n- name: node-labeller\n  newName: example.com/labeller\n  newTag: v2\n\
-                  - name: artifact-controller\n  newName: example.com/artifacts\n";
+                  - name: artifact-controller\n  newName: example.com/artifacts\n\
+                  - name: nodeop-controller\n  newName: example.com/nodeop\n";
     fs::write(&path, fs::read_to_string(&path).unwrap() + images).unwrap();
     let built = build(default.to_str().unwrap());
     for (variable, image) in [
         ("DETECT_IMAGE", "example.com/labeller:v2"),
+        ("AGENT_IMAGE", "example.com/nodeop:"),
         ("WORKER_IMAGE", "example.com/artifacts:"),
     ] {
         let (_, after) = built.split_once(&format!("- name: {variable}\n")).unwrap();

@@ -144,6 +144,11 @@ async fn the_plugin_upgrades_node_by_node(site: &Site) {
         assert_eq!(state("passive"), release("v3.5.0"), "{node} can fall back");
         assert_eq!(state("calls").lines().last(), Some(CALL), "{node}");
     }
+    // The image has the next minor version of Kubernetes, and the test nodes have no systemd.
+    for (node, blocker) in [(NODES[0], "KubernetesChange; "), (NODES[1], "NoSystemd; ")] {
+        let message = site.applied(EXAMPLE_NAME, node).await;
+        assert!(message.starts_with(blocker), "{node}: {message}");
+    }
     // The first node also has the calls of the failed upgrade before.
     for node in &NODES[1..] {
         assert_eq!(

@@ -8,7 +8,8 @@ use e2e::images::{self, Upgrade};
 use e2e::nodes::{self, NodeSpec, RealNodes};
 use e2e::operator::{self, Controller};
 use e2e::world::{World, is_cordoned};
-use kube::api::DeleteParams;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ListParams};
 use serde_json::{Value, json};
 
 pub(crate) const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
@@ -57,7 +58,11 @@ impl Site {
             .argument("--priority-class-name=kairos-operations")
             .argument("--pod-start-seconds=15")
             .argument(&format!("--agent-image={agent}"));
-        let controllers = [nodeop, upgrade.await.unwrap()];
+        let upgrade = upgrade
+            .await
+            .unwrap()
+            .argument(&format!("--agent-image={agent}"));
+        let controllers = [nodeop, upgrade];
         Self {
             nodes,
             _controllers: controllers.map(|one| one.start(&cluster).unwrap()),
@@ -102,6 +107,18 @@ impl Site {
     /// Returns how often each node has booted.
     pub(crate) fn boots(&self) -> [usize; 3] {
         NODES.map(|name| self.node(name).boots().unwrap().len())
+    }
+
+    /// Returns the termination message of the Pod in which this upgrade has written the image.
+    pub(crate) async fn applied(&self, name: &str, node: &str) -> String {
+        let labels = format!("kairos.io/nodeop={name},kairos.io/node={node},job-name");
+        let pods = self.world.api::<Pod>();
+        let pods = pods
+            .list(&ListParams::default().labels(&labels))
+            .await
+            .unwrap();
+        let state = &json!(pods.items[0].status)["containerStatuses"][0]["state"];
+        state["terminated"]["message"].as_str().unwrap().to_owned()
     }
 
     /// Checks which nodes are cordoned, and that no other node is claimed.

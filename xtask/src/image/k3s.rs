@@ -114,7 +114,7 @@ mod tests {
             let image = container["image"].as_str().unwrap();
             assert!(image.starts_with("localhost/"), "{image}");
         }
-        for variable in ["DETECT_IMAGE", "WORKER_IMAGE"] {
+        for variable in ["AGENT_IMAGE", "DETECT_IMAGE", "WORKER_IMAGE"] {
             let (_, value) = text.split_once(&format!("- name: {variable}\n")).unwrap();
             assert!(
                 value.trim_start().starts_with("value: localhost/"),

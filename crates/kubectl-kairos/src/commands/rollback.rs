@@ -1,14 +1,17 @@
 //! `kubectl kairos rollback NODE...`: makes nodes boot the system from before their last upgrade.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use api_types::NodeOp;
+use api_types::agent::{Step, rollback_command};
+use api_types::names::LABEL_NODEOPUPGRADE;
+use api_types::nodeop::{NodeOpStatus, NodeReason, NodeStatus};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
-use operator_runtime::former_system::FORMER_SYSTEM;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -28,14 +31,20 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodes", "list"),
         ("deployments.apps", "list"),
-        ("nodeops.operator.kairos.io", "create get"),
+        ("nodeops.operator.kairos.io", "create get list"),
     ],
 };
 
 /// Name of the container and of the Deployment whose image contains the node agent.
 const CONTROLLER: &str = "nodeop-controller";
-/// The script that checks a node, changes its boot entry, and checks the result.
-const SCRIPT: &str = include_str!("rollback.sh");
+/// What `node-agent rollback apply` does, for a node that cannot start it. As in docs/way-back.md.
+const CONSOLE_COMMANDS: [&str; 4] = [
+    "mount -o remount,rw /run/initramfs/cos-state",
+    "grub2-editenv /run/initramfs/cos-state/boot_assessment set enable_boot_assessment=yes \
+     boot_assessment_tentative=yes",
+    "mount -o remount,ro /run/initramfs/cos-state",
+    "reboot",
+];
 
 /// Arguments of `rollback`.
 #[derive(Debug, clap::Args)]
@@ -43,8 +52,8 @@ pub(crate) struct RollbackArguments {
     /// Names of the nodes.
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// Image with the node agent, which runs a script in the node's own shell. If not set: the
-    /// image of the nodeop-controller, which nodes have since their upgrade.
+    /// Image with the node agent, for all Pods of the rollback. If not set: the one that the nodes
+    /// pulled for their last upgrade, or else the image of the nodeop-controller.
     #[arg(long, value_name = "IMAGE")]
     agent_image: Option<String>,
     /// Namespace of the nodeop-controller. Its image runs as root on the nodes, so name only a
@@ -55,25 +64,21 @@ pub(crate) struct RollbackArguments {
     dry_run: DryRunFlags,
 }
 
-/// Returns the NodeOp that rolls the selected nodes back, one at a time until one fails. Its image
-/// is one that the operator itself needs for the reboot, because a broken network may be the reason
-/// for the rollback.
+/// Returns the NodeOp that rolls the selected nodes back, one at a time until one fails. All its Pods
+/// use one image that the nodes already have, because a broken network may be the reason for the
+/// rollback.
 fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &str) -> Value {
-    let text = [FORMER_SYSTEM, SCRIPT].concat();
-    let script = |mode: &str| {
-        let agent = ["/node-agent", "chroot", "--"];
-        json!([&agent[..], &["sh", "-c", &text, "rollback", mode]].concat())
-    };
     manifest::<NodeOp>(json!({
         "metadata": {"generateName": "rollback-", "namespace": namespace},
         "spec": {
             "nodeSelector": selector::no_node(),
             "includeNodes": nodes,
             "image": agent_image,
+            "agentImage": agent_image,
             // Privileged, to read the former system.
-            "preflight": {"command": script("preflight"), "privileged": true},
-            "command": script("run"),
-            "verify": {"command": script("verify")},
+            "preflight": {"command": rollback_command(Step::Preflight), "privileged": true},
+            "command": rollback_command(Step::Apply),
+            "verify": {"command": rollback_command(Step::Verify)},
             "cordon": true,
             "drainOptions": {"enabled": true},
             "rebootOnSuccess": true,
@@ -97,7 +102,7 @@ pub(crate) async fn run(
     let known = connection.nodes().await?;
     let image = match &arguments.agent_image {
         Some(image) => image.clone(),
-        None => agent_image(&connection, &arguments.operator_namespace).await?,
+        None => agent_image(&connection, &names, &arguments.operator_namespace).await?,
     };
     let manifest = node_op(&names, flags.namespace.as_deref(), &image);
     if arguments.dry_run.print(&manifest)? {
@@ -106,12 +111,86 @@ pub(crate) async fn run(
     check(&known, &names)?;
     let name = connection.create::<NodeOp>(&manifest).await?.name_any();
     terminal::print(&[format!("nodeop/{name} created")])?;
-    watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await
+    let exit_code = watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await?;
+    if exit_code != ExitCode::SUCCESS {
+        let api = connection.api::<NodeOp>();
+        let finished = connection
+            .call(format!("get nodeop/{name}"), api.get(&name))
+            .await?;
+        terminal::print(&console_advice(&finished.status.unwrap_or_default()))?;
+    }
+    Ok(exit_code)
+}
+
+/// Returns how to roll back by hand the nodes that could not get the image. Other failures have other
+/// remedies, and these commands could make them worse.
+fn console_advice(status: &NodeOpStatus) -> Vec<String> {
+    let entries = status.node_statuses.iter();
+    let without_image =
+        entries.filter(|(_, entry)| entry.reason == Some(NodeReason::ImagePullFailed));
+    let names: Vec<&str> = without_image.map(|(name, _)| name.as_str()).collect();
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let introduction = format!(
+        "{} cannot get the image of the node agent; to roll back by hand, run these commands there as \
+         root, unless it is a control-plane node that would get an older Kubernetes minor version:",
+        names.join(", ")
+    );
+    let commands = CONSOLE_COMMANDS.map(|command| format!("  {command}"));
+    [introduction].into_iter().chain(commands).collect()
+}
+
+/// Returns the image of the node agent that the nodes are most likely to have. Upgrades count only
+/// in the namespace of the rollback: whoever can create a NodeOp there is root on the nodes anyway.
+async fn agent_image(
+    connection: &Connection,
+    nodes: &[&str],
+    operator_namespace: &str,
+) -> anyhow::Result<String> {
+    let api = connection.api::<NodeOp>();
+    let of_upgrades = ListParams::default().labels(LABEL_NODEOPUPGRADE);
+    let what = "list the NodeOps of upgrades".to_owned();
+    let node_ops = connection.call(what, api.list(&of_upgrades)).await?;
+    match image_of_last_upgrade(&node_ops.items, nodes)? {
+        Some(image) => Ok(image.to_owned()),
+        None => controller_image(connection, operator_namespace).await,
+    }
+}
+
+/// Returns the agent image of the last upgrade that ran its command on these nodes. Fails if they
+/// differ in that, because a NodeOp has only one.
+fn image_of_last_upgrade<'a>(
+    node_ops: &'a [NodeOp],
+    nodes: &[&str],
+) -> anyhow::Result<Option<&'a str>> {
+    let images = nodes.iter().filter_map(|node| {
+        let has_run = |node_op: &&NodeOp| {
+            let entry = node_op
+                .status
+                .as_ref()
+                .and_then(|status| status.node_statuses.get(*node));
+            entry.is_some_and(|entry: &NodeStatus| entry.reboot_status.is_some())
+        };
+        let last = node_ops
+            .iter()
+            .filter(has_run)
+            .max_by_key(|node_op| node_op.creation_timestamp());
+        last?.spec.agent_image.as_deref()
+    });
+    let images: Vec<&str> = images.collect::<BTreeSet<_>>().into_iter().collect();
+    ensure!(
+        images.len() <= 1,
+        "these nodes were upgraded with different images of the node agent ({}); roll them back one by \
+         one, or choose an image with --agent-image",
+        images.join(", ")
+    );
+    Ok(images.first().copied())
 }
 
 /// Returns the image of the nodeop-controller. Anyone can copy its label, so only the operator's
 /// namespace is searched.
-async fn agent_image(connection: &Connection, namespace: &str) -> anyhow::Result<String> {
+async fn controller_image(connection: &Connection, namespace: &str) -> anyhow::Result<String> {
     let api: Api<Deployment> = Api::namespaced(connection.client().clone(), namespace);
     let ours = ListParams::default().labels(&format!("app.kubernetes.io/name={CONTROLLER}"));
     let what = format!("find the Deployment {CONTROLLER}");
@@ -152,6 +231,8 @@ fn check(known: &[Node], names: &[&str]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use api_types::nodeop::RebootStatus;
+
     use super::*;
 
     fn ready_node(name: &str, ready: &str) -> Node {
@@ -163,13 +244,53 @@ mod tests {
     #[test]
     fn the_node_op_cordons_drains_and_reboots_one_node_at_a_time() {
         let names = ["worker-1", "worker-2"];
-        let mut manifest = node_op(&names, None, "localhost/nodeop-controller:0.1.0");
+        let manifest = node_op(&names, None, "localhost/nodeop-controller:0.1.0");
         serde_json::from_value::<NodeOp>(manifest.clone()).unwrap();
-        for path in ["/preflight/command/5", "/command/5", "/verify/command/5"] {
-            let script = manifest["spec"].pointer_mut(path).unwrap();
-            assert_eq!(script.take(), [FORMER_SYSTEM, SCRIPT].concat());
-        }
         insta::assert_snapshot!(serde_saphyr::to_string(&manifest).unwrap());
+    }
+
+    #[test]
+    fn the_agent_image_is_that_of_the_last_upgrade_that_changed_the_node() {
+        let upgrade = |day: u8, nodes: Value| -> NodeOp {
+            let metadata = json!({"creationTimestamp": format!("2026-12-0{day}T00:00:00Z")});
+            let spec = json!({"command": [], "agentImage": format!("agent:{day}")});
+            let node_op =
+                json!({"metadata": metadata, "spec": spec, "status": {"nodeStatuses": nodes}});
+            serde_json::from_value(node_op).unwrap()
+        };
+        let rebooted = json!({"phase": "Completed", "rebootStatus": RebootStatus::Completed});
+        let skipped = json!({"phase": "Completed", "reason": "Skipped"});
+        let node_ops = [
+            upgrade(2, json!({"a": rebooted})),
+            upgrade(3, json!({"a": skipped, "b": skipped})),
+            upgrade(1, json!({"a": rebooted, "b": rebooted})),
+        ];
+        let image = |nodes| image_of_last_upgrade(&node_ops, nodes);
+        assert_eq!(image(&["a", "new"]).unwrap(), Some("agent:2"));
+        assert_eq!(image(&["b"]).unwrap(), Some("agent:1"));
+        assert_eq!(image(&["new"]).unwrap(), None);
+        assert!(
+            image(&["a", "b"])
+                .unwrap_err()
+                .to_string()
+                .contains("agent:1, agent:2")
+        );
+    }
+
+    #[test]
+    fn only_a_node_without_the_image_gets_the_console_commands_of_the_docs() {
+        let advice = |reason: &str| {
+            let status = json!({"nodeStatuses": {"a": {"phase": "Failed", "reason": reason}}});
+            console_advice(&serde_json::from_value(status).unwrap())
+        };
+        assert_eq!(advice("PreflightFailed"), [""; 0]);
+        let lines = advice("ImagePullFailed");
+        assert!(lines[0].starts_with("a cannot get the image"), "{lines:?}");
+        let commands = lines[1..].join("\n").replace("  ", "# ");
+        assert!(
+            include_str!("../../../../docs/way-back.md").contains(&commands),
+            "{commands}"
+        );
     }
 
     #[test]

@@ -168,11 +168,20 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     }
 
     let rollback_advice = target.rollback_advice();
+    let loader = target.boot_loader();
+    let active_id = || loader.as_ref()?.image_id(Slot::Active);
+    let id_before = active_id();
     let status = installer.upgrade(Slot::Active)?;
     if !status.success() {
         // The end of the log becomes the message of the node. The agent may refuse an older image.
         if let Some(advice) = rollback_advice {
             programs.log(&advice);
+        }
+        // An earlier Pod of the Job may have got further than this one.
+        let was_moved = target.boot.state == BootState::Active && target.was_moved_to_passive();
+        let is_replaced = was_moved || active_id() != id_before;
+        if let Some(warning) = next_boot_warning(target, is_replaced) {
+            programs.log(&warning);
         }
         return Ok(status);
     }
@@ -188,6 +197,29 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         ));
     }
     Ok(status)
+}
+
+/// Says what the node boots next after the agent has failed, unless nothing has changed about that.
+/// `is_replaced` says that a new image is in the active slot.
+fn next_boot_warning(target: &Target<'_>, is_replaced: bool) -> Option<String> {
+    let next_boot = target.boot_loader()?.next_boot().ok()?;
+    let runs_active = target.boot.state == BootState::Active;
+    match next_boot {
+        Slot::Active if is_replaced => Some(
+            "a new system is installed despite the failure, and the node boots it next, without the \
+             rollback watchdog; retry the upgrade, or run kubectl kairos rollback"
+                .to_owned(),
+        ),
+        Slot::Active if !runs_active => Some(format!(
+            "the node runs its {} system, but boots its active system next",
+            target.boot.state
+        )),
+        Slot::Passive | Slot::Recovery if is_replaced => Some(format!(
+            "a new system is installed despite the failure, but the node boots its {next_boot} system \
+             next"
+        )),
+        Slot::Active | Slot::Passive | Slot::Recovery => None,
+    }
 }
 
 /// After another upgrade in this boot, the running system is passive.img. The agent keeps that file

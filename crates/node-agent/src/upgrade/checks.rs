@@ -59,6 +59,9 @@ pub(super) const CHECKS: &[Check<Function>] = &[
     ("architecture", Scope::Always, architecture),
     ("live media", Scope::Always, live_media),
     ("state partition", Scope::Active, state_partition),
+    ("recovery partition", Scope::Recovery, recovery_partition),
+    ("hardware model", Scope::Always, hardware_model),
+    ("FIPS", Scope::Always, fips),
     (
         "Kubernetes distribution",
         Scope::Active,
@@ -95,6 +98,14 @@ fn boot_loader(facts: &Facts) -> CheckResult {
              https://kairos.io/docs/upgrade/trustedboot/",
         );
     }
+    // Such an image has no initrd, so the node would be drained and rebooted only to fall back.
+    if facts.image.is_for_trusted_boot() {
+        return fatal(
+            UpgradeCode::TrustedBootImage,
+            "the image is built for Trusted Boot and the node boots by GRUB; use an image built \
+             without Trusted Boot, whose tag does not end in -uki",
+        );
+    }
     Ok(())
 }
 
@@ -121,6 +132,42 @@ fn live_media(facts: &Facts) -> CheckResult {
 fn state_partition(facts: &Facts) -> CheckResult {
     if facts.boot.runs_in_memory() && !facts.has_partition("COS_STATE") {
         return fatal(UpgradeCode::LiveMedia, INSTALL_FIRST);
+    }
+    Ok(())
+}
+
+/// Kairos can be installed without this partition. kairos-agent would notice after the drain.
+fn recovery_partition(facts: &Facts) -> CheckResult {
+    // The state partition shows that udev lists the labels of this disk.
+    if facts.has_partition("COS_STATE") && !facts.has_partition("COS_RECOVERY") {
+        return fatal(
+            UpgradeCode::NoRecoveryPartition,
+            "the node has no partition COS_RECOVERY; set upgradeRecovery: false, or deselect the node",
+        );
+    }
+    Ok(())
+}
+
+/// The model selects kernel and firmware.
+fn hardware_model(facts: &Facts) -> CheckResult {
+    let Some((image, node)) = difference(facts, Release::model) else {
+        return Ok(());
+    };
+    overridable(
+        Refusal::OtherModel,
+        format!(
+            "the image is for the model {image} and the node is {node}; use an image for {node}"
+        ),
+    )
+}
+
+/// A missing key counts as no FIPS support, because images that have it always say so.
+fn fips(facts: &Facts) -> CheckResult {
+    if facts.node.has_fips() && facts.image.is_kairos() && !facts.image.has_fips() {
+        return overridable(
+            Refusal::NoFips,
+            "the image has no FIPS support and the node has it; use an image built with FIPS",
+        );
     }
     Ok(())
 }
@@ -267,6 +314,15 @@ mod tests {
             ),
             ("FLAVOR=hadron", "FLAVOR=ubuntu", "OtherDistribution"),
             ("FLAVOR=ubuntu", "FLAVOR=ubuntu-22-lts", ""),
+            ("MODEL=generic", "MODEL=rpi4", "OtherModel"),
+            ("MODEL=rpi4", "MODEL=rpi4", ""),
+            ("MODEL=rpi4", "", ""),
+            ("FIPS=false", "FIPS=true", "NoFips"),
+            ("VERSION=v2", "FIPS=true", "NoFips"),
+            ("FIPS=true", "FIPS=true", ""),
+            ("FIPS=true", "FIPS=false", ""),
+            ("TRUSTED_BOOT=true", "", "TrustedBootImage"),
+            ("TRUSTED_BOOT=false", "", ""),
         ] {
             assert_eq!(codes(&facts(image, node)), expected, "{image} on {node}");
         }
@@ -276,7 +332,8 @@ mod tests {
     fn the_node_must_boot_by_grub_from_a_disk() {
         for (state, command_line, partition, expected) in [
             (BootState::Active, "rd.immucore.uki", "", "TrustedBoot"),
-            (BootState::LiveCd, "netboot", "COS_STATE", "LiveMedia"),
+            (BootState::LiveCd, "netboot", "", "LiveMedia"),
+            (BootState::Active, "", "COS_STATE", "NoRecoveryPartition"),
             (BootState::Active, "kairos.ram", "", "LiveMedia"),
         ] {
             let mut facts = facts("", "");

@@ -22,6 +22,13 @@ pub(super) fn can_exclude(programs: &Programs) -> bool {
     help.mentions("--exclude-path") || !help.mentions("--source")
 }
 
+/// Reports whether the agent rejects an image that an older kairos-init has built than the running
+/// system. That rule came with the subcommand `upgrade-finalize` (kairos#4456, kairos#4917).
+pub(super) fn rejects_older_images(programs: &Programs) -> bool {
+    let help = programs.probe(PROGRAM, &[&"help", &"upgrade-finalize"]);
+    help.mentions("--context-file")
+}
+
 /// Reports whether the agent would stop because no cloud config of the node has an admin user. It
 /// checks this before its source, which cannot exist here.
 pub(super) fn misses_admin_user(programs: &Programs) -> bool {

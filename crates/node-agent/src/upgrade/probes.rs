@@ -2,8 +2,10 @@
 //! `checks`, because they take longer.
 
 use api_types::agent::UpgradeCode;
+use api_types::names::ENV_NODE_NAME;
+use api_types::nodeopupgrade::Refusal;
 
-use super::checks::{Check, CheckResult, Scope, fatal};
+use super::checks::{Check, CheckResult, Scope, fatal, overridable};
 use super::target::Target;
 use super::{kairos_agent, space};
 
@@ -11,6 +13,7 @@ type Function = fn(&Target<'_>) -> CheckResult;
 
 pub(super) const PROBES: &[Check<Function>] = &[
     ("kairos-agent", Scope::Always, agent),
+    ("kairos-init version", Scope::Always, init_version),
     ("admin user", Scope::Always, admin_user),
     ("excluded paths", Scope::Always, excluded_paths),
     ("image disk", Scope::Always, space::image_disk),
@@ -34,6 +37,25 @@ pub(super) fn agent(target: &Target<'_>) -> CheckResult {
         );
     }
     Ok(())
+}
+
+/// The agent would unpack the image after the drain, and only then reject it. Overridable, because
+/// the first agents with this rule do not apply it in a Pod (kairos#6033).
+fn init_version(target: &Target<'_>) -> CheckResult {
+    let Some((image, node)) = target.image.init_version().zip(target.node.init_version()) else {
+        return Ok(());
+    };
+    if !node.is_newer_commit_than(image) || !kairos_agent::rejects_older_images(target.programs) {
+        return Ok(());
+    }
+    let name = target.programs.variable(ENV_NODE_NAME).unwrap_or("NODE");
+    overridable(
+        Refusal::OlderImage,
+        format!(
+            "kairos-agent rejects an image built with kairos-init {image} on a node built with {node}; \
+             run kubectl kairos rollback {name} for the previous image, or rebuild the image"
+        ),
+    )
 }
 
 fn admin_user(target: &Target<'_>) -> CheckResult {

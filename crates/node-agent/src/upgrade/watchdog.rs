@@ -40,6 +40,10 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
             Some(WatchdogBlocker::OldKairos)
         } else if !has("curl") {
             Some(WatchdogBlocker::NoCurl)
+        } else if !has("nsenter") {
+            Some(WatchdogBlocker::NoNsenter)
+        } else if !target.node_root.exists("oem") {
+            Some(WatchdogBlocker::OemReadOnly)
         } else {
             None
         },

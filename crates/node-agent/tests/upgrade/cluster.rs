@@ -254,7 +254,6 @@ fn a_node_whose_former_system_has_the_refused_version_says_how_to_boot_it() {
 #[test]
 fn a_missing_role_is_an_error_and_nothing_is_written() {
     let mut node = TestNode::new();
-    node.is_intended_difference = true;
     node.variables = vec![("NODE_ROLE", String::new())];
     for words in [&["preflight", "active"][..], &["run", "active", "--"]] {
         let outcome = node.run(words);

@@ -7,7 +7,6 @@
 )]
 
 mod cluster;
-mod differential;
 mod preflight;
 mod rollback;
 mod space;
@@ -398,5 +397,48 @@ fn a_node_without_its_root_mounted_is_an_error() {
             "{}",
             outcome.termination
         );
+    }
+}
+
+/// For example in a hook that runs after the agent has renamed the images.
+#[test]
+fn an_agent_that_fails_after_it_has_written_the_system_is_followed_by_what_boots_next() {
+    const ACTIVE: &str = "host/run/initramfs/cos-state/cOS/active.img";
+    const LOOP: &str = "image/sys/block/loop3/loop/backing_file";
+    let fallback = ("host/oem/grubenv", "saved_entry=fallback\n");
+    let passive = ("host/proc/cmdline", "root=LABEL=COS_PASSIVE\n");
+    let boots_new = "the node boots it next, without the rollback watchdog";
+    for (written, files, expected) in [
+        ('o', &[][..], "hook failed"),
+        ('n', &[], boots_new),
+        (
+            'n',
+            &[fallback],
+            "but the node boots its passive system next",
+        ),
+        // An earlier Pod of the Job has written it.
+        ('o', &[(LOOP, "/cOS/passive.img\n")], boots_new),
+        (
+            'o',
+            &[passive],
+            "runs its passive system, but boots its active system next",
+        ),
+        ('o', &[passive, fallback], "hook failed"),
+    ] {
+        let node = TestNode::new();
+        node.write(ACTIVE, &"o".repeat(2048));
+        node.write("fake/written", &written.to_string().repeat(2048));
+        for (path, text) in files {
+            node.write(path, text);
+        }
+        let agent = format!(
+            "#!/bin/sh\ncase $* in *--help*) exit ;; esac\ncp $FAKE/written {}\necho hook failed\nexit 3\n",
+            node.path(ACTIVE).display()
+        );
+        node.program("kairos-agent", &agent);
+        let outcome = node.run(&["run", "active", "--"]);
+        assert_eq!((outcome.status, &*outcome.termination), (3, ""));
+        let last = outcome.output.lines().last().unwrap();
+        assert!(last.contains(expected), "{written} {files:?}: {last}");
     }
 }

@@ -143,8 +143,7 @@ fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another()
         // Not semver.
         ("v3", false),
     ] {
-        let mut node = TestNode::new();
-        node.is_intended_difference = ["v2.9.0-rc1", "v3"].contains(&version);
+        let node = TestNode::new();
         let release = format!("KAIROS_ID=kairos\nKAIROS_VERSION={version}\n");
         node.write("image/etc/kairos-release", "KAIROS_VERSION=v2.9.0\n");
         node.write("host/etc/kairos-release", &release);
@@ -155,7 +154,6 @@ fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another()
         );
         let expected = if keeps { expected } else { String::new() };
         assert_eq!(outcome.termination, expected, "{}", outcome.output);
-        node.is_intended_difference = false;
         passes(&node, &["preflight", "active"]);
     }
 }
@@ -260,5 +258,68 @@ fn a_system_in_memory_without_a_disk_for_the_new_one_fails_the_node() {
 fn an_image_that_fits_into_the_free_space_goes_on() {
     let node = TestNode::new();
     node.write("host/run/initramfs/cos-state/cOS/active.img", "");
+    passes(&node, &["preflight", "active"]);
+}
+
+#[test]
+fn images_for_another_kind_of_node_fail_it_unless_that_is_allowed() {
+    for (of_image, of_node, code, is_overridable) in [
+        ("MODEL=generic", "MODEL=rpi4", "OtherModel", true),
+        ("FIPS=false", "FIPS=true", "NoFips", true),
+        (
+            "TRUSTED_BOOT=true",
+            "TRUSTED_BOOT=false",
+            "TrustedBootImage",
+            false,
+        ),
+    ] {
+        let node = TestNode::new();
+        node.write("image/etc/kairos-release", &format!("KAIROS_{of_image}\n"));
+        node.write("host/etc/kairos-release", &format!("KAIROS_{of_node}\n"));
+        for system in ["active", "recovery"] {
+            let message = node.run(&["preflight", system]).termination;
+            assert!(message.starts_with(&format!("{code}; ")), "{message}");
+            assert_eq!(
+                message.ends_with(&format!("allow: [{code}]")),
+                is_overridable
+            );
+            if is_overridable {
+                passes(&node, &["preflight", system, code]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_node_without_a_recovery_partition_fails_only_if_that_is_to_be_upgraded() {
+    let node = TestNode::new();
+    node.link("host/dev/disk/by-label/COS_STATE", "../../sda4");
+    passes(&node, &["preflight", "active"]);
+    fails(
+        &node,
+        &["preflight", "recovery", "active"],
+        "NoRecoveryPartition; the node has no partition COS_RECOVERY; set upgradeRecovery: false, or \
+         deselect the node",
+    );
+    node.link("host/dev/disk/by-label/COS_RECOVERY", "../../sda3");
+    passes(&node, &["preflight", "recovery", "active"]);
+}
+
+#[test]
+fn an_older_image_fails_the_node_only_if_its_agent_would_reject_it() {
+    let node = TestNode::new();
+    node.write("host/etc/kairos-release", "KAIROS_INIT_VERSION=v4.8.0\n");
+    node.write("image/etc/kairos-release", "KAIROS_INIT_VERSION=v4.7.0\n");
+    passes(&node, &["preflight", "active"]);
+    node.agent_help("--context-file value");
+    fails(
+        &node,
+        &["preflight", "active"],
+        "OlderImage; kairos-agent rejects an image built with kairos-init v4.7.0 on a node built with \
+         v4.8.0; run kubectl kairos rollback NODE for the previous image, or rebuild the image, or \
+         permit this with allow: [OlderImage]",
+    );
+    passes(&node, &["preflight", "active", "OlderImage"]);
+    node.write("image/etc/kairos-release", "KAIROS_INIT_VERSION=v4.8.0\n");
     passes(&node, &["preflight", "active"]);
 }

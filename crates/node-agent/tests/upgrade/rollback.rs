@@ -61,7 +61,7 @@ impl Node {
     /// Runs a step. Returns its message as an error if it fails.
     fn run(&self, step: &str) -> Result<String, String> {
         let command = rollback_command(step.parse().unwrap());
-        let outcome = crate::differential::rollback(&self.0, step, || self.0.run_agent(&command));
+        let outcome = self.0.run_agent(&command);
         if outcome.status == 0 {
             Ok(outcome.termination)
         } else {

@@ -17,7 +17,7 @@ use node_agent::container::{Container, FileSystemSize, Kernel, Linux};
 /// A fake agent. It logs the length of each argument, so that different arguments never look equal.
 const AGENT: &str = r#"#!/bin/sh
 case $* in
-*--help*) cat "$FAKE/help"; exit ;;
+*--help* | help*) cat "$FAKE/help"; exit ;;
 *dir:/dev/null/none*) cat "$FAKE/refusal"; exit 1 ;;
 esac
 for word in "$@"; do printf '%s:%s,' "${#word}" "$word"; done >> "$FAKE/agent"
@@ -29,7 +29,7 @@ const MOUNT: &str = "#!/bin/sh\necho \"$@\" >> \"$FAKE/mounts\"\n";
 
 /// Must be held to write a script or to start a process. A process that another test starts would
 /// keep the script open for a moment, and Linux does not run a file that is open for writing.
-pub(crate) fn exclusive() -> MutexGuard<'static, ()> {
+fn exclusive() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -80,8 +80,6 @@ pub(crate) struct TestNode {
     folder: tempfile::TempDir,
     /// Environment variables that differ from those of a worker in a cluster of unknown versions.
     pub(crate) variables: Vec<(&'static str, String)>,
-    /// The script is expected to act differently, see `differential`.
-    pub(crate) is_intended_difference: bool,
 }
 
 impl TestNode {
@@ -90,7 +88,6 @@ impl TestNode {
         let node = Self {
             folder: tempfile::tempdir().unwrap(),
             variables: Vec::new(),
-            is_intended_difference: false,
         };
         for folder in [
             "host/etc",
@@ -171,7 +168,7 @@ impl TestNode {
 
     /// Runs a step of an upgrade in the same boot as before.
     pub(crate) fn run_again(&self, words: &[&str]) -> Outcome {
-        crate::differential::upgrade(self, words, || self.run_agent(&command(words)))
+        self.run_agent(&command(words))
     }
 
     /// Runs the node agent with this container command. Panics if it has executed text from a file
@@ -194,13 +191,13 @@ impl TestNode {
         self.outcome(exit.code.into(), exit.message.unwrap_or_default(), output)
     }
 
-    pub(crate) fn forget_calls(&self) {
+    fn forget_calls(&self) {
         for file in ["fake/agent", "fake/mounts"] {
             fs::remove_file(self.path(file)).ok();
         }
     }
 
-    pub(crate) fn outcome(&self, status: i32, termination: String, output: String) -> Outcome {
+    fn outcome(&self, status: i32, termination: String, output: String) -> Outcome {
         assert!(!self.path("canary").exists(), "a text of the node was run");
         let mounts = read(&self.path("fake/mounts"));
         Outcome {
@@ -213,7 +210,7 @@ impl TestNode {
     }
 
     /// `e2e/contracts` has a test with the environment that the nodeop-controller really sets.
-    pub(crate) fn environment(&self) -> Vec<(OsString, OsString)> {
+    fn environment(&self) -> Vec<(OsString, OsString)> {
         let path = format!(
             "{}:{}",
             self.path("bin").display(),

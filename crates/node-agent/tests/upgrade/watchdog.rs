@@ -85,9 +85,9 @@ fn a_node_that_cannot_go_back_by_itself_gets_no_guard_and_the_report_says_why() 
         let report = outcome.termination.split(';').next();
         assert_eq!(report, Some(code), "{}", outcome.termination);
         // Without an answer, the question to the API server takes 20 seconds.
-        let can_go_back = ["Guarded", "NodeUnreadable", "OemReadOnly"].contains(&code);
+        let can_go_back = ["Guarded", "NodeUnreadable"].contains(&code);
         assert_eq!(node.path("asked").exists(), can_go_back, "{code}");
-        if !["NodeUnreadable", "OemReadOnly"].contains(&code) {
+        if code != "NodeUnreadable" {
             node.variables.push(("PREVIEW", "yes".to_owned()));
             let preview = node.run(&["preflight", "active"]).termination;
             let goes_back = preview == "the node can be upgraded";
@@ -95,6 +95,32 @@ fn a_node_that_cannot_go_back_by_itself_gets_no_guard_and_the_report_says_why() 
         }
         let is_guarded = node.path("host").join(CONFIG).exists();
         assert_eq!(is_guarded, code == "Guarded", "{code}");
+    }
+}
+
+#[test]
+fn a_cloud_config_that_cannot_be_written_is_reported() {
+    let node = test_node(FACTS);
+    node.write(&format!("host/{CONFIG}.new/in-the-way"), "");
+    let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
+    assert!(
+        outcome.termination.starts_with("OemReadOnly; "),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn the_preview_names_a_command_that_the_image_lacks_for_the_watchdog() {
+    for program in ["curl", "nsenter"] {
+        let mut node = test_node(FACTS);
+        node.remove(&format!("bin/{program}"));
+        let path = node.path("bin").display().to_string();
+        node.variables = vec![("PATH", path), ("PREVIEW", "yes".to_owned())];
+        let preview = node.run(&["preflight", "active"]).termination;
+        assert!(
+            preview.ends_with(&format!("by itself: the image has no {program}")),
+            "{preview}"
+        );
     }
 }
 

@@ -23,7 +23,7 @@ use crate::cluster::{
 };
 use crate::entry::{StepOutcome, role, set_warning};
 use crate::nodes;
-use crate::objects::{self, is_upgrade, job_name};
+use crate::objects::{self, job_name};
 use crate::preconditions::{self, Action, Check};
 use crate::reconcile_context::ReconcileContext;
 use crate::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
@@ -98,7 +98,7 @@ async fn create_job(
         &node.name_any(),
         role(entry, Some(node)),
         &ctx.context.settings,
-        boot.filter(|_| !is_upgrade(node_op)),
+        boot,
     );
     let name = job.name_any();
     let rejected = |why| Ok(StepOutcome::Wait(NodeReason::PodRefused, why));
@@ -183,7 +183,7 @@ async fn succeeded(
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which it
         // started, unless the Job may have repeated it in another one.
-        if entry.boot_id.is_none() || is_upgrade(ctx.node_op) {
+        if entry.boot_id.is_none() || ctx.node_op.spec.idempotent {
             entry.boot_id = nodes::read_boot_id(ctx.context, node).await?;
         }
         entry.reboot_status = Some(RebootStatus::Pending);

@@ -108,11 +108,52 @@ fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
     assert_eq!(
         shown,
         [
-            "agent: operator:1 copy --to /kairos-node-agent/node-agent",
+            "agent: operator:1 copy --to /tmp/kairos-node-agent/node-agent",
             "image-0: busybox:1.37 image --program run",
             "nodeop: v:1 image --program v",
         ]
     );
+}
+
+#[test]
+fn an_idempotent_command_may_run_in_another_boot() {
+    let mut node_op = large();
+    node_op.spec.idempotent = true;
+    let job = job(&node_op, "a", NodeRole::Worker, &flags(), Some("boot-1"))
+        .spec
+        .unwrap();
+    assert_eq!(job.pod_failure_policy, None);
+    assert_eq!(job.template.spec.unwrap().init_containers, None);
+}
+
+/// As in a rollback, for which the registry may be unreachable.
+#[test]
+fn the_agent_image_of_the_spec_replaces_that_of_the_controller_and_needs_no_registry() {
+    let check = json!({"command": ["check"]});
+    let node_op = node_op(
+        &json!({"command": ["run"], "image": "old:latest", "agentImage": "old:latest",
+        "mountAgent": true, "rebootOnSuccess": true, "preflight": check, "verify": check}),
+    );
+    let flags = flags();
+    for pod in [
+        preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None),
+        dry_run_pod(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
+        reboot_pod(&node_op, "a", &flags, "boot-1", limit()),
+        verify_pod(&node_op, "a", &flags),
+    ] {
+        let spec = pod.spec.unwrap();
+        let mut names = BTreeSet::new();
+        for container in spec
+            .init_containers
+            .iter()
+            .flatten()
+            .chain(&spec.containers)
+        {
+            assert_eq!(container.image.as_deref(), Some("old:latest"));
+            assert_eq!(container.image_pull_policy.as_deref(), Some("IfNotPresent"));
+            assert!(names.insert(&container.name), "{} twice", container.name);
+        }
+    }
 }
 
 #[test]

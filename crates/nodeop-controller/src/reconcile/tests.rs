@@ -5,7 +5,6 @@ mod safety;
 use api_types::conditions::types;
 use api_types::names::{
     ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, FINALIZER_NODEOP,
-    LABEL_NODEOPUPGRADE,
 };
 use operator_runtime::conditions;
 use serde_json::{Value, json};
@@ -716,8 +715,7 @@ async fn a_reboot_pod_does_not_outlive_the_result_of_its_node() {
 #[tokio::test(start_paused = true)]
 async fn an_earlier_boot_that_a_late_cache_shows_is_no_proof_of_the_reboot() {
     let mut world = World::new(&reboot(), &["a"]);
-    let of_upgrade = json!({"metadata": {"labels": {LABEL_NODEOPUPGRADE: "rollout"}}});
-    world.patch(NODE_OP, of_upgrade);
+    world.patch(NODE_OP, json!({"spec": {"idempotent": true}}));
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
     world.fill_caches();

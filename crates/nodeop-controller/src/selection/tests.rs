@@ -1,4 +1,4 @@
-use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
+use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT};
 use api_types::nodeop::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -283,9 +283,7 @@ fn an_upgrade_leaves_workers_alone_if_a_server_is_protected() {
     );
     case.annotate("s1", ANNOTATION_DO_NOT_DISRUPT, "true");
     assert_eq!(case.choose().start, ["a"]);
-    case.node_op
-        .labels_mut()
-        .insert(LABEL_NODEOPUPGRADE.to_owned(), "u".to_owned());
+    case.node_op.spec.require_control_plane = true;
     assert_eq!(
         case.choose().stop,
         Some(Stop::ControlPlane("s1".to_owned()))

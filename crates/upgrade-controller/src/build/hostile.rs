@@ -1,5 +1,5 @@
 //! Tests that hostile user input stays in the field of the NodeOp that it belongs to.
-//! `tests/script` tests with real shells how the script treats its arguments.
+//! `tests/upgrade` of the node-agent tests that such input reaches kairos-agent unchanged.
 
 use serde_json::json;
 use simulation::{hostile, places};
@@ -24,22 +24,24 @@ fn texts_of_users_stay_in_their_own_fields() {
     spec.image = hostile("image");
     spec.image_pull_secrets = serde_json::from_value(json!([{"name": hostile("secret")}])).unwrap();
     spec.exclude_paths = Some(vec![hostile("path"), "--".to_owned(), hostile("path")]);
-    let mut node_op = node_op(&upgrade, BuildSettings::default());
+    let mut node_op = node_op(&upgrade, &BuildSettings::default());
     let spec = &mut node_op.spec;
     let preflight = &mut spec.preflight.as_mut().unwrap().command;
     for command in [preflight, &mut spec.command] {
-        assert_eq!(command[..2], ["sh", "-c"]);
-        assert!(!command[2].contains("/../../etc"), "the script is the same");
         for word in command {
-            *word = as_the_kubelet_reads(word);
+            let read = as_the_kubelet_reads(word);
+            *word = read
+                .strip_prefix("--exclude-path=")
+                .unwrap_or(&read)
+                .to_owned();
         }
     }
     insta::assert_snapshot!(places(&node_op, &["image", "secret", "path"]), @"
-    .spec.command[9] is path
-    .spec.command[11] is path
+    .spec.command[4] is path
+    .spec.command[6] is path
     .spec.image is image
     .spec.imagePullSecrets[0].name is secret
-    .spec.preflight.command[7] is path
-    .spec.preflight.command[9] is path
+    .spec.preflight.command[4] is path
+    .spec.preflight.command[6] is path
     ");
 }

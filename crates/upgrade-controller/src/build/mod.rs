@@ -1,13 +1,18 @@
 //! Builds the NodeOp of an upgrade from the NodeOpUpgrade and the flags. No client, no clock.
 
-pub mod command;
 #[cfg(test)]
 mod hostile;
 pub mod node_op;
 
-/// Flags that set the deadlines of the NodeOps.
-#[derive(Clone, Copy, Debug, clap::Args)]
+/// Flags for the NodeOps that the controller creates.
+#[derive(Clone, Debug, clap::Args)]
 pub struct BuildSettings {
+    /// Image of the nodeop-controller, whose node agent upgrades the nodes. Each NodeOp names it, so
+    /// updating the operator does not change a running upgrade. If not set: the nodeop-controller
+    /// uses its current image for each Pod.
+    #[arg(long, env = "AGENT_IMAGE")]
+    pub agent_image: Option<String>,
+
     /// Seconds that the preflight of an upgrade may take on one node. The node pulls the image in
     /// this time, before it is cordoned, so allow more on slow networks.
     #[arg(long, env = "PREFLIGHT_DEADLINE_SECONDS", default_value_t = 1800, value_parser = clap::value_parser!(i32).range(1..=86_400))]

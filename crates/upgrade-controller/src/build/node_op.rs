@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api_types::names::LABEL_NODEOPUPGRADE;
+use api_types::agent::{SkipPolicy, Step, UpgradeOptions};
+use api_types::names::{ANNOTATION_RETRY_ADVICE, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
 };
@@ -12,7 +13,6 @@ use kube::Resource as _;
 use operator_runtime::names::cut_with_hash;
 
 use super::BuildSettings;
-use super::command::script;
 
 /// The maximum length of a label value.
 /// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#syntax-and-character-set>
@@ -23,10 +23,17 @@ const BACKOFF_LIMIT: i32 = 2;
 
 /// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice. Nodes
 /// that the status of the upgrade knows are left out if they are done, and included if not.
-pub fn node_op(upgrade: &NodeOpUpgrade, settings: BuildSettings) -> NodeOp {
+pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     let name = upgrade.metadata.name.clone().unwrap_or_default();
     let label = cut_with_hash(&name, MAX_LABEL_VALUE_LENGTH);
     let full_name = (label != name).then(|| (LABEL_NODEOPUPGRADE.to_owned(), name.clone()));
+    let retry_advice = format!(
+        "to try again on the nodes that did not succeed, run kubectl annotate nodeopupgrade {name} \
+         --namespace {} --overwrite {ANNOTATION_RETRY_NODES}=\"$(date +%s)\"",
+        upgrade.metadata.namespace.as_deref().unwrap_or_default()
+    );
+    let mut annotations = BTreeMap::from([(ANNOTATION_RETRY_ADVICE.to_owned(), retry_advice)]);
+    annotations.extend(full_name);
     let status = upgrade.status.clone().unwrap_or_default();
     let (mut exclude_nodes, mut include_nodes) = (Vec::new(), Vec::new());
     for (node, entry) in status.node_statuses {
@@ -49,7 +56,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: BuildSettings) -> NodeOp {
             name: Some(name),
             namespace: upgrade.metadata.namespace.clone(),
             labels: Some(BTreeMap::from([(LABEL_NODEOPUPGRADE.to_owned(), label)])),
-            annotations: full_name.map(|full_name| BTreeMap::from([full_name])),
+            annotations: Some(annotations),
             owner_references: owner.map(|owner| vec![owner]),
             ..ObjectMeta::default()
         },
@@ -63,7 +70,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: BuildSettings) -> NodeOp {
 }
 
 /// Builds the spec. The pattern names every field, so that a new field is not forgotten.
-fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings) -> NodeOpSpec {
+fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: &BuildSettings) -> NodeOpSpec {
     let NodeOpUpgradeSpec {
         image,
         image_pull_secrets,
@@ -89,12 +96,21 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
     } = upgrade;
     // If no system is selected, the active system is upgraded. Only this disturbs the running node.
     let active = *upgrade_active || !*upgrade_recovery;
-    let (preflight, command) = commands(upgrade, active, keeps_newer);
+    let options = options(upgrade, active, keeps_newer);
+    // kairos-agent splits at commas, which objects of the Go operator may have, and takes `?` for
+    // any character.
+    let excluded = upgrade.exclude_paths.iter().flatten();
+    let excluded: Vec<String> = excluded.map(|path| path.replace(',', "?")).collect();
     NodeOpSpec {
         node_selector: node_selector.clone(),
         image: Some(image.clone()),
         image_pull_secrets: image_pull_secrets.clone(),
-        command,
+        command: options.command(Step::Apply, &excluded),
+        idempotent: true,
+        agent_image: settings.agent_image.clone(),
+        mount_agent: true,
+        // A kubelet must not be newer than any API server.
+        require_control_plane: true,
         cordon: active,
         uncordon_on_failure: *uncordon_on_failure,
         drain_options: active.then(|| drain(drain_options)),
@@ -103,14 +119,14 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
         concurrency: Some(concurrency.clone()),
         stop_on_failure: stop_on_failure.unwrap_or(rollout.max_failures.is_none()),
         preflight: Some(PreflightCommand {
-            command: preflight,
+            command: options.command(Step::Preflight, &excluded),
             image: None,
             active_deadline_seconds: settings.preflight_deadline_seconds,
             // To read the free space of the recovery partition, which the node does not mount.
             privileged: *upgrade_recovery,
         }),
         verify: active.then(|| VerifyCommand {
-            command: script("verify", &[]),
+            command: options.command(Step::Verify, &[]),
             image: None,
             active_deadline_seconds: *verify_timeout_seconds,
         }),
@@ -123,49 +139,26 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: BuildSettings)
     }
 }
 
-/// Returns the command of the preflight, and the one that upgrades. `active` says whether the system
-/// that the node boots is upgraded, and `keeps_newer` that a node with a newer version is left alone.
-fn commands(
-    upgrade: &NodeOpUpgradeSpec,
-    active: bool,
-    keeps_newer: bool,
-) -> (Vec<String>, Vec<String>) {
+/// Returns what the node agent is asked for. `active` says whether the system that the node boots is
+/// upgraded, and `keeps_newer` that a node with a newer version is left alone.
+fn options(upgrade: &NodeOpUpgradeSpec, active: bool, keeps_newer: bool) -> UpgradeOptions {
     // The running version says nothing about the version of the recovery system.
-    let recheck = active && !upgrade.force;
-    // The kubelet expands `$(NAME)` in a command, and turns `$$` into `$`. kairos-agent splits at
-    // commas, which objects of the Go operator may have, and takes `?` for any character.
-    let pattern = |path: &String| path.replace('$', "$$").replace(',', "?");
-    let excluded = upgrade.exclude_paths.iter().flatten();
-    let paths: Vec<String> = excluded.map(pattern).collect();
-
-    let allowed = upgrade.allow.iter().flatten();
-    let allowed: Vec<String> = allowed.map(ToString::to_string).collect();
-    let words: Vec<(&str, bool)> = [
-        ("any-version", !recheck),
-        ("keep-newer", recheck && keeps_newer),
-        ("recovery", upgrade.upgrade_recovery),
-        ("active", active),
-    ]
-    .into_iter()
-    .chain(allowed.iter().map(|refusal| (refusal.as_str(), true)))
-    .chain([("--", !paths.is_empty())])
-    .collect();
-    let mut preflight = script("preflight", &words);
-    preflight.extend_from_slice(&paths);
-
-    let seconds = upgrade.fallback_after_seconds;
-    let fallback_after = format!("fallback-after={seconds}");
-    let words = [
-        ("recovery", upgrade.upgrade_recovery),
-        ("active", active),
-        ("debug", upgrade.debug),
-        ("recheck", recheck),
-        (&fallback_after, active && seconds > 0),
-        ("--", true),
-    ];
-    let mut command = script("run", &words);
-    command.extend(paths);
-    (preflight, command)
+    let skip = if upgrade.force || !active {
+        SkipPolicy::Never
+    } else if keeps_newer {
+        SkipPolicy::SameOrNewerVersion
+    } else {
+        SkipPolicy::SameVersion
+    };
+    let fallback_after_seconds = u32::try_from(upgrade.fallback_after_seconds).ok();
+    UpgradeOptions {
+        active,
+        recovery: upgrade.upgrade_recovery,
+        skip,
+        allow: upgrade.allow.clone().unwrap_or_default(),
+        debug: upgrade.debug,
+        fallback_after_seconds: fallback_after_seconds.filter(|seconds| active && *seconds > 0),
+    }
 }
 
 fn drain(options: &UpgradeDrainOptions) -> DrainOptions {

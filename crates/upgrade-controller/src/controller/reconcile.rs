@@ -49,7 +49,7 @@ pub(super) async fn reconcile_upgrade(watched: &WatchedUpgrade, context: &Contex
             node_op: node_op.as_ref(),
             others: &others,
             refusal: refusal.as_deref(),
-            settings: context.settings,
+            settings: &context.settings,
         };
         let plan = decide(&world, context.requests.now());
         if let Some(action) = &plan.action {

@@ -124,7 +124,7 @@ pub(super) fn nodes_for_the_next(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
 pub(super) fn steer(
     upgrade: &NodeOpUpgrade,
     current: &NodeOp,
-    settings: BuildSettings,
+    settings: &BuildSettings,
 ) -> Option<Value> {
     if upgrade.metadata.generation == Some(accepted(upgrade)?.generation) {
         return None;

@@ -90,7 +90,7 @@ impl Site {
             node_op: self.node_op.as_ref(),
             others: &self.others,
             refusal: self.refusal,
-            settings: BuildSettings::default(),
+            settings: &BuildSettings::default(),
         };
         decide(&world, at(self.second))
     }

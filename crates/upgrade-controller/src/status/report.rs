@@ -1,6 +1,7 @@
 //! Reports changes of a status as Events and metrics: results of nodes, and changes of the upgrade
 //! itself.
 
+use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::{has_ended, reasons, types};
 use api_types::nodeop::{NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{NodeOpUpgradeStatus, UpgradePhase};
@@ -76,15 +77,17 @@ fn of_node(name: &str, entry: &NodeStatus) -> Option<Report> {
     })
 }
 
-/// Returns why a node was skipped or failed. The script's code is more precise than the reason.
+/// Returns why a node was skipped or failed. The agent's code is more precise than the reason.
 fn end_reason(entry: &NodeStatus) -> EndReason {
-    let code = entry
-        .report
-        .iter()
-        .flat_map(|report| report.split(' '))
-        .next();
-    if let Some(Ok(reason)) = code.map(str::parse) {
-        return reason;
+    match entry.report.as_deref().and_then(code_of) {
+        Some(UpgradeCode::UpToDate) => return EndReason::UpToDate,
+        Some(UpgradeCode::NotKairos) => return EndReason::NotKairos,
+        Some(UpgradeCode::NoAdminUser) => return EndReason::NoAdminUser,
+        Some(UpgradeCode::NoSpace) => return EndReason::NoSpace,
+        Some(UpgradeCode::WrongArchitecture) => return EndReason::WrongArchitecture,
+        Some(UpgradeCode::FellBack) => return EndReason::FellBack,
+        Some(UpgradeCode::WrongVersion) => return EndReason::WrongVersion,
+        _ => {}
     }
     match entry.reason {
         Some(NodeReason::NodeNotReady) => EndReason::NotReady,

@@ -177,3 +177,22 @@ fn a_node_that_waits_for_a_person_has_an_event_until_it_goes_on() {
     }
     assert_eq!(reports(&drains, &of("reason: Draining")), []);
 }
+
+#[test]
+fn a_node_in_progress_without_a_watchdog_says_so_and_why() {
+    let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
+    let reported = crate::testing::node_op_status(
+        "nodeStatuses:
+  alpine: {phase: Running, report: NoSystemd}
+  paused: {phase: Running, report: NoCurl, message: it waits}
+  armed: {phase: Running, report: Guarded}",
+    );
+    let nodes = mirror(&upgrade("image: i"), &node_op, &reported).node_statuses;
+    let messages = ["alpine", "paused", "armed"].map(|node| nodes[node].message.as_deref());
+    let expected = [
+        Some("the rollback watchdog is not armed: it does not run systemd"),
+        Some("it waits; the rollback watchdog is not armed: the image has no curl"),
+        None,
+    ];
+    assert_eq!(messages, expected);
+}

@@ -10,7 +10,8 @@
     upgradeActive: false
     upgradeRecovery: true
     force: true
-    allow: [NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew]
+    allow: [NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull,
+      OtherModel, NoFips, OlderImage]
     debug: true
     excludePaths: [/etc/custom, /opt/vendor]
     uncordonOnFailure: true

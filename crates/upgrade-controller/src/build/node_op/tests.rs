@@ -1,33 +1,23 @@
 use std::collections::BTreeSet;
 
+use api_types::nodeopupgrade::Refusal;
 use serde_json::Value;
+use strum::IntoEnumIterator as _;
 
 use super::*;
 use crate::testing::upgrade;
 
-/// Returns the arguments of a command without the script.
-fn arguments(command: &[String]) -> &[String] {
-    &command[4..]
+/// Returns the options that the node agent reads from a command.
+fn options_in(command: &[String]) -> UpgradeOptions {
+    command[3]
+        .strip_prefix("--options=")
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 fn built(spec: &str) -> NodeOpSpec {
-    node_op(&upgrade(spec), BuildSettings::default()).spec
-}
-
-/// Replaces the script with a short word, to keep snapshots readable.
-fn without_script(mut node_op: NodeOp) -> NodeOp {
-    let spec = &mut node_op.spec;
-    for command in [
-        Some(&mut spec.command),
-        spec.preflight.as_mut().map(|check| &mut check.command),
-        spec.verify.as_mut().map(|check| &mut check.command),
-    ]
-    .into_iter()
-    .flatten()
-    {
-        "SCRIPT".clone_into(&mut command[2]);
-    }
-    node_op
+    node_op(&upgrade(spec), &BuildSettings::default()).spec
 }
 
 #[test]
@@ -39,43 +29,45 @@ nodeSelector: {matchLabels: {kairos.io/managed: 'true'}}
 concurrency: 1
 stopOnFailure: true",
     );
-    let node_op = without_script(node_op(&upgrade, BuildSettings::default()));
+    let node_op = node_op(&upgrade, &BuildSettings::default());
     insta::assert_yaml_snapshot!(node_op);
+}
+
+/// It is read at each reconcile, rewritten at each status change, and printed by kubectl describe.
+#[test]
+fn the_spec_for_the_example_upgrade_is_smaller_than_4_kib() {
+    let example = include_str!("../../../../../deploy/examples/nodeopupgrade.yaml");
+    let example: NodeOpUpgrade = serde_saphyr::from_str(example).unwrap();
+    let spec = serde_json::to_string(&node_op(&example, &BuildSettings::default()).spec).unwrap();
+    assert!(spec.len() < 4096, "{} bytes", spec.len());
 }
 
 /// The table in `docs/decisions/upgrades.md`.
 #[test]
 fn each_choice_of_systems_has_its_commands_and_only_the_active_system_disturbs_the_node() {
     let only_recovery = "upgradeActive: false\nupgradeRecovery: true";
-    for (asked, preflight, command) in [
-        ("", "active", "active recheck fallback-after=1800 --"),
-        (
-            "upgradeActive: false",
-            "active",
-            "active recheck fallback-after=1800 --",
-        ),
-        (
-            "upgradeRecovery: true",
-            "recovery active",
-            "recovery active recheck fallback-after=1800 --",
-        ),
-        (only_recovery, "any-version recovery", "recovery --"),
-        (
-            "force: true",
-            "any-version active",
-            "active fallback-after=1800 --",
-        ),
-        (
-            "force: true\nupgradeRecovery: true",
-            "any-version recovery active",
-            "recovery active fallback-after=1800 --",
-        ),
+    let both_forced = "force: true\nupgradeRecovery: true";
+    for (asked, active, recovery, skip) in [
+        ("", true, false, SkipPolicy::SameVersion),
+        ("upgradeActive: false", true, false, SkipPolicy::SameVersion),
+        ("upgradeRecovery: true", true, true, SkipPolicy::SameVersion),
+        (only_recovery, false, true, SkipPolicy::Never),
+        ("force: true", true, false, SkipPolicy::Never),
+        (both_forced, true, true, SkipPolicy::Never),
     ] {
         let spec = built(&format!("image: i\n{asked}"));
         let checks = spec.preflight.unwrap();
-        let words = [&checks.command, &spec.command].map(|command| arguments(command).join(" "));
-        let expected = [format!("preflight {preflight}"), format!("run {command}")];
-        assert_eq!(words, expected, "{asked}");
+        let expected = UpgradeOptions {
+            active,
+            recovery,
+            skip,
+            fallback_after_seconds: active.then_some(1800),
+            ..UpgradeOptions::default()
+        };
+        for (command, step) in [(&checks.command, "preflight"), (&spec.command, "apply")] {
+            assert_eq!(command[1..3], ["upgrade", step]);
+            assert_eq!(options_in(command), expected, "{asked}");
+        }
         let reads_partition = asked.contains("upgradeRecovery: true");
         assert_eq!(checks.privileged, reads_partition, "{asked}");
         let drains = spec.drain_options.is_some_and(|options| options.enabled);
@@ -96,13 +88,13 @@ const FIELDS: &str = "
 - [/concurrency, 3, /concurrency, 3]
 - [/concurrency, 25%, /concurrency, 25%]
 - [/stopOnFailure, false, /stopOnFailure, false]
-- [/upgradeActive, false, /command/6, --]
-- [/upgradeRecovery, false, /command/5, active]
-- [/force, true, /command/7, fallback-after=1800]
-- [/allow, [OtherDistribution], /preflight/command/7, OtherDistribution]
-- [/debug, true, /command/7, debug]
-- [/excludePaths, [/a b, /c], /command/10, /a b]
-- [/excludePaths, ['/a,b'], /command/10, '/a?b']
+- [/upgradeActive, false, /options/active, false]
+- [/upgradeRecovery, false, /options/recovery, false]
+- [/force, true, /options/skip, Never]
+- [/allow, [OtherDistribution], /options/allow, [OtherDistribution]]
+- [/debug, true, /options/debug, true]
+- [/excludePaths, [/a b, /c], /command/4, --exclude-path=/a b]
+- [/excludePaths, ['/a,b'], /preflight/command/4, '--exclude-path=/a?b']
 - [/uncordonOnFailure, true, /uncordonOnFailure, true]
 - [/drainOptions/enabled, false, /drainOptions/enabled, false]
 - [/drainOptions/force, true, /drainOptions/force, true]
@@ -111,7 +103,7 @@ const FIELDS: &str = "
 - [/drainOptions/deleteEmptyDirData, false, /drainOptions/deleteEmptyDirData, false]
 - [/drainOptions/timeoutSeconds, 11, /drainOptions/timeoutSeconds, 11]
 - [/paused, true, /paused, true]
-- [/fallbackAfterSeconds, 0, /command/8, --]
+- [/fallbackAfterSeconds, 0, /options/fallbackAfterSeconds, null]
 - [/rebootTimeoutSeconds, 4000, /rebootTimeoutSeconds, 4000]
 - [/verifyTimeoutSeconds, 2000, /verify/activeDeadlineSeconds, 2000]
 ";
@@ -124,9 +116,13 @@ fn upgrade_of_both_systems() -> Value {
     serde_json::to_value(upgrade(spec).spec).unwrap()
 }
 
+/// Returns the spec of the NodeOp as JSON, with the options of its command at `/options`.
 fn spec_of(asked: &Value) -> Value {
     let asked: NodeOpUpgradeSpec = serde_json::from_value(asked.clone()).unwrap();
-    serde_json::to_value(spec(&asked, false, BuildSettings::default())).unwrap()
+    let spec = spec(&asked, false, &BuildSettings::default());
+    let mut json = serde_json::to_value(&spec).unwrap();
+    json["options"] = serde_json::to_value(options_in(&spec.command)).unwrap();
+    json
 }
 
 #[test]
@@ -161,8 +157,9 @@ fn the_deadlines_of_the_controller_apply_to_preflight_and_upgrade() {
     let settings = BuildSettings {
         preflight_deadline_seconds: 60,
         upgrade_deadline_seconds: 90,
+        agent_image: None,
     };
-    let spec = node_op(&upgrade("image: i"), settings).spec;
+    let spec = node_op(&upgrade("image: i"), &settings).spec;
     assert_eq!(spec.preflight.unwrap().active_deadline_seconds, 60);
     assert_eq!(spec.active_deadline_seconds, Some(90));
 }
@@ -199,18 +196,11 @@ fn an_upgrade_stops_at_its_first_failure_unless_it_says_otherwise() {
     }
 }
 
-/// The script reports them, and the message names them.
 #[test]
-fn each_refusal_that_the_script_knows_can_be_permitted() {
-    let script = include_str!("../upgrade.sh");
-    let codes = script.split("refuse \"").skip(1);
-    for code in codes.filter_map(|text| text.split('"').next()) {
-        let spec = built(&format!("image: i\nallow: [{code}]\nexcludePaths: [/a]"));
-        let preflight = spec.preflight.unwrap().command;
-        assert_eq!(
-            arguments(&preflight),
-            ["preflight", "active", code, "--", "/a"]
-        );
+fn each_refusal_can_be_permitted() {
+    for code in Refusal::iter() {
+        let spec = built(&format!("image: i\nallow: [{code}]"));
+        assert_eq!(options_in(&spec.preflight.unwrap().command).allow, [code]);
     }
 }
 
@@ -218,7 +208,7 @@ fn each_refusal_that_the_script_knows_can_be_permitted() {
 fn an_annotation_has_the_full_name_if_it_is_too_long_for_a_label() {
     let mut upgrade = upgrade("image: i");
     upgrade.metadata.name = Some("u".repeat(253));
-    let node_op = node_op(&upgrade, BuildSettings::default());
+    let node_op = node_op(&upgrade, &BuildSettings::default());
     assert_eq!(node_op.metadata.name, upgrade.metadata.name);
     assert!(node_op.metadata.labels.unwrap()[LABEL_NODEOPUPGRADE].len() <= 63);
     assert_eq!(

@@ -1,5 +1,7 @@
 //! Tests of two upgrades for one node.
 
+use api_types::agent::{SkipPolicy, UpgradeOptions};
+
 use super::*;
 
 /// Returns an upgrade with another name that was created in this second.
@@ -19,9 +21,11 @@ fn beside(other: NodeOpUpgrade, spec: &str) -> Site {
     site
 }
 
-fn preflight(site: &Site) -> Vec<String> {
+/// Returns which nodes the preflight of the NodeOp skips.
+fn skip_policy(site: &Site) -> SkipPolicy {
     let preflight = site.node_op.as_ref().unwrap().spec.preflight.as_ref();
-    preflight.unwrap().command[4..].to_vec()
+    let options = preflight.unwrap().command[3].strip_prefix("--options=");
+    options.unwrap().parse::<UpgradeOptions>().unwrap().skip
 }
 
 #[test]
@@ -60,17 +64,17 @@ fn when_its_turn_comes_an_upgrade_leaves_newer_versions_alone_until_another_imag
     site.reconcile();
     site.others.clear();
     assert_eq!(site.reconcile(), "create");
-    assert_eq!(preflight(&site), ["preflight", "keep-newer", "active"]);
+    assert_eq!(skip_policy(&site), SkipPolicy::SameOrNewerVersion);
     site.report(FAILED, "a: {phase: Failed, reason: VerifyFailed}");
     site.reconcile();
     site.retry("monday");
     site.reconcile();
-    assert_eq!(preflight(&site), ["preflight", "keep-newer", "active"]);
+    assert_eq!(skip_policy(&site), SkipPolicy::SameOrNewerVersion);
     site.report(COMPLETED, "a: {phase: Completed}");
     site.reconcile();
     site.edit("image: v1");
     site.reconcile();
-    assert_eq!(preflight(&site), ["preflight", "active"]);
+    assert_eq!(skip_policy(&site), SkipPolicy::SameVersion);
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn an_edited_upgrade_keeps_its_node_op_and_so_the_cordons_while_it_waits() {
     site.node_op = None;
     assert_eq!(site.reconcile(), "create");
     assert_eq!(site.named(), ["a", ""]);
-    assert_eq!(preflight(&site)[1], "keep-newer");
+    assert_eq!(skip_policy(&site), SkipPolicy::SameOrNewerVersion);
 }
 
 #[test]
