@@ -19,7 +19,7 @@ pub struct Args {
     #[arg(long, env = "DETECT_IMAGE")]
     pub detect_image: String,
 
-    /// Namespace of the detection Pods. Its Pod Security level must allow mounts of host folders.
+    /// Namespace of the detection Pods. Its Pod Security level must allow hostPath volumes.
     #[arg(
         long,
         env = "DETECT_NAMESPACE",
@@ -33,7 +33,7 @@ pub struct Args {
     pub node_selector: Option<String>,
 
     /// Name of an image pull secret in the namespace of the detection Pods. Can be given more than
-    /// once, or as a list with commas.
+    /// once, or as a comma-separated list.
     #[arg(
         long = "image-pull-secret",
         env = "IMAGE_PULL_SECRETS",

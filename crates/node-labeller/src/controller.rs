@@ -26,26 +26,26 @@ use crate::metrics::Metrics;
 use crate::node::{BOOT_STATE, is_switched_off, next_detection, patch, result, trim};
 use crate::pod;
 
-/// Maximum number of detections at once. Each has one Pod at a time.
+/// Maximum number of concurrent detections. Each runs one Pod at a time.
 const MAX_DETECTIONS: u16 = 20;
-/// Maximum time of a Pod. On a slow link, the pull of its image takes minutes.
+/// Timeout for a detection Pod. On a slow link, pulling its image takes minutes.
 const POD_TIMEOUT: Duration = Duration::from_mins(10);
-/// Time between two looks at a Pod.
+/// Interval at which a Pod is polled.
 const POD_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of attempts to write the labels, because others write the Node too.
+/// Maximum number of attempts to write the labels, because other clients also write the Node.
 const MAX_WRITES: u32 = 10;
 /// Delay after a request that failed.
 const ERROR_DELAY: Duration = Duration::from_secs(15);
 
-/// What all reconciles share.
+/// State shared by all reconciles.
 struct Context {
     requests: Requests,
     settings: Args,
     metrics: Metrics,
 }
 
-/// Runs the controller until shutdown. It watches and writes only while this replica leads. A Pod
-/// that is left at the end is replaced by the next process.
+/// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
+/// A Pod that is left behind at shutdown is replaced by the next process.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register("labeller", Metrics::register);
     runtime.requests.leadership.acquired().await;
@@ -87,8 +87,8 @@ fn retry(node: &Node, error: &ApiError, context: &Context) -> Action {
     Action::requeue(ERROR_DELAY)
 }
 
-/// Detects the system of a node if that is due, and labels its Node. This includes the whole life
-/// of the Pod, so the limit of reconciles is the limit of Pods.
+/// Detects a node's system if a detection is due, and labels the Node. A reconcile spans the Pod's
+/// whole lifetime, so the limit on concurrent reconciles also limits the number of Pods.
 async fn reconcile(node: Arc<Node>, context: Arc<Context>) -> Result<Action> {
     if let Some(later) = postponed(&node) {
         return Ok(later);
@@ -114,8 +114,8 @@ async fn reconcile(node: Arc<Node>, context: Arc<Context>) -> Result<Action> {
         context.requests.publish(object, "Detect", report).await;
     }
     let mut patch = patch(&node, &detected, Timestamp::now());
-    // The patch fits only the version that was read, so that no label follows a switch to
-    // `kairos.io/managed=false`, or reaches another node of this name.
+    // The patch applies only to the resourceVersion that was read, so that no label is written
+    // after a switch to `kairos.io/managed=false`, or to another node of the same name.
     let mut is_written = false;
     for _ in 0..MAX_WRITES {
         let current = context.find::<Node>(&nodes, &name).await?;
@@ -148,7 +148,7 @@ async fn reconcile(node: Arc<Node>, context: Arc<Context>) -> Result<Action> {
     Ok(Action::await_change())
 }
 
-/// Returns when to look at the node again if no detection is due now.
+/// Returns when to reconcile the node again if no detection is due now.
 fn postponed(node: &Node) -> Option<Action> {
     let now = Timestamp::now();
     match next_detection(node) {
@@ -159,7 +159,7 @@ fn postponed(node: &Node) -> Option<Action> {
 }
 
 impl Context {
-    /// Reads an object from the API server. A list needs no right to get the object.
+    /// Reads an object from the API server. It uses a list, which needs no `get` permission.
     async fn find<K>(&self, api: &Api<K>, name: &str) -> Result<Option<K>>
     where
         K: untrusted::Untrusted,
@@ -173,7 +173,7 @@ impl Context {
         Ok(found.into_iter().next())
     }
 
-    /// Detects the system of a node. If the kernel command line does not tell the boot state, as
+    /// Detects the system of a node. If the kernel command line does not reveal the boot state, as
     /// with trusted boot, a second Pod also reads the marker files.
     async fn detect(&self, node: &Node) -> anyhow::Result<Values> {
         let values = self.run_pod(node, false).await?;
@@ -197,7 +197,7 @@ impl Context {
             let at_once = DeleteParams::default().grace_period(0);
             requests.delete::<Pod>(namespace, &name, None, at_once)
         };
-        // A former process may have left a Pod.
+        // A previous process may have left a Pod behind.
         delete().await?;
         let action = format!("create pod {namespace}/{name}");
         let params = self.requests.post_params();

@@ -1,5 +1,4 @@
-//! Reads the files of a host that say which system it has booted. The Pod mounts them below one
-//! folder.
+//! Reads the host files that identify the booted system. The Pod mounts them under one directory.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +47,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns what is detected on a host with these files, and apart from it the boot state.
+    /// Returns what is detected on a host with these files, with the boot state split off.
     fn detected(files: &[(&str, &str)]) -> anyhow::Result<(Values, Option<String>)> {
         let folder = tempfile::tempdir()?;
         let host = folder.path().join("host");
@@ -60,7 +59,7 @@ mod tests {
                 None => std::fs::write(path, content)?,
             }
         }
-        // A link that escapes the folder of the host would lead to this file.
+        // A symlink that escapes the host directory would resolve to this file.
         std::fs::write(folder.path().join("secret"), "KAIROS_ID=escaped")?;
         let mut values = detect(&HostRoot::open(&host)?)?;
         let boot_state = values.remove(BOOT_STATE);

@@ -1,5 +1,5 @@
-//! Labels each Kairos node with facts about its system, which [`detect`] finds in a short Pod on
-//! the node. See docs/decisions/node-labels.md.
+//! Labels each Kairos node with facts about its system, which [`detect`] collects in a short-lived
+//! Pod on the node. See docs/decisions/node-labels.md.
 
 pub mod args;
 pub mod controller;

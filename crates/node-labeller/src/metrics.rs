@@ -9,9 +9,9 @@ use crate::node::RESULTS;
 /// The metrics of this controller.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    /// Detections that ended, by result.
+    /// Finished detections, by result.
     pub detections: Counters,
-    /// Requests that failed and are repeated.
+    /// Requests that failed and are retried.
     pub errors: Counters,
 }
 

@@ -1,4 +1,4 @@
-//! When a node needs a detection, and what its Node gets afterwards. Pure functions.
+//! Decides when a node needs a detection, and how its Node is patched afterwards. Pure functions.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::detect::Values;
 
-/// Label with the system that the node has booted, without `kairos.io/` as all names here.
+/// Label that names the booted system. Like all names here, it omits the prefix `kairos.io/`.
 pub const BOOT_STATE: &str = "boot-state";
 
 /// Labels from the release file. `flavor-release` has the value of `KAIROS_FLAVOR_RELEASE`, and so
@@ -58,20 +58,20 @@ const RELABEL_AFTER: SignedDuration = SignedDuration::from_mins(1);
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 const MAX_DOUBLINGS: u32 = 6;
 
-/// The result of a detection. It tells each process which nodes need none.
+/// The result of a detection, from which any process can determine which nodes need no new one.
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// When the detection ended.
+    /// When the detection finished.
     at: Timestamp,
-    /// The boot of the node before the detection.
+    /// The node's boot ID before the detection.
     boot: String,
     /// One of [`RESULTS`].
     result: String,
-    /// The number of failures in a row.
+    /// The number of consecutive failures.
     failures: u32,
 }
 
-/// Drops the largest parts of a Node, which nobody reads: the controller caches all Nodes.
+/// Drops the largest parts of a Node, which are unused, because the controller caches all Nodes.
 pub fn trim(node: &mut Node) {
     node.metadata.managed_fields = None;
     if let Some(status) = &mut node.status {
@@ -98,7 +98,7 @@ pub fn next_detection(node: &Node) -> Option<Timestamp> {
     let delay = if record.failures > 0 {
         RETRY_AFTER * (1 << (record.failures - 1).min(MAX_DOUBLINGS))
     } else if record.result == RESULTS[0] && !is_labeled {
-        // Somebody has removed `kairos.io/managed=false`, for example.
+        // For example, an administrator has removed `kairos.io/managed=false`.
         RELABEL_AFTER
     } else {
         REPEAT_AFTER
@@ -106,13 +106,13 @@ pub fn next_detection(node: &Node) -> Option<Timestamp> {
     Some(record.at.saturating_add(delay).unwrap_or(Timestamp::MAX))
 }
 
-/// Reports whether somebody has switched the labeller off for this Node.
+/// Reports whether the labeller is disabled for this Node.
 pub fn is_switched_off(node: &Node) -> bool {
     let value = node.labels().get(LABEL_MANAGED);
     value.is_some_and(|value| value == VALUE_FALSE)
 }
 
-/// Returns the record of a detection in the present boot of the node.
+/// Returns the record of a detection in the node's current boot.
 fn record(node: &Node) -> Option<Record> {
     let text = node.annotations().get(ANNOTATION_DETECTED)?;
     let record: Record = serde_json::from_str(text).ok()?;
@@ -146,7 +146,7 @@ pub fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Va
     let mut labels = BTreeMap::new();
     let mut annotations = BTreeMap::new();
     if let Ok(values) = detected {
-        // The names of the tables, because a Pod could report any.
+        // Use only the names in the tables, because a Pod could report arbitrary ones.
         for name in RELEASE_LABELS.into_iter().chain([BOOT_STATE]) {
             let value = values.get(name).map(|value| label_value(value));
             let value = value.filter(|value| !value.is_empty());
@@ -165,8 +165,8 @@ pub fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Va
     json!({"metadata": {"labels": labels, "annotations": annotations}})
 }
 
-/// Returns the text as a label value. Cuts it as the Go operator does, because existing selectors
-/// rely on these values.
+/// Converts a string to a label value. Truncates it as the Go operator does, because existing
+/// selectors rely on these values.
 fn label_value(text: &str) -> String {
     let punctuation = ['-', '_', '.'];
     let is_valid =

@@ -1,4 +1,4 @@
-//! The detection Pod, and what its status says. Pure functions.
+//! Builds the detection Pod and interprets its status. Pure functions.
 
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::core::v1::{ContainerState, Node, Pod};
@@ -11,15 +11,15 @@ use crate::detect::Values;
 /// Name of the container that reads the files.
 const CONTAINER: &str = "detect";
 
-/// Name, path and type of the volumes with folders and files of the host. Files in /etc may link to
-/// /usr/lib. A container in a virtual machine has another command line in its own /proc.
+/// Name, path and type of the hostPath volumes. Files in /etc may link to /usr/lib. A container in
+/// a virtual machine has a different kernel command line in its own /proc.
 const VOLUMES: [(&str, &str, &str); 3] = [
     ("etc", "/etc", "Directory"),
     ("usr", "/usr", "Directory"),
     ("cmdline", "/proc/cmdline", "File"),
 ];
-/// The folder that tells the boot state with trusted boot. The kubelet creates it if it is missing,
-/// so only Pods on Kairos nodes mount it.
+/// The directory that reveals the boot state with trusted boot. The kubelet creates it if it is
+/// missing, so only Pods on Kairos nodes mount it.
 const MARKERS: (&str, &str, &str) = ("run-cos", "/run/cos", "DirectoryOrCreate");
 
 /// Returns the detection Pod for a node. It also starts on cordoned, tainted and full nodes. The
@@ -36,7 +36,7 @@ pub fn pod(node: &Node, with_markers: bool, args: &Args) -> serde_json::Result<P
     let secrets = args.image_pull_secrets.iter();
     serde_json::from_value(json!({
         "metadata": {
-            // One name for each Node: two processes never run two Pods on one node.
+            // The name is derived from the Node, so two processes never run two Pods on one node.
             "name": format!("detect-{}", node.uid().unwrap_or_default()),
             "namespace": args.detect_namespace,
             "labels": {
@@ -65,7 +65,7 @@ pub fn pod(node: &Node, with_markers: bool, args: &Args) -> serde_json::Result<P
                 "image": args.detect_image,
                 "imagePullPolicy": "IfNotPresent",
                 "command": ["/node-labeller-detect"],
-                // If the program fails, its last words become the message.
+                // If the binary fails, the end of its log becomes the termination message.
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "securityContext": {
                     "allowPrivilegeEscalation": false,
@@ -81,7 +81,7 @@ pub fn pod(node: &Node, with_markers: bool, args: &Args) -> serde_json::Result<P
     }))
 }
 
-/// Returns what the Pod has reported, or why it has failed. `None` if it has not ended.
+/// Returns what the Pod has reported, or why it has failed. `None` if it has not finished.
 pub fn report(pod: &Pod) -> Option<anyhow::Result<Values>> {
     let status = pod.status.as_ref()?;
     let end = container(pod).and_then(|state| state.terminated.as_ref());
@@ -100,7 +100,7 @@ pub fn report(pod: &Pod) -> Option<anyhow::Result<Values>> {
     Some(Err(anyhow!("the Pod failed: {}", text(cause, message))))
 }
 
-/// Returns why the Pod has not ended, as far as the kubelet says.
+/// Returns why the Pod has not finished, as reported by the kubelet.
 pub fn wait_reason(pod: &Pod) -> String {
     let waiting = container(pod).and_then(|state| state.waiting.as_ref());
     waiting.map_or_else(
@@ -109,8 +109,7 @@ pub fn wait_reason(pod: &Pod) -> String {
     )
 }
 
-/// Returns the state of our container. Others may have added more containers, such as a service
-/// mesh.
+/// Returns the state of our container. A service mesh, for example, may have injected others.
 fn container(pod: &Pod) -> Option<&ContainerState> {
     let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
     let ours = containers.find(|status| status.name == CONTAINER)?;

@@ -35,7 +35,7 @@ use crate::metrics::Metrics;
 use crate::reconcile;
 use crate::sweep::sweep_forever;
 
-/// Maximum delay between two tries to find the image of the node agent.
+/// Maximum delay between two attempts to find the image of the node agent.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// Runs the controller until shutdown. A replica that does not lead only keeps its Node cache filled.
@@ -226,7 +226,7 @@ async fn drain<S: Stream + Unpin>(stream: &mut S) {
     while stream.next().await.is_some() {}
 }
 
-/// Returns the NodeOps that have not ended. A change of a Node may concern each of them.
+/// Returns the unfinished NodeOps. A change to a Node may affect any of them.
 fn open_node_ops(context: &Context) -> Vec<ObjectRef<WatchedNodeOp>> {
     let mut node_ops = context.caches.node_ops.state();
     node_ops.retain(|known| {
@@ -250,8 +250,9 @@ fn node_op_of_pod(pod: &Pod) -> Option<ObjectRef<WatchedNodeOp>> {
     Some(ObjectRef::new(name).within(pod.metadata.namespace.as_deref()?))
 }
 
-/// Returns the image of this controller, which contains the node agent: that of the container with its
-/// name in its own Pod. None if there is no such Pod or container. Tries until the API server answers.
+/// Returns this controller's image, which contains the node agent: the image of the container with
+/// the controller's name in its own Pod. None if there is no such Pod or container. Retries until
+/// the API server responds.
 async fn own_image(requests: &Requests) -> Option<String> {
     let pod = &requests.identity;
     let (namespace, container) = (&requests.lease_namespace, requests.manager);

@@ -1,8 +1,9 @@
-//! Drains a node: lists its Pods, chooses those that have to leave, and evicts them. Each reconcile of
-//! the node does this again, until no such Pod is left.
+//! Drains a node: lists its Pods, selects those that must leave, and evicts them. Each reconcile of
+//! the node repeats this until no such Pod is left.
 //!
-//! The rules are those of `kubectl drain`, with one exception: on a node that reboots, a Pod restarts in
-//! place if the options forbid evicting it, or if it fits no other node.
+//! The rules are those of `kubectl drain`, with one exception: on a node that reboots, a Pod
+//! restarts in place if the options forbid evicting it, or if it cannot be scheduled on any other
+//! node and no custom resource protects it with a PDB.
 
 pub mod budgets;
 pub mod placement;
@@ -34,10 +35,10 @@ use crate::status::first_few;
 const EVICTIONS_IN_FLIGHT: usize = 8;
 /// Time from the end of a Pod's grace period after which it should be gone.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
-/// Time after its eviction for which a Pod whose containers have ended holds a reboot: only the reboot
+/// How long after its eviction a Pod whose containers have exited delays a reboot. Only the reboot
 /// frees volumes that cannot be unmounted.
 const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
-/// Time for which a node that is not Ready still counts as a place for Pods. It is the default
+/// How long a node that is not Ready still counts as a scheduling target. This is the default
 /// `rebootTimeoutSeconds`, after which no node is expected back either.
 const MAX_SHORT_OUTAGE: SignedDuration = SignedDuration::from_mins(30);
 /// Maximum number of Pods that the warning about a restart in place names.
@@ -70,16 +71,16 @@ pub struct Rules<'a> {
     pub own_controllers: BTreeSet<OwnerId>,
     /// Namespace of this controller.
     pub own_namespace: &'a str,
-    /// When the drain of the node began.
+    /// When the drain of the node started.
     pub since: Option<Timestamp>,
-    /// The present time.
+    /// The current time.
     pub now: Timestamp,
 }
 
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Left {
-    /// True if the Pod does not go by itself.
+    /// True if the Pod will not leave without intervention.
     pub is_blocked: bool,
     /// The Pod, as `namespace/name`.
     pub pod: String,
@@ -106,7 +107,7 @@ pub struct PodChoice {
     pub ending: Vec<Left>,
     /// Pods that stay until the reboot.
     pub kept: Vec<Left>,
-    /// Pods that the options forbid to evict, on a node that does not reboot.
+    /// Pods that the options forbid evicting, on a node that does not reboot.
     pub forbidden: Vec<Left>,
 }
 
@@ -148,7 +149,7 @@ fn action_for(pod: &Pod, rules: &Rules<'_>) -> PodAction {
     if is_daemon && rules.options.ignore_daemon_sets {
         return PodAction::Ignore;
     }
-    // It came back after its eviction, and would come back again.
+    // It was recreated here after its eviction, and would be again.
     let is_new = rules.since.is_some_and(|since| {
         let created = pod.metadata.creation_timestamp.as_ref();
         created.is_some_and(|created| created.0 > since)
@@ -214,8 +215,8 @@ fn fits_elsewhere(pod: &Pod, rules: &Rules<'_>) -> bool {
     others.any(|(_, node)| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
 }
 
-/// Reports whether a node takes Pods now, or will when an operation or a short outage ends. Otherwise
-/// one such moment would end the drain, and the Pods would restart regardless of their budgets.
+/// Reports whether a node accepts Pods now, or will after an operation or a short outage. Otherwise
+/// such a transient state would end the drain, and the Pods would restart regardless of their PDBs.
 pub fn takes_pods(node: &Node, now: Timestamp) -> bool {
     if claimed_by(node).is_some() {
         return !is_cordoned(node) || cordoned_by(node).is_some();
@@ -225,8 +226,9 @@ pub fn takes_pods(node: &Node, now: Timestamp) -> bool {
     !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
 }
 
-/// Reports whether a custom resource watches over the Pod by a budget. Storage such as Rook and Longhorn
-/// binds its Pods to their nodes, and its budgets keep a second node from going down with their data.
+/// Reports whether a custom resource protects the Pod with a PDB. Storage systems such as Rook and
+/// Longhorn pin their Pods to nodes, and their PDBs keep a second node with their data from going
+/// down.
 fn has_storage_budget(pod: &Pod, rules: &Rules<'_>) -> bool {
     let budgets = budgets::covering(&rules.budgets, pod);
     let mut budgets = budgets.iter();
@@ -247,12 +249,12 @@ fn claims(pod: &Pod) -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// Reports whether the Pod has ended by itself. Nothing of it runs any more, so it may stay.
+/// Reports whether the Pod is in a terminal phase. None of its containers runs, so it may stay.
 fn is_finished(pod: &Pod) -> bool {
     matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
 }
 
-/// Reports whether all containers of the Pod have ended.
+/// Reports whether all containers of the Pod have terminated.
 fn has_ended(pod: &Pod) -> bool {
     let containers = pod
         .status
@@ -264,7 +266,7 @@ fn has_ended(pod: &Pod) -> bool {
     })
 }
 
-/// Returns what a Pod waits for that was asked to end.
+/// Returns what a terminating Pod is waiting for.
 fn ending(pod: &Pod, options: &DrainOptions, is_late: bool) -> String {
     let grace = pod
         .metadata
@@ -324,8 +326,8 @@ pub struct DrainPlan {
     budgets: Vec<PodDisruptionBudget>,
 }
 
-/// Reads the Pods of a node and plans its drain, which started at `since`. `None` if the operation does
-/// not drain. Budgets and volumes are read only if a Pod depends on them.
+/// Reads the Pods of a node and plans its drain, which started at `since`. `None` if the operation
+/// does not drain. PDBs and volumes are read only if a Pod depends on them.
 pub async fn plan(
     ctx: &ReconcileContext<'_>,
     node: &str,
@@ -374,7 +376,7 @@ pub async fn plan(
     }))
 }
 
-/// Returns the budgets that select one of the Pods. Only the budgets of their namespaces are held in
+/// Returns the PDBs that select one of the Pods. Only the PDBs of their namespaces are held in
 /// memory, and the nodes of a pass share them.
 async fn budgets_of(ctx: &ReconcileContext<'_>, pods: &[&Pod]) -> Result<Vec<PodDisruptionBudget>> {
     if pods.is_empty() {
@@ -490,7 +492,7 @@ where
     context.requests.read(&action, kept.try_collect()).await
 }
 
-/// How far a drain has come.
+/// The progress of a drain.
 #[derive(Debug)]
 pub struct Drain {
     /// The Pods that still have to go. The drain is done if there are none.
@@ -545,7 +547,7 @@ impl DrainPlan {
 
     /// Returns what would block the drain permanently. This is checked before the cordon.
     ///
-    /// A budget that covers only some Pods of a workload, such as the primary of a database, does not
+    /// A PDB that covers only some Pods of a workload, such as the primary of a database, does not
     /// count: the workload's operator moves that role to another Pod when it sees the cordon.
     pub async fn permanent_blocker(
         mut self,
@@ -593,7 +595,7 @@ impl DrainPlan {
     }
 }
 
-/// Reports whether the Pod's controller has another running Pod that the budget does not select.
+/// Reports whether the Pod's controller has another running Pod that the PDB does not select.
 async fn has_sibling_outside(
     context: &Context,
     pod: &Pod,
@@ -641,8 +643,8 @@ fn not_evicted(pod: &Pod, error: &ApiError, budgets: &[PodDisruptionBudget]) -> 
     }
 }
 
-/// Reports whether a PodDisruptionBudget may be the cause: by name, or because several budgets select
-/// the Pod, which is a 500 without a cause.
+/// Reports whether a PodDisruptionBudget may be the cause: either the error names it, or several
+/// PDBs select the Pod, which results in a 500 without a cause.
 fn may_be_budget(error: &ApiError) -> bool {
     let Some(status) = error.status() else {
         return false;

@@ -1,6 +1,6 @@
-//! Metrics of this controller. Every label has a fixed set of values, and every counter starts at 0.
-//! The gauges about operations are computed when they are read, so that they show a stuck operation
-//! without a look at it.
+//! Metrics of this controller. Every label has a fixed set of values, and every counter starts at
+//! zero. The gauges about operations are computed at scrape time, so that they reveal a stuck
+//! operation even if it is not reconciled.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -20,7 +20,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use strum::VariantNames as _;
 
-/// Upper bounds of the buckets for the duration of a look, in seconds.
+/// Upper bounds of the buckets for the duration of a reconcile, in seconds.
 const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
 /// Upper bounds of the buckets for the duration of a step on a node, in seconds.
 const STEP_BUCKETS: [f64; 10] = [
@@ -33,25 +33,25 @@ const PHASES: [(Phase, &str); 4] = [
     (Phase::Completed, "Completed"),
     (Phase::Failed, "Failed"),
 ];
-/// Reasons for which no further node begins, whose duration is a metric.
+/// Reasons that keep nodes from starting, and whose duration is exported.
 const WAITS: [&str; 4] = [
     reasons::WINDOW_CLOSED,
     reasons::HEALTH_CHECK,
     reasons::BEFORE_FIRST_NODE,
     reasons::BEFORE_FIRST_NODE_FAILED,
 ];
-/// Results of nodes, and answers to evictions.
+/// Results of nodes, and outcomes of evictions.
 const RESULTS: [&str; 3] = ["Completed", "Skipped", "Failed"];
 const EVICTIONS: [&str; 4] = ["accepted", "refused", "gone", "failed"];
 
 /// The metrics of this controller.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    /// Duration and errors of looks, and status writes.
+    /// Duration and errors of reconciles, and status writes.
     pub reconciles: ReconcileMetrics,
     /// Jobs created.
     pub jobs_created: Counter,
-    /// The operations that this process has looked at.
+    /// The operations that this process has reconciled.
     pub operations: Operations,
     node_results: Counters,
     node_failures: Counters,
@@ -105,7 +105,7 @@ impl Metrics {
         }
     }
 
-    /// Counts an eviction by its answer.
+    /// Counts an eviction by its outcome.
     pub fn evicted(&self, error: Option<&ApiError>) {
         let code = error.map(|error| error.status().map(|status| status.code));
         let outcome = match code {
@@ -117,7 +117,7 @@ impl Metrics {
         self.evictions.get_or_create(&[("outcome", outcome)]).inc();
     }
 
-    /// Counts the results and steps that nodes have got between two statuses.
+    /// Counts the results and step transitions of nodes between two statuses.
     pub fn changed(&self, before: &NodeOpStatus, after: &NodeOpStatus, now: Timestamp) {
         for (name, entry) in &after.node_statuses {
             let then = before.node_statuses.get(name);
@@ -133,7 +133,7 @@ impl Metrics {
             if !result.is_empty() {
                 self.node_results.get_or_create(&[("result", result)]).inc();
             }
-            // A node may fail before anything has begun there.
+            // A node may fail before it has started.
             let step = then
                 .and_then(|then| then.step)
                 .unwrap_or(NodeStep::Preflight);
@@ -161,7 +161,7 @@ struct Operation {
     phase: Phase,
     /// The step of each node without a result, and since when.
     steps: Vec<(&'static str, Option<Timestamp>)>,
-    /// Why no further node begins, and since when.
+    /// Why no more nodes start, and since when.
     waits: Option<(&'static str, Timestamp)>,
 }
 

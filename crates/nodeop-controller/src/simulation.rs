@@ -1,5 +1,6 @@
-//! Runs one or two leaders against a cluster in which kubelets, Jobs and people act at random moments.
-//! Processes end between any two requests, and their caches are late. See docs/decisions/simulation.md.
+//! Runs one or two leaders against a cluster in which kubelets, Jobs and administrators act at
+//! random moments. Processes crash between any two requests, and their caches are stale. See
+//! docs/decisions/simulation.md.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -31,9 +32,9 @@ use crate::testing::{
 
 /// Number of schedules if `SIMULATION_TIMES` does not multiply it.
 const SCHEDULES: u64 = 100;
-/// Number of schedules that run at once.
+/// Number of schedules that run concurrently.
 const THREADS: usize = 2;
-/// Time with faults. Then everything has to end within the next time.
+/// Duration of the phase with faults. Everything must then finish within the following duration.
 const TIME_WITH_FAULTS: Duration = Duration::from_mins(15);
 const TIME_WITHOUT_FAULTS: Duration = Duration::from_hours(2);
 /// Time in which the sweep removes what is left after the end.
@@ -51,11 +52,11 @@ struct Cluster {
     jobs: BTreeSet<String>,
     /// Paths of the Pods that have rebooted their node.
     reboots: BTreeSet<String>,
-    /// Nodes that a person has cordoned.
+    /// Nodes that an administrator has cordoned.
     cordons: BTreeSet<String>,
     /// What has happened.
     log: Vec<String>,
-    /// The first broken rule.
+    /// The first violated invariant.
     broken: Option<String>,
 }
 
@@ -125,7 +126,7 @@ impl Cluster {
         }
     }
 
-    /// Carries out a write of somebody else than the controller.
+    /// Applies a write by a client other than the controller.
     fn act(&mut self, method: &str, path: &str, body: Value) {
         self.note(&format!("{method} {path} {body}"));
         let call = Call {
@@ -137,7 +138,7 @@ impl Cluster {
         drop(answer(&mut self.objects, &call, time_since(self.begun)));
     }
 
-    /// Carries out a request of a leader. The answer may be late or lost, or nothing happens.
+    /// Serves a leader's request. The response may be delayed or lost, or the request dropped.
     fn serve(&mut self, call: &Call) -> Reply {
         if call.path.contains("/events") {
             return Reply::Json(201, call.body.clone());
@@ -218,7 +219,7 @@ impl Cluster {
         });
     }
 
-    /// Lets kubelets, the Job controller, the garbage collector and people act.
+    /// Lets kubelets, the Job controller, the garbage collector and administrators act.
     fn go_on(&mut self) {
         let paths: Vec<String> = self.objects.objects.keys().cloned().collect();
         for path in &paths {
@@ -317,7 +318,7 @@ impl Cluster {
         }
     }
 
-    /// Lets a person do something, or a machine lose its power.
+    /// Simulates an administrator's action or a power loss.
     fn disturb(&mut self) {
         let name = NODES[self.random.usize(..NODES.len())];
         let path = node_path(name);
@@ -437,7 +438,7 @@ async fn lead(cluster: &Shared, client: &Client) {
         loop {
             let mut node_ops = context.caches.node_ops.state();
             node_ops.sort_by_key(|node_op| node_op.name_any());
-            // An error needs no handling, because further looks follow.
+            // Errors need no handling, because more reconciles follow.
             join_all(node_ops.iter().map(|node_op| reconcile(node_op, &context))).await;
             let pause = {
                 let mut cluster = cluster.lock().unwrap();
@@ -455,7 +456,7 @@ async fn lead(cluster: &Shared, client: &Client) {
     select(Box::pin(looks), Box::pin(sweep)).await;
 }
 
-/// Runs one process after the other. Each ends at a random moment.
+/// Runs one process after another. Each crashes at a random moment.
 async fn lead_and_crash(cluster: &Shared, client: &Client) {
     loop {
         let life = cluster.lock().unwrap().pause(400);
@@ -472,7 +473,7 @@ async fn let_the_cluster_go_on(cluster: &Shared) {
     }
 }
 
-/// Runs the schedule of a seed. Returns what has happened, and which rule is broken.
+/// Runs the schedule of a seed. Returns its log and the violated invariant, if any.
 fn run(seed: u64) -> (Vec<String>, Option<String>) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()

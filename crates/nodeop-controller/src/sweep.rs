@@ -1,7 +1,7 @@
 //! Removes the claims and cordons of operations that are gone or have finished.
 //!
 //! They remain after the deletion of an operation with failed nodes, after a forced deletion, and
-//! after the late write of a former leader.
+//! after a late write by a previous leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;

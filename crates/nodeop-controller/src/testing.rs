@@ -85,7 +85,7 @@ pub(crate) fn requests(client: Client) -> Requests {
     }
 }
 
-/// Returns the context of a process that begins to lead now.
+/// Returns the context of a process that has just become the leader.
 pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
     Context {
         leads_since: tokio::time::Instant::now(),
@@ -106,7 +106,7 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
     }
 }
 
-/// Returns the time of a test that has begun at this instant.
+/// Returns the current time of a test that started at this instant.
 pub(crate) fn time_since(begun: Instant) -> Timestamp {
     at(0) + SignedDuration::try_from(begun.elapsed()).unwrap()
 }
@@ -142,7 +142,7 @@ impl Watches {
         (caches, watches)
     }
 
-    /// Lets the cache of one kind show the present objects.
+    /// Syncs the cache of one kind with the current objects.
     pub(crate) fn show(&mut self, kind: &str, objects: &Objects) {
         let objects = list(objects, kind, "");
         match kind {
@@ -337,7 +337,7 @@ impl World {
         reconcile(&parse::<WatchedNodeOp>(watched), &self.context).await
     }
 
-    /// Lets the caches show the present objects.
+    /// Syncs the caches with the current objects.
     pub(crate) fn fill_caches(&mut self) {
         if self.are_caches_stale {
             return;
@@ -440,7 +440,7 @@ impl World {
         );
     }
 
-    /// Returns the annotation that marks a node for an operation, and whether the node is cordoned.
+    /// Returns the node's claim annotation, and whether the node is cordoned.
     pub(crate) fn claim_and_cordon(&self, node: &str) -> (bool, bool) {
         let node = self.get(&node_path(node));
         let mark = &node["metadata"]["annotations"][api_types::names::ANNOTATION_CLAIMED_BY];
@@ -453,14 +453,14 @@ pub(crate) fn node_path(name: &str) -> String {
     format!("/api/v1/nodes/{name}")
 }
 
-/// Returns the objects of a kind, in the folder of a request.
+/// Returns the objects of a kind under a request's collection path.
 pub(crate) fn list<'a>(objects: &'a Objects, kind: &str, folder: &str) -> Vec<&'a Value> {
     let is_of_kind = |path: &str| path.rsplit('/').nth(1) == Some(kind) && path.starts_with(folder);
     let found = objects.objects.iter().filter(|(path, _)| is_of_kind(path));
     found.map(|(_, object)| object).collect()
 }
 
-/// Answers a request. Selectors of labels are ignored, because the controller looks at the owners too.
+/// Serves a request. Label selectors are ignored, because the controller also checks owners.
 pub(crate) fn answer(objects: &mut Objects, call: &Call, now: Timestamp) -> Reply {
     let last = call.path.rsplit('/').next().unwrap_or_default();
     if call.is_read() && LISTS.contains(&last) {

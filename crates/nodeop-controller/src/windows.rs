@@ -8,7 +8,7 @@ use operator_runtime::names::short_hash;
 
 /// The fields of a schedule.
 const FIELDS: [&str; 5] = ["minute", "hour", "day of month", "month", "day of week"];
-/// When summer time begins or ends, clocks change by less than this.
+/// Upper bound of the clock change when daylight saving time starts or ends.
 const MAX_CLOCK_CHANGE: SignedDuration = SignedDuration::from_hours(3);
 
 /// A valid maintenance window.
@@ -35,8 +35,8 @@ pub fn next_opening(windows: &[Window], cluster: &str, now: Timestamp) -> Option
 }
 
 impl Window {
-    /// Returns the window, or an error that names the field, quotes the wrong word and says what to
-    /// write.
+    /// Returns the window, or an error that names the field, quotes the invalid token and suggests
+    /// a fix.
     pub fn parse(window: &MaintenanceWindow) -> Result<Self, String> {
         let duration = |field: &str, text: &str| {
             let duration = parse_duration(text).filter(SignedDuration::is_positive);
@@ -64,7 +64,7 @@ impl Window {
         !self.spread.is_zero()
     }
 
-    /// Returns the beginning of the first opening that has not ended.
+    /// Returns the start of the first opening that has not ended.
     fn start(&self, cluster: &str, now: Timestamp) -> Option<Zoned> {
         let delay = self.delay(cluster);
         let from = now
@@ -108,8 +108,8 @@ fn parse_schedule(text: &str) -> Result<Crontab, String> {
     for (index, &field) in fields.iter().enumerate() {
         let mut alone = ["*"; FIELDS.len()];
         alone[index] = field;
-        // cronexpr takes L for the last day of a month, but never finds it in December. A CronJob
-        // refuses it.
+        // cronexpr accepts L for the last day of a month, but never matches it in December. A
+        // CronJob rejects it.
         let is_last_day = [2, 4].contains(&index) && field.contains('L');
         if is_last_day || in_utc(&alone).is_none() {
             return Err(format!("\"{field}\" is not a valid {}", FIELDS[index]));

@@ -19,7 +19,7 @@ const BLOCK: usize = 512;
 /// The defaults for containers of an image, and the labels of the image.
 #[derive(Debug, Clone, Default)]
 pub struct ImageConfig {
-    /// The program that a container always runs.
+    /// The command that a container always runs.
     pub entrypoint: Vec<String>,
     /// Arguments of the entrypoint, or the command if there is no entrypoint.
     pub command: Vec<String>,
@@ -36,7 +36,7 @@ pub struct ImageConfig {
 /// Compression of a layer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Compression {
-    /// No compression, which is fast to make, for registries on this machine.
+    /// No compression, which is fast, for local registries.
     #[default]
     None,
     /// The best compression of gzip, which every container runtime can read.
@@ -55,8 +55,7 @@ impl Compression {
         match self {
             Self::None => Ok(content),
             Self::Gzip => {
-                // The gzip header has no time and no name, so the same content gives the same
-                // bytes.
+                // The gzip header has no timestamp and no name, so the output is reproducible.
                 let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::best());
                 encoder.write_all(&content)?;
                 encoder.finish()
@@ -115,7 +114,7 @@ impl Image {
         }
     }
 
-    /// Creates an image that begins with the files of a tar archive.
+    /// Creates an image that initially contains the files of a tar archive.
     pub fn of_archive(config: ImageConfig, archive: &Path) -> anyhow::Result<Self> {
         let mut content = std::fs::read(archive)
             .with_context(|| format!("failed to read {}", archive.display()))?;
@@ -132,8 +131,9 @@ impl Image {
         })
     }
 
-    /// Creates an image of statically linked programs, without a shell, run as user 65532.
-    /// `programs` has path in the image and file of each program. The first is the entrypoint.
+    /// Creates an image of statically linked binaries, without a shell, that runs as user 65532.
+    /// `programs` lists each binary's path in the image and its source file. The first is the
+    /// entrypoint.
     pub fn of_programs(
         mut config: ImageConfig,
         programs: &[(&str, &Path)],
@@ -150,7 +150,7 @@ impl Image {
             })
     }
 
-    /// Adds a folder. `path` is relative to the root.
+    /// Adds a directory. `path` is relative to the root.
     pub fn folder(mut self, path: &str, mode: u32) -> anyhow::Result<Self> {
         let mut header = header(EntryType::Directory, mode, 0);
         self.layer
@@ -168,8 +168,7 @@ impl Image {
         Ok(self)
     }
 
-    /// Adds an executable file of this machine. It must be linked statically, because the image has
-    /// no libraries.
+    /// Adds a local binary. It must be statically linked, because the image has no libraries.
     pub fn program(self, path: &str, source: &Path) -> anyhow::Result<Self> {
         let content = std::fs::read(source)
             .with_context(|| format!("failed to read {}", source.display()))?;

@@ -1,12 +1,12 @@
-//! Makes container images from files of this machine, without a container engine, in the formats of
-//! the OCI image specification. The same files and settings give the same bytes.
+//! Builds container images in the OCI image format from local files, without a container engine.
+//! Builds are reproducible: the same files and settings produce the same bytes.
 //!
-//! - [`Image`]: one layer of files, links and folders, and the defaults for containers.
+//! - [`Image`]: one layer of files, links and directories, and the defaults for containers.
 //! - [`Blobs`]: a finished image, for a registry.
 //! - [`archive`]: an image as one file, which `docker load`, `podman load`, `skopeo`, `ctr images
 //!   import` and `kind load image-archive` read.
 //!
-//! The types of the crate `oci-spec` have hash maps, which would give another digest in every run.
+//! The types of the crate `oci-spec` contain hash maps, which would change the digest on every run.
 
 pub mod archive;
 mod image;

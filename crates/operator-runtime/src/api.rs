@@ -60,7 +60,8 @@ pub struct Requests {
     pub leadership: Leadership,
     /// Namespace of this controller's Leases.
     pub lease_namespace: String,
-    /// Returns the time, for what is written and compared across machines. It may jump.
+    /// Returns the wall-clock time, for timestamps that are stored or compared across machines. It
+    /// may jump.
     pub now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Name of this process among its replicas.
     pub identity: String,

@@ -13,8 +13,8 @@ use std::path::Path;
 use std::time::Duration;
 use strum::{IntoStaticStr, VariantNames};
 
-/// Longest silence on a connection with a running request. Watches get a bookmark about every
-/// minute, so after two minutes the connection is dead.
+/// Read timeout of a connection with a request in flight. Watches get a bookmark about every
+/// minute, so after two silent minutes the connection is dead.
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
 /// Upper bound of the delay that the API server or an admission webhook can request.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
@@ -119,7 +119,7 @@ pub enum ApiError {
 pub const CATEGORIES: &[&str] = ApiError::VARIANTS;
 
 impl ApiError {
-    /// Returns how long the API server asks its client to wait, at most five minutes. The status
+    /// Returns the retry delay that the API server requested, capped at five minutes. The status
     /// carries the same value as the `Retry-After` header.
     pub fn retry_after(&self) -> Option<Duration> {
         retry_after(self.status()?)

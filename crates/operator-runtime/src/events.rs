@@ -32,7 +32,7 @@ const SERIES_UPDATE_INTERVAL: Duration = Duration::from_mins(1);
 /// When [`EventRecorder::record`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// At once, so that Events never delay a reconcile.
+    /// Immediately, so that Events never delay a reconcile.
     Background,
     /// After the Event was sent, so that tests see their requests in a fixed order.
     Awaited,

@@ -1,5 +1,5 @@
-//! Leader election by a Lease. Only the local clock counts: docs/decisions/running.md says why two
-//! leaders never work at once.
+//! Leader election with a Lease, based only on the local clock. docs/decisions/running.md explains
+//! why two leaders are never active at the same time.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ impl ObservedLease {
         Ok(())
     }
 
-    /// Writes the Lease, if nobody has changed it since it was read.
+    /// Writes the Lease, unless it has changed since it was read.
     async fn write(&self, spec: &LeaseSpec) -> Result<(), ApiError> {
         let client = self.api.clone().into_client();
         let resource = Request::new(self.api.resource_url());
@@ -149,7 +149,7 @@ impl ObservedLease {
     }
 }
 
-/// Returns the holder of a Lease, or an empty text.
+/// Returns the holder of a Lease, or an empty string.
 fn holder(spec: &LeaseSpec) -> &str {
     spec.holder_identity.as_deref().unwrap_or_default()
 }
@@ -172,7 +172,7 @@ pub(crate) struct LeaseHolder {
 /// The outcome of an attempt to acquire or renew the Lease.
 enum Claim {
     Accepted,
-    /// Another client holds a Lease, as this text says.
+    /// Another client holds a Lease; the string describes it.
     HeldByOther(String),
     /// The API server was restored from a backup. No watch reports this, so all caches are wrong.
     Restored,
@@ -226,10 +226,10 @@ impl LeaseHolder {
         }
     }
 
-    /// Reads all Leases, and writes the own one if no other client holds any.
+    /// Reads all Leases, and writes this controller's if no other client holds any of them.
     async fn claim(&mut self) -> Result<Claim, ApiError> {
         let last_version = self.own.version;
-        // All at once, because the renewal waits for the answers.
+        // Read them concurrently, because the renewal waits for the responses.
         let others = try_join_all(self.others.iter_mut().map(ObservedLease::read));
         try_join(self.own.read(), others).await?;
         self.readiness.reached("api-server");

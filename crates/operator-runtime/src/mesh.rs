@@ -1,20 +1,20 @@
-//! Keeps service meshes away from Pods that have to end.
+//! Disables sidecar injection for Pods that must run to completion.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-/// Labels by which Istio and Kuma leave a Pod alone.
+/// Labels that disable injection by Istio and Kuma.
 const LABELS: [(&str, &str); 2] = [
     ("sidecar.istio.io/inject", "false"),
     ("kuma.io/sidecar-injection", "disabled"),
 ];
-/// Annotations by which Linkerd and Consul leave a Pod alone.
+/// Annotations that disable injection by Linkerd and Consul.
 const ANNOTATIONS: [(&str, &str); 2] = [
     ("linkerd.io/inject", "disabled"),
     ("consul.hashicorp.com/connect-inject", "false"),
 ];
 
-/// Asks the known service meshes to add no container to a Pod with this metadata. Such a container
-/// would go on when the others have ended. What a user has written stays.
+/// Opts a Pod with this metadata out of sidecar injection by the known service meshes. A sidecar
+/// would keep running after the other containers have exited. Values set by the user are preserved.
 pub fn keep_out(of_pod: &mut ObjectMeta) {
     let (labels, annotations) = (&mut of_pod.labels, &mut of_pod.annotations);
     for (map, pairs) in [(labels, LABELS), (annotations, ANNOTATIONS)] {

@@ -1,5 +1,5 @@
-//! Derives names from other names: short hashes, and texts cut to a length that stay different.
-//! Pure.
+//! Derives names from other names: short hashes, and truncated strings that remain distinct. Pure
+//! functions.
 
 use sha2::{Digest, Sha256};
 
@@ -19,8 +19,8 @@ pub fn short_hash(parts: &[&str]) -> String {
     hash
 }
 
-/// Returns the text if it fits into `max` bytes (at least 12), else its beginning, a `-` and its short
-/// hash. A valid DNS label, DNS subdomain or label value stays valid.
+/// Returns the string if it fits into `max` bytes (at least 12), otherwise a prefix, a `-` and its
+/// short hash. A valid DNS label, DNS subdomain or label value stays valid.
 pub fn cut_with_hash(text: &str, max: usize) -> String {
     if text.len() <= max {
         return text.to_owned();
@@ -31,8 +31,8 @@ pub fn cut_with_hash(text: &str, max: usize) -> String {
     format!("{head}-{hash}")
 }
 
-/// Returns at most `max` bytes of a message, cut at a character boundary and marked with
-/// `…`. The mark needs three bytes.
+/// Truncates a message to at most `max` bytes at a character boundary, and appends `…`, which takes
+/// three of those bytes.
 pub fn cut_text(text: &str, max: usize) -> String {
     const MARK: &str = "…";
     if text.len() <= max {

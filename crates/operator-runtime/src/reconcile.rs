@@ -16,7 +16,7 @@ use crate::backoff::Backoff;
 use crate::metrics::ReconcileMetrics;
 use crate::run::Runtime;
 
-/// Maximum number of objects that a controller reconciles at once.
+/// Maximum number of objects that a controller reconciles concurrently.
 const MAX_CONCURRENT_RECONCILES: u16 = 8;
 /// Requeue delay while an administrator or another client has to remove a blocker.
 pub const RETRY: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! What follows from a change of status: an Event, and often a count.
+//! Reports of status changes, which become an Event and often increment a counter.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;

@@ -1,4 +1,4 @@
-//! Starts and ends a controller, in the order of docs/decisions/running.md.
+//! Starts and stops a controller, in the order described in docs/decisions/running.md.
 
 use std::net::TcpListener;
 use std::pin::pin;
@@ -27,7 +27,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Why a controller has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stopped {
-    /// The process was asked to exit.
+    /// The process received a shutdown signal.
     Shutdown,
     /// The process has lost its Lease, and stands by again.
     LostLease,
@@ -48,12 +48,12 @@ pub struct Runtime {
     pub shutdown: CancellationToken,
 }
 
-/// Runs a controller until the process is asked to end. `name` is that of the controller in its Lease,
-/// in Events and as field manager. The future from `build` must await [`Leadership::acquired`] before
-/// its first write, and return only after a shutdown.
+/// Runs a controller until the process receives a shutdown signal. `name` identifies the controller
+/// in its Lease, in Events and as field manager. The future from `build` must await
+/// [`Leadership::acquired`] before its first write, and return only after a shutdown.
 ///
-/// A controller that loses its Lease ends with everything that it has started. `build` then makes a
-/// new one, which stands by and leads again as in a new process.
+/// A controller that loses its Lease is dropped with everything that it has spawned. `build` then
+/// creates a new one, which stands by and can become the leader again, as in a new process.
 pub fn run(
     name: &'static str,
     version: &'static str,
@@ -164,7 +164,7 @@ async fn run_once(
     }
 }
 
-/// Runs the controller and the election side by side, and ends them in order.
+/// Runs the controller and the leader election concurrently, and stops them in order.
 async fn supervise(
     controller: impl Future<Output = anyhow::Result<()>>,
     mut lease: Option<LeaseHolder>,

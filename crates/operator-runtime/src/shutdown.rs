@@ -3,7 +3,8 @@
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Returns a token that the first of them cancels. A terminal that closes sends SIGHUP.
+/// Returns a token that is cancelled by the first of these signals. Closing a terminal sends
+/// SIGHUP.
 pub fn from_signals() -> std::io::Result<CancellationToken> {
     let token = CancellationToken::new();
     for kind in [

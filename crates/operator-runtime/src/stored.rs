@@ -80,9 +80,9 @@ fn message(kind: &str, path: &str, error: &str) -> String {
 }
 
 impl Unreadable {
-    /// Says in the object's status and in an Event why it cannot be read, unless its status says so
-    /// already. The condition becomes False with this reason, and the rest of the status stays, for when
-    /// the object can be read again.
+    /// Reports why the object cannot be read, in its status and in an Event, unless the status
+    /// already says so. The condition becomes False with this reason, and the rest of the status is
+    /// preserved for when the object is readable again.
     pub async fn refuse<K: Namespaced>(
         &self,
         requests: &Requests,

@@ -6,8 +6,7 @@ use crate::names::cut_text;
 /// `ErrCallingWebhook` in `staging/src/k8s.io/apiserver/pkg/util/webhook/error.go`.
 const CALLING: &str = "failed calling webhook \"";
 
-/// Returns what to do, if the error with this code and message is about a webhook that does not
-/// answer.
+/// Returns the remedy if the error with this code and message is caused by an unresponsive webhook.
 pub fn explain(code: u16, message: &str) -> Option<String> {
     let (_, rest) = message.split_once(CALLING).filter(|_| code == 500)?;
     let (webhook, _) = rest.split_once('"')?;

@@ -1,5 +1,5 @@
-//! The simulated API server of all tests that need one. For tests only. [`places`] is independent of it:
-//! it shows where texts of users appear in built objects.
+//! A simulated API server, for tests only. The independent module [`places`] shows where user input
+//! appears in built objects.
 
 #![allow(
     clippy::expect_used,

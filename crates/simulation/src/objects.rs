@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::server::{Answer, refusal};
 use crate::{Call, merge};
 
-/// Objects by the path of their requests. Writes follow the rules of the API server: names are
-/// unique, preconditions hold, and finalizers keep a deleted object.
+/// Objects by request path. Writes follow the API server's rules: names are unique, preconditions
+/// are enforced, and finalizers delay deletion.
 #[derive(Debug, Default)]
 pub struct Objects {
     /// The objects. A test may change them, as other clients would.
@@ -24,7 +24,7 @@ impl Objects {
         self.objects.get(path)
     }
 
-    /// Carries out a request for one object, or a creation.
+    /// Serves a request for one object, or a create request.
     pub fn serve(&mut self, call: &Call) -> Answer {
         let path = call.path.trim_end_matches("/status");
         let changes_status = path != call.path;

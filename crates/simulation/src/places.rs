@@ -1,12 +1,12 @@
-//! Finds texts of users in a built object. They must stay plain values.
+//! Finds user input in a built object, where it must remain a plain value.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::Value;
 
-/// Returns a text for this field with characters that a shell, a flag, a path, a template or the
-/// kubelet could interpret.
+/// Returns a string for this field with characters that a shell, a flag parser, a path, a template
+/// or the kubelet could interpret.
 pub fn hostile(field: &str) -> String {
     format!("--{field}=/../../etc '\"\n`reboot` $(HOST_DIR) ${{IFS}};#")
 }

@@ -1,4 +1,4 @@
-//! A simulated API server, whose answers a function gives.
+//! A simulated API server whose responses come from a function.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::Objects;
 pub struct Call {
     /// `GET`, `PATCH` and so on.
     pub method: String,
-    /// The path, with its first slash.
+    /// The path, including its leading slash.
     pub path: String,
-    /// The text after the question mark, or an empty text.
+    /// The query string, which may be empty.
     pub query: String,
     /// The body, or null.
     pub body: Value,
@@ -31,7 +31,7 @@ impl Call {
         self.method == "GET"
     }
 
-    /// Returns the name of the object in a namespace that the request is about, or an empty text.
+    /// Returns the name of the namespaced object that the request refers to, or an empty string.
     pub fn name(&self) -> &str {
         let mut parts = self
             .path
@@ -80,11 +80,11 @@ pub(crate) fn refusal(code: u16, reason: &str) -> Answer {
 /// How an [`ApiServer`] reacts to a request.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// It answers with this code and body.
+    /// Respond with this code and body.
     Json(u16, Value),
-    /// It answers after this time.
+    /// Respond after this delay.
     Later(Duration, u16, Value),
-    /// It never answers.
+    /// Never respond.
     Never,
 }
 
@@ -101,7 +101,7 @@ impl From<Answer> for Reply {
     }
 }
 
-/// An API server that answers at once and records all requests. Clones share it.
+/// An API server that handles requests immediately and records all of them. Clones share it.
 #[derive(Clone)]
 pub struct ApiServer {
     client: Client,
@@ -109,7 +109,7 @@ pub struct ApiServer {
     open: Arc<Mutex<Open>>,
 }
 
-/// Numbers of requests that have no answer yet.
+/// Counts of requests in flight.
 #[derive(Default)]
 struct Open {
     now: usize,
@@ -174,7 +174,7 @@ impl ApiServer {
         requests.into_iter().map(|call| call.path).collect()
     }
 
-    /// Returns the largest number of requests that waited for an answer at the same time.
+    /// Returns the largest number of requests that were in flight at the same time.
     pub fn most_open(&self) -> usize {
         self.open.lock().unwrap().most
     }

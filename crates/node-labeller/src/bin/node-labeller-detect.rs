@@ -1,5 +1,5 @@
-//! The binary of the detection Pods. It reads files of the host, and writes what they say as the
-//! termination message of the Pod.
+//! The binary of the detection Pods. It reads files on the host and writes the result as the Pod's
+//! termination message.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Explains which PodDisruptionBudgets keep a Pod on its node, and whether that can change. Pure
-//! functions of the budgets as the API server has them.
+//! Explains which PodDisruptionBudgets (PDBs) keep a Pod on its node, and whether that can change.
+//! Pure functions of the PDBs as read from the API server.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -13,7 +13,7 @@ use crate::cluster::phase;
 /// belong to custom resources.
 const BUILT_IN: [&str; 3] = ["apps/", "batch/", "policy/"];
 
-/// Returns the budgets that apply to the Pod. None applies to a Pod that has not started or has ended.
+/// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
 pub fn covering<'a>(budgets: &'a [PodDisruptionBudget], pod: &Pod) -> Vec<&'a PodDisruptionBudget> {
     if phase(pod) != Some("Running") {
         return Vec::new();
@@ -24,14 +24,14 @@ pub fn covering<'a>(budgets: &'a [PodDisruptionBudget], pod: &Pod) -> Vec<&'a Po
         .collect()
 }
 
-/// Reports whether the Pod matches the budget's namespace and selector.
+/// Reports whether the Pod matches the PDB's namespace and selector.
 pub fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = || Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok();
     budget.metadata.namespace == pod.metadata.namespace
         && selector().is_some_and(|selector| selector.matches(pod.labels()))
 }
 
-/// Returns why these budgets of a Pod keep it on its node now.
+/// Returns why these PDBs currently block the Pod's eviction.
 pub fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     let [budget] = of_pod else {
         return several(of_pod);
@@ -55,9 +55,8 @@ pub fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     Some(format!("{} {why}", display(budget)))
 }
 
-/// Returns why these budgets will keep the Pod on its node permanently, unless an administrator acts. An
-/// operator for storage or databases may lift its budget after the cordon, so its budgets do not
-/// count.
+/// Returns why these PDBs will block the Pod's eviction permanently, unless an administrator acts.
+/// A storage or database operator may lift its PDB after the cordon, so its PDBs do not count.
 pub fn permanent_blocker(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     match of_pod {
         [budget] if !is_for_ever(budget) || custom_resource(budget, pod).is_some() => None,
@@ -81,7 +80,7 @@ fn display(budget: &PodDisruptionBudget) -> String {
     format!("PodDisruptionBudget {namespace}/{}", budget.name_any())
 }
 
-/// Reports whether the budget requires as many healthy Pods as there can be.
+/// Reports whether the PDB requires as many healthy Pods as there can be.
 fn is_for_ever(budget: &PodDisruptionBudget) -> bool {
     let status = budget.status.as_ref();
     status.is_some_and(|status| {
@@ -94,7 +93,7 @@ fn is_for_ever(budget: &PodDisruptionBudget) -> bool {
     })
 }
 
-/// Reports whether the budget always allows the eviction of Pods that are not Ready.
+/// Reports whether the PDB always allows the eviction of Pods that are not Ready.
 fn spares_unhealthy(budget: &PodDisruptionBudget) -> bool {
     let policy = budget
         .spec
@@ -109,7 +108,7 @@ fn is_ready(pod: &Pod) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Returns the custom resource that the budget or the Pod belongs to.
+/// Returns the custom resource that the PDB or the Pod belongs to.
 pub fn custom_resource(budget: &PodDisruptionBudget, pod: &Pod) -> Option<String> {
     let of = |metadata: &ObjectMeta| {
         let mut owners = metadata.owner_references.iter().flatten();
@@ -172,7 +171,7 @@ mod tests {
             (json!({}), false, true),
             (json!({"status": {"desiredHealthy": 2}}), true, false),
             (json!({"status": {"disruptionsAllowed": 1}}), true, false),
-            // The status is about an earlier spec.
+            // The status describes an earlier generation.
             (json!({"status": {"observedGeneration": 1}}), true, false),
             (
                 json!({"metadata": {"ownerReferences": custom}}),

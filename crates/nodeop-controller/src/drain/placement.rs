@@ -1,6 +1,6 @@
-//! Decides whether an evicted Pod could start on another node: by its nodeSelector, its required node
-//! affinity, the taints of the node, and the node affinity of its volumes. Free processor and memory
-//! are not computed. Pure functions, with the rules of the scheduler.
+//! Decides whether an evicted Pod could be scheduled on another node, based on its nodeSelector,
+//! its required node affinity, the node's taints, and the node affinity of its volumes. Free CPU
+//! and memory are not considered. Pure functions that follow the scheduler's rules.
 
 use std::collections::BTreeMap;
 

@@ -132,7 +132,8 @@ async fn create_reboot_pod(
         return prepare_again;
     }
     let (Some(boot), Some(limit)) = (&entry.boot_id, limit(ctx, entry)) else {
-        // A new limit is recorded on the way back here, if the timeout leaves room for one.
+        // A new deadline is recorded before this step is reached again, if the timeout leaves room
+        // for one.
         let timeouts = ctx.timeouts(&name, entry.step);
         if timeouts.reboot_not_after(entry, ctx.now) > ctx.now {
             return prepare_again;

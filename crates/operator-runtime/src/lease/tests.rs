@@ -20,7 +20,7 @@ pub(crate) enum Network {
     Good,
     /// Answers just before the deadline of a request.
     Slow,
-    /// Carries out requests without an answer.
+    /// Executes requests without responding.
     LosesAnswers,
     Down,
 }
@@ -72,7 +72,7 @@ impl Server {
         holder.as_str().unwrap_or("nobody").to_owned()
     }
 
-    /// Writes a Lease as another program would.
+    /// Writes a Lease as another client would.
     fn put(&self, path: &str, lease: Option<Value>) {
         let objects = &mut self.objects.lock().unwrap().objects;
         objects.remove(path);
@@ -145,7 +145,7 @@ async fn a_leader_stops_after_three_quarters_of_the_lease_without_a_renewal() {
     assert_eq!(loss, "the API server has accepted no renewal in time");
     assert_eq!(start.elapsed() + SECOND, DURATION * 3 / 4);
     assert!(!leadership.is_leading());
-    // The next controller of this process goes on at once, also if answers get lost meanwhile.
+    // This process's next controller resumes immediately, even if responses are lost meanwhile.
     server.set(Network::LosesAnswers);
     let (leadership, mut holder) = server.candidate("a");
     assert_eq!(run(&mut holder, LIMIT).await, None);
@@ -175,7 +175,7 @@ async fn slow_or_lost_answers_and_a_deleted_lease_do_not_end_a_term() {
     assert_eq!(server.holder(), "a");
 }
 
-/// Watches would go on from a version that the API server does not have yet.
+/// Watches would resume from a resourceVersion that the API server does not have yet.
 #[tokio::test(start_paused = true)]
 async fn a_standby_ends_if_the_api_server_was_restored_from_a_backup() {
     let server = Server::start();

@@ -53,8 +53,8 @@ const MAX_LOGGED_OBJECTS: usize = 20;
 /// Number of reads in this process that returned a placeholder.
 pub(crate) static UNREADABLE_OBJECTS: LazyLock<Counter> = LazyLock::new(Counter::default);
 
-/// A kind whose objects can be read whoever has written them. `kinds.rs` has the implementations:
-/// to read another field of a kind, add it there.
+/// A kind whose objects can be read safely regardless of who wrote them. The implementations are in
+/// `kinds.rs`: to read another field of a kind, add it there.
 pub trait Untrusted: Resource + Clone + Debug + DeserializeOwned + Send + 'static {
     /// The fields to parse.
     const FIELDS: Fields;
