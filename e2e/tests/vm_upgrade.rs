@@ -73,7 +73,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     site.times
         .end("upgrade by kairos-agent itself, and comparison");
 
-    let rolled_back = site.follow("Go back", "").await.unwrap();
+    let rolled_back = site.follow("Roll back", "").await.unwrap();
     site.times.end("kubectl kairos rollback");
     let after_rollback = site.booted().await.unwrap();
 

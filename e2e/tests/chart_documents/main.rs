@@ -63,6 +63,7 @@ const PAGES: &[&str] = &[
 /// Pages that have their own test, or only repeat what other tests check.
 const OTHER_PAGES: &[&str] = &[
     "CHANGELOG.md",
+    "docs/README.md",
     "docs/guarantees.md",
     "docs/migrate.md",
     "docs/system-upgrade-controller.md",
