@@ -57,8 +57,10 @@ const NO_VFAT: [(&str, &str); 2] = [
     ),
 ];
 /// The sources that decide how an image is converted.
-const CONVERSION: [&str; 3] = [
-    include_str!("../../../crates/artifact-controller/src/texts.rs"),
+const CONVERSION: [&str; 5] = [
+    include_str!("../../../crates/artifact-controller/src/generated.rs"),
+    include_str!("../../../crates/artifact-controller/src/generated/convert.dockerfile.j2"),
+    include_str!("../../../crates/artifact-controller/src/generated/kairos-init.dockerfile.j2"),
     include_str!("../../../crates/artifact-controller/src/tools/buildah.rs"),
     include_str!("../../../crates/artifact-controller/src/tools/kairos_init.rs"),
 ];
