@@ -28,10 +28,10 @@ pub use status::{AcceptedRequest, FormerImage, NodeOpUpgradeStatus, UpgradePhase
     namespaced,
     status = "NodeOpUpgradeStatus",
     derive = "PartialEq",
-    doc = "A NodeOpUpgrade brings the selected Kairos nodes to the version of an image, with cordon, drain, reboot and a check of the booted version. Every field can be edited at any time, and the nodes follow; those that have the version are skipped. It acts only after its creation, an edit, or a new value of the annotation operator.kairos.io/retry. A NodeOp of the same name does the work.",
+    doc = "A NodeOpUpgrade upgrades the selected Kairos nodes to an image: it cordons, drains and reboots each node, and verifies the booted version. Every field can be edited at any time; nodes that already run the image are skipped. It acts only when it is created or edited, or when the annotation operator.kairos.io/retry gets a new value. A NodeOp of the same name does the work.",
     shortname = "nopup",
     category = "kairos",
-    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Where the upgrade stands"),
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "The phase of the upgrade"),
     printcolumn(name = "Image", type_ = "string", json_path = ".spec.image", description = "The image that nodes are brought to"),
     printcolumn(name = "Done", type_ = "string", json_path = ".status.summary.done", description = "Nodes that are done, of all that are selected"),
     printcolumn(name = "Failed", type_ = "integer", json_path = ".status.summary.failed", description = "Nodes that failed"),
@@ -104,9 +104,9 @@ pub struct NodeOpUpgradeSpec {
     #[serde(default)]
     pub force: bool,
 
-    /// Upgrade nodes although the image does not suit them in these points. The message of a node
-    /// that was refused names the word to write here. Remove it after the upgrade, because it also
-    /// applies to the next image.
+    /// Compatibility checks to override. The message of a node that has rejected the image names
+    /// the value to add here. Remove it after the upgrade, because it also applies to the next
+    /// image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub allow: Option<Vec<Refusal>>,
@@ -148,8 +148,8 @@ pub struct NodeOpUpgradeSpec {
     #[serde(default = "default_fallback_after_seconds")]
     #[schemars(range(min = 0, max = 86_400))]
     #[x_kube(validation = Rule::new("self == 0 || self >= 300").message(
-        "a node needs some minutes to join its cluster; set fallbackAfterSeconds to 300 or more, or to 0 to keep nodes \
-         from going back by themselves"
+        "a node needs some minutes to join its cluster; set fallbackAfterSeconds to 300 or more, or to 0 to disable \
+         the automatic fallback"
     ))]
     pub fallback_after_seconds: i32,
 
