@@ -41,7 +41,7 @@ const PAGES: &[&str] = &[
     "docs/nodeop.md",
     "docs/upgrade.md",
     "docs/images.md",
-    "docs/way-back.md",
+    "docs/rollback.md",
     "docs/rollouts.md",
     "docs/labels.md",
     "docs/tested.md",

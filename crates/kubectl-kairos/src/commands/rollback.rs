@@ -37,7 +37,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 
 /// Name of the container and of the Deployment whose image contains the node agent.
 const CONTROLLER: &str = "nodeop-controller";
-/// What `node-agent rollback apply` does, for a node that cannot start it. As in docs/way-back.md.
+/// What `node-agent rollback apply` does, for a node that cannot start it. As in docs/rollback.md.
 const CONSOLE_COMMANDS: [&str; 4] = [
     "mount -o remount,rw /run/initramfs/cos-state",
     "grub2-editenv /run/initramfs/cos-state/boot_assessment set enable_boot_assessment=yes \
@@ -288,7 +288,7 @@ mod tests {
         assert!(lines[0].starts_with("a cannot get the image"), "{lines:?}");
         let commands = lines[1..].join("\n").replace("  ", "# ");
         assert!(
-            include_str!("../../../../docs/way-back.md").contains(&commands),
+            include_str!("../../../../docs/rollback.md").contains(&commands),
             "{commands}"
         );
     }
