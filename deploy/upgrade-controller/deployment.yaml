@@ -61,6 +61,9 @@ spec:
         - --log-format=json
         - "--log-level=info"
         env:
+        # The image of the nodeop-controller has the node agent, which upgrades the nodes.
+        - name: AGENT_IMAGE
+          value: nodeop-controller:0.1.0
         - name: POD_NAME
           valueFrom:
             fieldRef:

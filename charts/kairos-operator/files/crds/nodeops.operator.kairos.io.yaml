@@ -20,7 +20,7 @@ spec:
   - 
    additionalPrinterColumns:
     - 
-     description: Where the operation stands
+     description: The phase of the operation
      jsonPath: .status.phase
      name: Phase
      type: string
@@ -53,31 +53,39 @@ spec:
    name: v1alpha1
    schema:
     openAPIV3Schema:
-     description: "A NodeOp runs one command on each selected node: on a few at once, with cordon, drain, reboot and checks where asked for. It runs once: to repeat it, delete it and create it again, as kubectl replace --force does."
+     description: "A NodeOp runs one command on each selected node, with limited concurrency and optional preflight, cordon, drain, reboot and verification. It runs once: to repeat it, delete and recreate it, for example with kubectl replace --force."
      properties:
       spec:
        description: The command to run, the nodes to run it on, and the precautions to take.
        properties:
         activeDeadlineSeconds:
-         description: "Seconds that the command may take on one node, all retries together. If not set: no limit."
+         description: Timeout in seconds for the command on one node, including all retries. If not set, there is no timeout.
          format: int32
          minimum: 1.0
          type: integer
+        agentImage:
+         description: "Image that has the node agent at /node-agent. The agent checks images, and reboots nodes. If not set: that of the nodeop-controller, which changes when the operator is updated."
+         maxLength: 1024
+         type: string
+         x-kubernetes-validations:
+          - 
+           message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
+           rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
         allowControlPlaneParallel:
          default: false
          description: Allow several control-plane nodes to be cordoned or rebooted at once. This can cost the cluster its quorum. Defaults to false.
          type: boolean
         backoffLimit:
          default: 6
-         description: Number of times that a failed command is retried on the same node. It is not retried if the node has rebooted meanwhile. Defaults to 6.
+         description: Number of times that a failed command is retried on the same node. It is not retried if the node has rebooted meanwhile, unless it is idempotent. Defaults to 6.
          format: int32
          minimum: 0.0
          type: integer
         beforeFirstNode:
-         description: What must succeed once before the first node starts, such as a backup. Edits have no effect after that.
+         description: A pre-rollout Job, such as a backup, that must succeed once before the first node starts. Later edits have no effect.
          properties:
           cronJob:
-           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, as by kubectl create job --from. If this Job fails, the operation fails, and no node starts.
+           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, as with kubectl create job --from. If that Job fails, the operation fails and no node starts.
            maxLength: 253
            type: string
            x-kubernetes-validations:
@@ -99,7 +107,7 @@ spec:
            message: command must name at least a program, for example ["sh", "-c", "uname -a"]
            rule: self.size() > 0 && self[0].trim() != ''
         concurrency:
-         description: "Number of nodes to work on at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. 0 means all nodes at once. If not set: one node at a time if nodes are cordoned, drained or rebooted, otherwise all at once. The type is integer or string."
+         description: "Maximum number of nodes in progress at once: an integer, or a percentage of the matching nodes such as \"25%\" (rounded down, but at least one). 0 means all nodes at once. If not set, nodes are processed one at a time if they are cordoned, drained or rebooted, and all at once otherwise. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -108,49 +116,49 @@ spec:
            rule: "type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')"
         cordon:
          default: false
-         description: Make the node unschedulable before the command runs, and schedulable again when it has succeeded. Defaults to false.
+         description: Cordon the node before the command runs, and uncordon it once it has succeeded. Defaults to false.
          type: boolean
         drainOptions:
-         description: Options for evicting Pods from the node before the command runs. A node that reboots is not drained of Pods that fit no other node.
+         description: Options for evicting Pods from the node before the command runs. If the node reboots, Pods that cannot be scheduled on any other node are not evicted, unless a custom resource protects them with a PodDisruptionBudget.
          properties:
           deleteEmptyDirData:
            default: false
-           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they stay, keep their data and restart with a node that reboots; any other node fails before anything is changed. Defaults to false.
+           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data and restart in place on a node that reboots; any other node fails before anything is changed. Defaults to false.
            type: boolean
           enabled:
            default: false
-           description: "Evict the node's Pods before the command runs. The node is cordoned for this, even without cordon: true. Defaults to false."
+           description: "Evict the node's Pods before the command runs. This cordons the node, even without cordon: true. Defaults to false."
            type: boolean
           force:
            default: false
-           description: Also evict Pods that no controller will replace. If false, they stay and restart with a node that reboots; any other node fails before anything is changed. Defaults to false.
+           description: Also evict Pods that are not managed by a controller. If false, they restart in place on a node that reboots; any other node fails before anything is changed. Defaults to false.
            type: boolean
           gracePeriodSeconds:
-           description: "Seconds that each Pod gets to end. If negative or not set: as long as the Pod itself asks for."
+           description: Termination grace period in seconds for each Pod. If negative or not set, the Pod's own grace period is used.
            format: int32
            type: integer
           ignoreDaemonSets:
            default: true
-           description: Leave Pods of DaemonSets on the node. If false, a node with such Pods fails before anything is changed, unless it reboots. Defaults to true.
+           description: Ignore Pods that are managed by a DaemonSet. If false, a node with such Pods fails before anything is changed, unless it reboots. Defaults to true.
            type: boolean
           timeoutSeconds:
            default: 3600
-           description: Seconds that the drain of one node may take before the node counts as failed and is uncordoned. 0 means no limit. Defaults to 3600.
+           description: Timeout in seconds for draining one node. When it expires, the node fails and is uncordoned. 0 means no timeout. Defaults to 3600.
            format: int32
            minimum: 0.0
            type: integer
          type: object
         excludeNodes:
-         description: Names of nodes that do not belong to the operation, although nodeSelector selects them.
+         description: Names of nodes to exclude even if nodeSelector selects them.
          items:
           maxLength: 253
           type: string
          maxItems: 10000
          type: array
         healthChecks:
-         description: Conditions on objects of the cluster. While one of them does not hold, no further node starts. Nodes that have started are finished.
+         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start. Nodes in progress run to completion.
          items:
-          description: A condition that objects of the cluster must meet before further nodes start.
+          description: A condition that objects in the cluster must meet before more nodes start.
           properties:
            apiVersion:
             description: The API version of the object, such as ceph.rook.io/v1.
@@ -165,11 +173,11 @@ spec:
             maxLength: 63
             type: string
            name:
-            description: "The name of the object. If not set: every object of the kind in the namespace must pass."
+            description: The name of the object. If not set, every object of the kind in the namespace must pass.
             maxLength: 253
             type: string
            namespace:
-            description: The namespace of the object. Leave it out for kinds without namespaces.
+            description: The namespace of the object. Omit it for cluster-scoped kinds.
             maxLength: 63
             type: string
           required:
@@ -188,8 +196,12 @@ spec:
           - 
            message: hostMountPath must be an absolute path below / without ':' and without '/' at its end, for example /host
            rule: self.matches('^/[^:]*[^/:]$')
+        idempotent:
+         default: false
+         description: The command may safely run more than once on a node. A retry then also runs after the node has rebooted, which otherwise fails the node. Defaults to false.
+         type: boolean
         image:
-         description: "Image of the container that runs the command. If not set: the default image of the operator, which is busybox:1.37 unless the administrator has chosen another."
+         description: Image of the container that runs the command. If not set, the operator's default image is used, which is busybox:1.37 unless the administrator has configured another.
          maxLength: 1024
          type: string
          x-kubernetes-validations:
@@ -210,16 +222,16 @@ spec:
          maxItems: 64
          type: array
         includeNodes:
-         description: Names of nodes that belong to the operation whatever their labels are, besides those that nodeSelector selects.
+         description: Names of nodes to include regardless of their labels, in addition to those that nodeSelector selects.
          items:
           maxLength: 253
           type: string
          maxItems: 10000
          type: array
         maintenanceWindows:
-         description: "Times at which nodes may start. Nodes start while at least one window is open. If all windows close before the command of a node has started, the node is released, and starts in a later window. Nodes whose command has started are finished. Images are pulled before a window opens. If not set: nodes start at any time."
+         description: Periods during which nodes may start. Nodes start while at least one window is open. If all windows close before a node's command has started, the node is released and starts in a later window. Nodes whose command has started run to completion. Images are pulled before a window opens. If not set, nodes start at any time.
          items:
-          description: A recurring time at which nodes may start.
+          description: A recurring period during which nodes may start.
           properties:
            duration:
             description: Length of the window, such as 6h or 90m.
@@ -234,7 +246,7 @@ spec:
             maxLength: 128
             type: string
            spread:
-            description: Each cluster opens the window later by its own fixed part of this time, such as 30m, so that not all clusters start at once.
+            description: Maximum delay of the window's opening, such as 30m. Each cluster delays it by its own fixed fraction of this duration, so that clusters do not all start at once.
             maxLength: 16
             type: string
             x-kubernetes-validations:
@@ -242,7 +254,7 @@ spec:
               message: write a duration in hours, minutes and seconds, for example 6h, 90m or 1h30m
               rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$') && self != ''
            timeZone:
-            description: "The time zone of the schedule, such as Europe/Berlin. If not set: UTC."
+            description: The time zone of the schedule, such as Europe/Berlin. If not set, UTC is used.
             maxLength: 64
             type: string
           required:
@@ -252,25 +264,29 @@ spec:
          maxItems: 16
          type: array
         maxFailures:
-         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true. The type is integer or string."
+         description: "Maximum number of workers that may fail: an integer, or a percentage of the selected workers such as \"5%\" (rounded down). Once it is exceeded, or a control-plane node fails, no more nodes start. Workers that were never Ready do not count. Cannot be combined with stopOnFailure: true. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
            message: write a whole number of nodes from 0 without quotes, or a percentage from "1%" to "100%"
            rule: "type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']"
         minReadySeconds:
-         description: Seconds that a node must be Ready without interruption, after everything else succeeded, before it counts as done and the next node starts. The node is schedulable during this time.
+         description: Seconds for which a node must be continuously Ready, after everything else has succeeded, before it is complete and the next node starts. The node is schedulable during this time.
          format: int32
          minimum: 0.0
          type: integer
+        mountAgent:
+         default: false
+         description: Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the command, the preflight and the verification. It is a static binary that runs in any image. Defaults to false.
+         type: boolean
         nodeReadyTimeoutSeconds:
          default: 3600
-         description: Seconds that a selected node may be not Ready before it counts as failed. A control-plane node that waits for another control-plane node that is not Ready fails after the same time. Repeated outages within a step add up. Time in which the operation is paused or outside its windows does not count for a node that has not started. 0 means no timeout. Defaults to 3600.
+         description: Seconds that a selected node may be NotReady before it fails. The same timeout applies to a control-plane node that is waiting for another control-plane node to become Ready. Repeated outages within a step add up. For a node that has not started, time during which the operation is paused or outside its maintenance windows does not count. 0 means no timeout. Defaults to 3600.
          format: int32
          minimum: 0.0
          type: integer
         nodeSelector:
-         description: "The nodes to run the command on, by their labels. If not set: all nodes."
+         description: Selects the nodes to run the command on, by label. If not set, all nodes are selected.
          properties:
           matchExpressions:
            description: matchExpressions is a list of label selector requirements.
@@ -317,19 +333,19 @@ spec:
            rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
-         description: Start no further node and permit no further reboot while this is true. Nodes that await their reboot stay cordoned. Others that have started are finished. Defaults to false.
+         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion. Defaults to false.
          type: boolean
         preflight:
-         description: A command that checks on each node, before anything is changed, whether there is something to do.
+         description: A command that runs on each node before anything is changed, and determines whether the node needs the operation.
          properties:
           activeDeadlineSeconds:
            default: 120
-           description: Seconds that the check may take on one node. Defaults to 120.
+           description: Timeout in seconds for the check on one node. Defaults to 120.
            format: int32
            minimum: 1.0
            type: integer
           command:
-           description: The program to run and its arguments. The node's root file system is mounted read-only. If the program fails, the node fails. If it writes a reason to /dev/termination-log, the node is skipped with this reason.
+           description: The command to run and its arguments. The node's root file system is mounted read-only. If the command fails, the node fails. If it writes a reason to /dev/termination-log, the node is skipped with that reason.
            items:
             maxLength: 131071
             type: string
@@ -340,7 +356,7 @@ spec:
              message: command must name at least a program, for example ["sh", "-c", "uname -a"]
              rule: self.size() > 0 && self[0].trim() != ''
           image:
-           description: "Image of the container that runs the check. If not set: the image of the operation."
+           description: Image of the container that runs the check. If not set, the operation's image is used.
            maxLength: 1024
            type: string
            x-kubernetes-validations:
@@ -355,7 +371,7 @@ spec:
           - command
          type: object
         preflightResources:
-         description: "Requests and limits of the containers that check a node before and after the command. If not set, or {}: as for resources."
+         description: Requests and limits of the containers that check a node before and after the command. An unset or empty ({}) value has the same meaning as for resources.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -382,10 +398,10 @@ spec:
          type: object
         rebootOnSuccess:
          default: false
-         description: Reboot the node when the command has succeeded. The node counts as done only when it is Ready with a new boot ID. Defaults to false.
+         description: Reboot the node after the command has succeeded. The node is complete only once it is Ready with a new boot ID. Defaults to false.
          type: boolean
         rebootResources:
-         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and check the boot ID before the command. If not set, or {}: as for resources."
+         description: Requests and limits of the container that reboots a node, and of the other containers that run the operator's own binary to pull images and to check the boot ID before the command. An unset or empty ({}) value has the same meaning as for resources.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -412,12 +428,16 @@ spec:
          type: object
         rebootTimeoutSeconds:
          default: 1800
-         description: Seconds that a node may take from the reboot request until it is Ready again. No reboot is requested or forced after two thirds of this time, or after ten minutes. Defaults to 1800.
+         description: Timeout in seconds from the reboot request until the node is Ready again. No reboot is requested or forced after two thirds of this time, or after ten minutes. Defaults to 1800.
          format: int32
          minimum: 1.0
          type: integer
+        requireControlPlane:
+         default: false
+         description: Start workers only after every selected control-plane node has succeeded or was skipped, and none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set this if workers must not get ahead of the control plane. Defaults to false.
+         type: boolean
         resources:
-         description: "Requests and limits of the container that runs the command. If not set: it requests nothing, so that full nodes accept it, and has no limit except from a LimitRange of the namespace. With {}, the namespace's defaults apply to requests too."
+         description: Requests and limits of the container that runs the command. If not set, it requests nothing, so that fully allocated nodes admit it, and has no limits other than those from a LimitRange in the namespace. With {}, the namespace's defaults also apply to requests.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -444,29 +464,29 @@ spec:
          type: object
         stopOnFailure:
          default: false
-         description: Start no further node once a node has failed. Nodes that have started are finished. Workers that were never Ready do not count as failed here. Defaults to false.
+         description: Do not start any more nodes once a node has failed. Nodes in progress run to completion. Workers that were never Ready do not count as failures. Defaults to false.
          type: boolean
         ttlSecondsAfterFinished:
          default: 86400
-         description: Seconds for which a finished Job and its logs are kept. The result in the status stays. Defaults to 86400.
+         description: Seconds for which a finished Job and its logs are retained. The result remains in the status. Defaults to 86400.
          format: int32
          minimum: 600.0
          type: integer
         uncordonOnFailure:
          default: false
-         description: Make a cordoned node schedulable again also when it has failed. If a reboot was not proven, the node stays cordoned all the same, because its state is unknown. Whatever is set here, a node that fails becomes schedulable again if no other node can take its Pods. Defaults to false.
+         description: Uncordon a node even if it has failed. A node whose reboot could not be confirmed stays cordoned, because its state is unknown. Regardless of this field, a failed node is uncordoned if no other node can take its Pods. Defaults to false.
          type: boolean
         verify:
-         description: A command that must succeed on each node after the command (and the reboot) before the node counts as done.
+         description: A command that runs on each node after the main command and the reboot, if any. The node is complete only if it succeeds.
          properties:
           activeDeadlineSeconds:
            default: 300
-           description: Seconds that the check may take on one node. Defaults to 300.
+           description: Timeout in seconds for the check on one node. Defaults to 300.
            format: int32
            minimum: 1.0
            type: integer
           command:
-           description: The program to run and its arguments. The node's root file system is mounted read-only. If the program fails, the node fails.
+           description: The command to run and its arguments. The node's root file system is mounted read-only. If the command fails, the node fails.
            items:
             maxLength: 131071
             type: string
@@ -477,7 +497,7 @@ spec:
              message: command must name at least a program, for example ["sh", "-c", "uname -a"]
              rule: self.size() > 0 && self[0].trim() != ''
           image:
-           description: "Image of the container that runs the check. If not set: the image of the operation."
+           description: Image of the container that runs the check. If not set, the operation's image is used.
            maxLength: 1024
            type: string
            x-kubernetes-validations:
@@ -497,14 +517,14 @@ spec:
       status:
        default:
         observedGeneration: -1
-       description: The state of the operation, as a whole and on each node.
+       description: The observed state of the operation, overall and per node.
        properties:
         completionTime:
-         description: Time at which the last node was done, or the operation had failed.
+         description: Time at which the last node finished or the operation failed.
          format: date-time
          type: string
         conditions:
-         description: Complete, Failed and Progressing, each with a reason. Use them with kubectl wait. Ready, Reconciling and Stalled follow from them, for tools such as Flux.
+         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux.
          items:
           properties:
            lastTransitionTime:
@@ -539,17 +559,17 @@ spec:
           - type
          x-kubernetes-list-type: map
         current:
-         description: The nodes that are being worked on, as one line that is cut if there are many.
+         description: The nodes in progress, as one line that is truncated if there are many.
          type: string
         lastUpdated:
          description: Time at which this status was last written.
          format: date-time
          type: string
         message:
-         description: The current state in a sentence, or what went wrong and where.
+         description: A human-readable summary of the current state, or of what failed and where.
          type: string
         nodeStatuses:
-         description: "The state of each node, by the name of the node. Each entry has:\n\nbootID: The boot in which the command runs. A reboot is proven when the node is Ready with another boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: Whose cordon the node still had when it finished. Not set if it was schedulable.\n\ndeadline: Time at which the current wait times out. It moves later by the time in which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: The current state in a sentence, or what went wrong and what to do.\n\nnodeUID: The UID of the Node when it started. It shows if another machine has taken the name.\n\nphase: The state of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: What the result of the preflight is based on. If the node reboots before its command starts, or another operation works on it, the preflight runs again.\n\nreason: Reason why the node waits, or how it ended, as one word that does not change between versions, such as Skipped, DrainBlocked or CommandFailed. Not set if there is nothing to explain.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was asked for.\n\nreport: Report of preflight, verify, a failed command or a command before its reboot about the node, such as Upgraded v3.4.2: the text before the first semicolon of its termination message. Not set if this text is longer than 128 bytes, or is not one word that begins with a capital letter, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The uninterrupted time in which the node has been Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The current step on the node. Not set before the node starts and after it ends.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Things that an administrator should know although they did not fail the node, such as a forced reboot, or Pods that restarted in place. At most one for each reason."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -558,7 +578,7 @@ spec:
          format: int64
          type: integer
         phase:
-         description: "The state of the operation: Pending, Running, Completed or Failed."
+         description: "The phase of the operation: Pending, Running, Completed or Failed."
          enum:
           - Pending
           - Running
@@ -592,35 +612,35 @@ spec:
            format: int64
            type: integer
           obstacleCount:
-           description: Number of obstacles that were found.
+           description: Number of blockers that were found.
            format: int64
            type: integer
           obstacles:
-           description: "The first 20 obstacles: those of the whole operation, then those of nodes in starting order. Pods that only stay until the reboot of their node come last."
+           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
            items:
-            description: Something that would keep nodes from starting, or Pods from leaving their node.
+            description: A blocker that would keep nodes from starting, or Pods from being evicted.
             properties:
              message:
-              description: The obstacle in a sentence, and what to do.
+              description: A human-readable description of the blocker and its remedy.
               type: string
              node:
-              description: The name of the node. Not set if the obstacle concerns the whole operation.
+              description: The name of the node. Not set if the blocker affects the whole operation.
               type: string
              reason:
-              description: The reason as one word, such as DrainBlocked or WindowClosed.
+              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
               type: string
             type: object
            type: array
           time:
-           description: Time at which the cluster was read. The preview is made again while the operation is paused.
+           description: Time at which the cluster was read. The preview is refreshed while the operation is paused.
            format: date-time
            type: string
          type: object
         rollout:
-         description: The next maintenance window, and the state of the Job before the first node. Not set if there is nothing to say about them.
+         description: The next maintenance window and the state of the pre-rollout Job. Not set if there is nothing to report.
          properties:
           beforeFirstNode:
-           description: State of the Job that comes before the first node.
+           description: The state of the pre-rollout Job.
            enum:
             - Running
             - Succeeded
@@ -631,10 +651,10 @@ spec:
            type: string
          type: object
         scope:
-         description: Facts about the operation that later edits of the spec or of node labels cannot reduce. Set when the first node starts.
+         description: Properties of the operation that later edits of the spec or of node labels cannot reduce. Set when the first node starts.
          properties:
           cordons:
-           description: True if the operation cordons nodes. It keeps doing so if its drain is switched off.
+           description: True if the operation cordons nodes. It continues to do so if its drain is disabled later.
            type: boolean
           nodes:
            description: Number of nodes that a percentage in concurrency refers to.
@@ -646,7 +666,7 @@ spec:
            type: integer
          type: object
         startTime:
-         description: Time at which the first node started. From then on, only some fields of the spec may be edited, and nodes that are created later do not belong to the operation.
+         description: Time at which the first node started. From then on, some spec fields are immutable, and newly created nodes are not added to the operation.
          format: date-time
          type: string
         summary:
@@ -657,7 +677,7 @@ spec:
            format: int64
            type: integer
           done:
-           description: Nodes that are done (completed or skipped) of all that are selected, such as "3/5".
+           description: Completed or skipped nodes out of all selected nodes, such as "3/5".
            type: string
           failed:
            description: Nodes on which the operation failed.
@@ -668,7 +688,7 @@ spec:
            format: int64
            type: integer
           running:
-           description: Nodes that are being worked on.
+           description: Nodes that are in progress.
            format: int64
            type: integer
           skipped:
@@ -687,8 +707,8 @@ spec:
      type: object
      x-kubernetes-validations:
       - 
-       message: "this NodeOp has started, so some fields cannot change any more: nodeSelector, includeNodes, excludeNodes, image, imagePullSecrets, command, hostMountPath, cordon, rebootOnSuccess, backoffLimit, allowControlPlaneParallel, preflight.command, preflight.image, preflight.privileged, verify.command, verify.image; create a new NodeOp instead, and delete this one if it still runs (all other fields may be edited)"
-       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || (self.spec.nodeSelector == oldSelf.spec.nodeSelector)) && has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || (self.spec.includeNodes == oldSelf.spec.includeNodes)) && has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || (self.spec.excludeNodes == oldSelf.spec.excludeNodes)) && has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || (self.spec.image == oldSelf.spec.image)) && has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || (self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets)) && has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || (self.spec.command == oldSelf.spec.command)) && has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || (self.spec.hostMountPath == oldSelf.spec.hostMountPath)) && has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || (self.spec.cordon == oldSelf.spec.cordon)) && has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || (self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess)) && has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || (self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || (self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel)) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || (self.spec.preflight.command == oldSelf.spec.preflight.command)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || (self.spec.preflight.image == oldSelf.spec.preflight.image)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || (self.spec.preflight.privileged == oldSelf.spec.preflight.privileged)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || (self.spec.verify.command == oldSelf.spec.verify.command)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || (self.spec.verify.image == oldSelf.spec.verify.image)))))"
+       message: "this NodeOp has started, so some fields cannot change any more: nodeSelector, includeNodes, excludeNodes, image, imagePullSecrets, command, idempotent, agentImage, mountAgent, hostMountPath, cordon, rebootOnSuccess, backoffLimit, allowControlPlaneParallel, preflight.command, preflight.image, preflight.privileged, verify.command, verify.image; create a new NodeOp instead, and delete this one if it still runs (all other fields may be edited)"
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || (self.spec.nodeSelector == oldSelf.spec.nodeSelector)) && has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || (self.spec.includeNodes == oldSelf.spec.includeNodes)) && has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || (self.spec.excludeNodes == oldSelf.spec.excludeNodes)) && has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || (self.spec.image == oldSelf.spec.image)) && has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || (self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets)) && has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || (self.spec.command == oldSelf.spec.command)) && has(self.spec.idempotent) == has(oldSelf.spec.idempotent) && (!has(self.spec.idempotent) || (self.spec.idempotent == oldSelf.spec.idempotent)) && has(self.spec.agentImage) == has(oldSelf.spec.agentImage) && (!has(self.spec.agentImage) || (self.spec.agentImage == oldSelf.spec.agentImage)) && has(self.spec.mountAgent) == has(oldSelf.spec.mountAgent) && (!has(self.spec.mountAgent) || (self.spec.mountAgent == oldSelf.spec.mountAgent)) && has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || (self.spec.hostMountPath == oldSelf.spec.hostMountPath)) && has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || (self.spec.cordon == oldSelf.spec.cordon)) && has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || (self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess)) && has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || (self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || (self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel)) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || (self.spec.preflight.command == oldSelf.spec.preflight.command)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || (self.spec.preflight.image == oldSelf.spec.preflight.image)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || (self.spec.preflight.privileged == oldSelf.spec.preflight.privileged)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || (self.spec.verify.command == oldSelf.spec.verify.command)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || (self.spec.verify.image == oldSelf.spec.verify.image)))))"
       - 
        message: this NodeOp has started, and a plain command cannot begin to drain nodes; create a new NodeOp instead
        rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (self.spec.cordon || self.spec.rebootOnSuccess || !has(self.spec.drainOptions) || !self.spec.drainOptions.enabled || (has(oldSelf.spec.drainOptions) && oldSelf.spec.drainOptions.enabled))"

@@ -20,7 +20,7 @@ spec:
   - 
    additionalPrinterColumns:
     - 
-     description: Where the upgrade stands
+     description: The phase of the upgrade
      jsonPath: .status.phase
      name: Phase
      type: string
@@ -58,15 +58,15 @@ spec:
    name: v1alpha1
    schema:
     openAPIV3Schema:
-     description: A NodeOpUpgrade brings the selected Kairos nodes to the version of an image, with cordon, drain, reboot and a check of the booted version. Every field can be edited at any time, and the nodes follow; those that have the version are skipped. It acts only after its creation, an edit, or a new value of the annotation operator.kairos.io/retry. A NodeOp of the same name does the work.
+     description: "A NodeOpUpgrade upgrades the selected Kairos nodes to an image: it cordons, drains and reboots each node, and verifies the booted version. Every field can be edited at any time; nodes that already run the image are skipped. It acts only when it is created or edited, or when the annotation operator.kairos.io/retry gets a new value. A NodeOp of the same name does the work."
      properties:
       spec:
        description: The image to upgrade to, the nodes to upgrade, and the precautions to take.
        properties:
         allow:
-         description: "Upgrade nodes although the image does not suit them in these points. The message of a node that was refused names the word to write here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull."
+         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage."
          items:
-          description: A reason to refuse an image for a node, before anything is changed there.
+          description: A reason to reject an image for a node before anything on the node is changed.
           enum:
            - NoKubernetes
            - OtherKubernetes
@@ -74,14 +74,17 @@ spec:
            - KubernetesDowngrade
            - KubernetesSkew
            - ImageDiskFull
+           - OtherModel
+           - NoFips
+           - OlderImage
           type: string
-         maxItems: 8
+         maxItems: 16
          type: array
         beforeFirstNode:
-         description: What must succeed once before the first node starts, such as a backup. Edits have no effect after that.
+         description: A pre-rollout Job, such as a backup, that must succeed once before the first node starts. Later edits have no effect.
          properties:
           cronJob:
-           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, as by kubectl create job --from. If this Job fails, the operation fails, and no node starts.
+           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, as with kubectl create job --from. If that Job fails, the operation fails and no node starts.
            maxLength: 253
            type: string
            x-kubernetes-validations:
@@ -93,7 +96,7 @@ spec:
          type: object
         concurrency:
          default: 1
-         description: "Number of nodes to upgrade at once: a whole number, or a percentage of the matching nodes such as \"25%\", rounded down but at least one. If not set: one node at a time. 0 means all nodes at once. Control-plane nodes are always upgraded one at a time. The type is integer or string. Defaults to 1."
+         description: "Maximum number of nodes to upgrade at once: an integer, or a percentage of the matching nodes such as \"25%\" (rounded down, but at least one). 0 means all nodes at once. Control-plane nodes are always upgraded one at a time. The type is integer or string. Defaults to 1."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
@@ -115,7 +118,7 @@ spec:
          properties:
           deleteEmptyDirData:
            default: true
-           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, such a Pod stays and restarts with the node. Defaults to true.
+           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they restart in place when the node reboots. Defaults to true.
            type: boolean
           enabled:
            default: true
@@ -123,25 +126,25 @@ spec:
            type: boolean
           force:
            default: false
-           description: Also evict Pods that no controller will replace. If false, such a Pod stays and restarts with the node. Defaults to false.
+           description: Also evict Pods that are not managed by a controller. If false, they restart in place when the node reboots. Defaults to false.
            type: boolean
           gracePeriodSeconds:
-           description: "Seconds that each Pod gets to end. If negative or not set: as long as the Pod itself asks for."
+           description: Termination grace period in seconds for each Pod. If negative or not set, the Pod's own grace period is used.
            format: int32
            type: integer
           ignoreDaemonSets:
            default: true
-           description: Leave Pods of DaemonSets on the node. If false, such a Pod stays too and restarts with the node, and the status names it. Defaults to true.
+           description: Ignore Pods that are managed by a DaemonSet. If false, they still restart in place when the node reboots, but the status lists them. Defaults to true.
            type: boolean
           timeoutSeconds:
            default: 3600
-           description: Seconds that the drain of one node may take before the node counts as failed. 0 means no limit. Defaults to 3600.
+           description: Timeout in seconds for draining one node. When it expires, the node fails. 0 means no timeout. Defaults to 3600.
            format: int32
            minimum: 0.0
            type: integer
          type: object
         excludePaths:
-         description: Paths of the image that the upgrade leaves out, such as /opt/vendor. An asterisk stands for any characters except slashes, a question mark for one character.
+         description: Paths in the image to exclude from the upgrade, such as /opt/vendor. An asterisk matches any characters except slashes, and a question mark matches one character.
          items:
           maxLength: 4096
           type: string
@@ -153,23 +156,23 @@ spec:
            rule: self.all(path, path.matches('^/[^/,][^,]*$') && !path.matches('//|/[.][.]?(/|$)|^/[*]+/?$'))
         fallbackAfterSeconds:
          default: 1800
-         description: Seconds after which a node boots its former system again by itself, if it has not joined the cluster with the new one. If the node cannot reach the API server, it waits twice as long. 0 means that it never does. Defaults to 1800.
+         description: Seconds after which a node automatically falls back to its previous image if it has not joined the cluster with the new one. A node that cannot reach the API server waits twice as long. 0 disables this fallback. Defaults to 1800.
          format: int32
          maximum: 86400.0
          minimum: 0.0
          type: integer
          x-kubernetes-validations:
           - 
-           message: a node needs some minutes to join its cluster; set fallbackAfterSeconds to 300 or more, or to 0 to keep nodes from going back by themselves
+           message: a node needs some minutes to join its cluster; set fallbackAfterSeconds to 300 or more, or to 0 to disable the automatic fallback
            rule: self == 0 || self >= 300
         force:
          default: false
-         description: Also upgrade nodes that already have the version of the image, or a newer one, for example because the tag latest has new content. Nodes that have pulled any other tag do not pull it again. Defaults to false.
+         description: Also upgrade nodes that already run the image's version or a newer one, for example because the tag latest has moved. Any other tag is not pulled again on nodes that have already pulled it. Defaults to false.
          type: boolean
         healthChecks:
-         description: Conditions on objects of the cluster. While one of them does not hold, no further node starts. Nodes that have started are finished.
+         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start. Nodes in progress run to completion.
          items:
-          description: A condition that objects of the cluster must meet before further nodes start.
+          description: A condition that objects in the cluster must meet before more nodes start.
           properties:
            apiVersion:
             description: The API version of the object, such as ceph.rook.io/v1.
@@ -184,11 +187,11 @@ spec:
             maxLength: 63
             type: string
            name:
-            description: "The name of the object. If not set: every object of the kind in the namespace must pass."
+            description: The name of the object. If not set, every object of the kind in the namespace must pass.
             maxLength: 253
             type: string
            namespace:
-            description: The namespace of the object. Leave it out for kinds without namespaces.
+            description: The namespace of the object. Omit it for cluster-scoped kinds.
             maxLength: 63
             type: string
           required:
@@ -223,9 +226,9 @@ spec:
          maxItems: 64
          type: array
         maintenanceWindows:
-         description: "Times at which nodes may start. Nodes start while at least one window is open. If all windows close before the command of a node has started, the node is released, and starts in a later window. Nodes whose command has started are finished. Images are pulled before a window opens. If not set: nodes start at any time."
+         description: Periods during which nodes may start. Nodes start while at least one window is open. If all windows close before a node's command has started, the node is released and starts in a later window. Nodes whose command has started run to completion. Images are pulled before a window opens. If not set, nodes start at any time.
          items:
-          description: A recurring time at which nodes may start.
+          description: A recurring period during which nodes may start.
           properties:
            duration:
             description: Length of the window, such as 6h or 90m.
@@ -240,7 +243,7 @@ spec:
             maxLength: 128
             type: string
            spread:
-            description: Each cluster opens the window later by its own fixed part of this time, such as 30m, so that not all clusters start at once.
+            description: Maximum delay of the window's opening, such as 30m. Each cluster delays it by its own fixed fraction of this duration, so that clusters do not all start at once.
             maxLength: 16
             type: string
             x-kubernetes-validations:
@@ -248,7 +251,7 @@ spec:
               message: write a duration in hours, minutes and seconds, for example 6h, 90m or 1h30m
               rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$') && self != ''
            timeZone:
-            description: "The time zone of the schedule, such as Europe/Berlin. If not set: UTC."
+            description: The time zone of the schedule, such as Europe/Berlin. If not set, UTC is used.
             maxLength: 64
             type: string
           required:
@@ -258,19 +261,19 @@ spec:
          maxItems: 16
          type: array
         maxFailures:
-         description: "Number of workers that may fail: a whole number, or a percentage of the selected workers such as \"5%\", rounded down. After one more failure, or after the failure of a control-plane node, no further node starts. Workers that were never Ready do not count. Not allowed together with stopOnFailure: true. The type is integer or string."
+         description: "Maximum number of workers that may fail: an integer, or a percentage of the selected workers such as \"5%\" (rounded down). Once it is exceeded, or a control-plane node fails, no more nodes start. Workers that were never Ready do not count. Cannot be combined with stopOnFailure: true. The type is integer or string."
          x-kubernetes-int-or-string: true
          x-kubernetes-validations:
           - 
            message: write a whole number of nodes from 0 without quotes, or a percentage from "1%" to "100%"
            rule: "type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']"
         minReadySeconds:
-         description: Seconds that a node must be Ready without interruption, after everything else succeeded, before it counts as done and the next node starts. The node is schedulable during this time.
+         description: Seconds for which a node must be continuously Ready, after everything else has succeeded, before it is complete and the next node starts. The node is schedulable during this time.
          format: int32
          minimum: 0.0
          type: integer
         nodeSelector:
-         description: "The nodes to upgrade, by their labels. If not set: all nodes. Nodes that do not run Kairos are skipped."
+         description: Selects the nodes to upgrade, by label. If not set, all nodes are selected. Nodes that do not run Kairos are skipped.
          properties:
           matchExpressions:
            description: matchExpressions is a list of label selector requirements.
@@ -317,10 +320,10 @@ spec:
            rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
-         description: Start no further node and permit no further reboot while this is true. Nodes that await their reboot stay cordoned. Others that have started are finished. Defaults to false.
+         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion. Defaults to false.
          type: boolean
         preflightResources:
-         description: "Requests and limits of the containers that check a node before and after the command. If not set, or {}: as for resources."
+         description: Requests and limits of the containers that check a node before and after the command. An unset or empty ({}) value has the same meaning as for resources.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -346,7 +349,7 @@ spec:
            type: object
          type: object
         rebootResources:
-         description: "Requests and limits of the container that reboots a node, and of the other containers with the operator's own program, which pull images and check the boot ID before the command. If not set, or {}: as for resources."
+         description: Requests and limits of the container that reboots a node, and of the other containers that run the operator's own binary to pull images and to check the boot ID before the command. An unset or empty ({}) value has the same meaning as for resources.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -372,12 +375,12 @@ spec:
            type: object
          type: object
         rebootTimeoutSeconds:
-         description: "Seconds that a node may take from the permission to reboot until it is Ready again. This includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds, unless that is 0. If not set: 1800 plus twice fallbackAfterSeconds."
+         description: Timeout in seconds from when the reboot is permitted until the node is Ready again. This includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds, unless that is 0. If not set, it is 1800 plus twice fallbackAfterSeconds.
          format: int32
          minimum: 1.0
          type: integer
         resources:
-         description: "Requests and limits of the container that runs the command. If not set: it requests nothing, so that full nodes accept it, and has no limit except from a LimitRange of the namespace. With {}, the namespace's defaults apply to requests too."
+         description: Requests and limits of the container that runs the command. If not set, it requests nothing, so that fully allocated nodes admit it, and has no limits other than those from a LimitRange in the namespace. With {}, the namespace's defaults also apply to requests.
          properties:
           claims:
            description: Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
@@ -403,23 +406,23 @@ spec:
            type: object
          type: object
         stopOnFailure:
-         description: "Start no further node once a node has failed. If not set: true, unless maxFailures is set. Nodes that have started are finished. Workers that were never Ready do not count as failed here. Whatever is set here, no worker is upgraded after a control-plane node has failed."
+         description: Do not start any more nodes once a node has failed. If not set, this is true unless maxFailures is set. Nodes in progress run to completion. Workers that were never Ready do not count as failures. Regardless of this field, no worker is upgraded after a control-plane node has failed.
          type: boolean
         uncordonOnFailure:
          default: false
-         description: Make a node schedulable again also when its upgrade has failed. If a reboot was not proven, the node stays cordoned all the same, because its state is unknown. Whatever is set here, a node that fails becomes schedulable again if no other node can take its Pods. Defaults to false.
+         description: Uncordon a node even if its upgrade has failed. A node whose reboot could not be confirmed stays cordoned, because its state is unknown. Regardless of this field, a failed node is uncordoned if no other node can take its Pods. Defaults to false.
          type: boolean
         upgradeActive:
          default: true
-         description: Upgrade the system that the node boots, and reboot into it. Defaults to true.
+         description: Upgrade the active system, which the node normally boots, and reboot into it. Defaults to true.
          type: boolean
         upgradeRecovery:
          default: false
-         description: "Upgrade the recovery system, also on nodes whose active system has the version already. With upgradeActive: false, only the recovery system is upgraded, without cordon, drain and reboot. Defaults to false."
+         description: "Upgrade the recovery system, even on nodes whose active system is already at the target version. With upgradeActive: false, only the recovery system is upgraded, and nodes are not cordoned, drained or rebooted. Defaults to false."
          type: boolean
         verifyTimeoutSeconds:
          default: 900
-         description: Seconds that the verification may take after the node is Ready again. This includes the start of the network plugin, and another pull of the image if the kubelet has deleted it. Defaults to 900.
+         description: Timeout in seconds for the verification after the node is Ready again. This includes starting the network plugin, and pulling the image again if the kubelet has garbage-collected it. Defaults to 900.
          format: int32
          minimum: 180.0
          type: integer
@@ -436,32 +439,32 @@ spec:
       status:
        default:
         observedGeneration: -1
-       description: The state of the upgrade, as a whole and on each node.
+       description: The observed state of the upgrade, overall and per node.
        properties:
         accepted:
-         description: What was last asked for. The upgrade begins again if the spec asks for something else, except in fields that only steer a running upgrade, or if the annotation operator.kairos.io/retry has another value.
+         description: The most recently accepted request. The upgrade restarts if the annotation operator.kairos.io/retry changes, or if the spec changes in any field other than those that are updated in place on a running upgrade.
          properties:
           generation:
            description: The generation of the spec.
            format: int64
            type: integer
           keepsNewer:
-           description: True if the upgrade had to wait for another one. Then it leaves nodes alone that have a newer version.
+           description: True if the upgrade had to wait for another one. It then skips nodes that run a newer version.
            type: boolean
           retry:
            description: The value of the annotation operator.kairos.io/retry.
            type: string
           spec:
-           description: The spec. It is stored as it was, so that a later version of this type can compare it.
+           description: The spec, stored verbatim so that a later version of this type can compare it.
            type: object
            x-kubernetes-preserve-unknown-fields: true
          type: object
         completionTime:
-         description: Time at which the last node was done, or the upgrade had failed.
+         description: Time at which the last node finished or the upgrade failed.
          format: date-time
          type: string
         conditions:
-         description: Complete, Failed and Progressing, each with a reason. Use them with kubectl wait. Ready, Reconciling and Stalled follow from them, for tools such as Flux.
+         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux.
          items:
           properties:
            lastTransitionTime:
@@ -496,12 +499,12 @@ spec:
           - type
          x-kubernetes-list-type: map
         current:
-         description: The nodes that are being worked on, as one line that is cut if there are many.
+         description: The nodes in progress, as one line that is truncated if there are many.
          type: string
         history:
-         description: The last ten images of finished upgrades, the newest first.
+         description: The images of the last ten finished upgrades, newest first.
          items:
-          description: An image, and how its upgrade ended.
+          description: An image and the result of the upgrade to it.
           properties:
            failedNodes:
             description: The names of the first 50 nodes that failed.
@@ -509,17 +512,17 @@ spec:
              type: string
             type: array
            image:
-            description: The image that was set.
+            description: The target image of the upgrade.
             type: string
            result:
-            description: How the upgrade ended.
+            description: The result of the upgrade.
             enum:
              - Completed
              - Failed
              - Replaced
             type: string
            time:
-            description: Time at which the upgrade ended.
+            description: Time at which the upgrade finished.
             format: date-time
             type: string
           required:
@@ -532,13 +535,13 @@ spec:
          format: date-time
          type: string
         message:
-         description: The current state in a sentence, or what went wrong and where.
+         description: A human-readable summary of the current state, or of what failed and where.
          type: string
         nodeOpName:
          description: The NodeOp that carries out the upgrade, in the same namespace.
          type: string
         nodeStatuses:
-         description: "The state of each node, by the name of the node. Each entry has:\n\nbootID: The boot in which the command runs. A reboot is proven when the node is Ready with another boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: Whose cordon the node still had when it finished. Not set if it was schedulable.\n\ndeadline: Time at which the current wait times out. It moves later by the time in which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: The current state in a sentence, or what went wrong and what to do.\n\nnodeUID: The UID of the Node when it started. It shows if another machine has taken the name.\n\nphase: The state of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: What the result of the preflight is based on. If the node reboots before its command starts, or another operation works on it, the preflight runs again.\n\nreason: Reason why the node waits, or how it ended, as one word that does not change between versions, such as Skipped, DrainBlocked or CommandFailed. Not set if there is nothing to explain.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was asked for.\n\nreport: Report of preflight, verify, a failed command or a command before its reboot about the node, such as Upgraded v3.4.2: the text before the first semicolon of its termination message. Not set if this text is longer than 128 bytes, or is not one word that begins with a capital letter, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The uninterrupted time in which the node has been Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The current step on the node. Not set before the node starts and after it ends.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Things that an administrator should know although they did not fail the node, such as a forced reboot, or Pods that restarted in place. At most one for each reason."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -547,7 +550,7 @@ spec:
          format: int64
          type: integer
         phase:
-         description: "The state of the upgrade: Initializing until the NodeOp has a status, then the phase of the NodeOp."
+         description: "The phase of the upgrade: Initializing until the NodeOp has a status, then the phase of the NodeOp."
          enum:
           - Initializing
           - Pending
@@ -556,7 +559,7 @@ spec:
           - Failed
          type: string
         preview:
-         description: Preview of what the upgrade would do, and of what stands in the way. Only set while it is paused and no node has started.
+         description: Preview of what the upgrade would do, and of what would block it. Only set while it is paused and no node has started.
          properties:
           groups:
            description: "The nodes that could start now, in starting order: control plane, then workers."
@@ -582,35 +585,35 @@ spec:
            format: int64
            type: integer
           obstacleCount:
-           description: Number of obstacles that were found.
+           description: Number of blockers that were found.
            format: int64
            type: integer
           obstacles:
-           description: "The first 20 obstacles: those of the whole operation, then those of nodes in starting order. Pods that only stay until the reboot of their node come last."
+           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
            items:
-            description: Something that would keep nodes from starting, or Pods from leaving their node.
+            description: A blocker that would keep nodes from starting, or Pods from being evicted.
             properties:
              message:
-              description: The obstacle in a sentence, and what to do.
+              description: A human-readable description of the blocker and its remedy.
               type: string
              node:
-              description: The name of the node. Not set if the obstacle concerns the whole operation.
+              description: The name of the node. Not set if the blocker affects the whole operation.
               type: string
              reason:
-              description: The reason as one word, such as DrainBlocked or WindowClosed.
+              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
               type: string
             type: object
            type: array
           time:
-           description: Time at which the cluster was read. The preview is made again while the operation is paused.
+           description: Time at which the cluster was read. The preview is refreshed while the operation is paused.
            format: date-time
            type: string
          type: object
         rollout:
-         description: The next maintenance window, and the state of the Job before the first node. Not set if there is nothing to say about them.
+         description: The next maintenance window and the state of the pre-rollout Job. Not set if there is nothing to report.
          properties:
           beforeFirstNode:
-           description: State of the Job that comes before the first node.
+           description: The state of the pre-rollout Job.
            enum:
             - Running
             - Succeeded
@@ -621,7 +624,7 @@ spec:
            type: string
          type: object
         startTime:
-         description: Time at which the first node began.
+         description: Time at which the first node started.
          format: date-time
          type: string
         summary:
@@ -632,7 +635,7 @@ spec:
            format: int64
            type: integer
           done:
-           description: Nodes that are done (completed or skipped) of all that are selected, such as "3/5".
+           description: Completed or skipped nodes out of all selected nodes, such as "3/5".
            type: string
           failed:
            description: Nodes on which the operation failed.
@@ -643,7 +646,7 @@ spec:
            format: int64
            type: integer
           running:
-           description: Nodes that are being worked on.
+           description: Nodes that are in progress.
            format: int64
            type: integer
           skipped:
