@@ -16,11 +16,12 @@ pub enum BootState {
     Recovery,
     /// Live media or a network boot.
     LiveCd,
-    /// Nothing tells, or the marker files contradict each other.
+    /// There is no indication, or the marker files contradict each other.
     Unknown,
 }
 
-/// Parts of the kernel command line, and the state that each means. The first match wins.
+/// Substrings of the kernel command line and the boot state that each indicates. The first match
+/// wins.
 const COMMAND_LINE: [(&str, BootState); 10] = [
     ("COS_ACTIVE", BootState::Active),
     ("COS_PASSIVE", BootState::Passive),
@@ -51,17 +52,18 @@ pub struct Boot {
 }
 
 impl Boot {
-    /// Reads the boot of `host`.
+    /// Reads the boot state and the kernel command line of `host`.
     pub fn read(host: &HostRoot) -> anyhow::Result<Self> {
         let command_line = host.read_text("proc/cmdline")?.unwrap_or_default();
         Ok(Self::new(&command_line, host))
     }
 
-    /// Detects the boot from this kernel command line, or else from the marker files of `host`.
+    /// Detects the boot state from this kernel command line, falling back to the marker files of
+    /// `host`.
     pub fn new(command_line: &str, host: &HostRoot) -> Self {
         let mut parts = COMMAND_LINE.iter();
         let state = match parts.find(|(part, _)| command_line.contains(part)) {
-            // It does not matter from where such a system was loaded.
+            // A system that runs in memory counts as active, wherever it was loaded from.
             _ if runs_in_memory(command_line) => BootState::Active,
             Some((_, state)) => *state,
             None => marked_state(host),

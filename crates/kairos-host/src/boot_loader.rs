@@ -26,7 +26,7 @@ pub struct ImageId(Vec<u8>);
 
 /// What upgrades and rollbacks need from a boot loader.
 pub trait BootLoader {
-    /// Returns the image that the next boot starts, if no one chooses another at the console.
+    /// Returns the slot that boots next, unless an administrator selects another at the console.
     fn next_boot(&self) -> anyhow::Result<Slot>;
 
     /// Returns the ID of the image in a slot, or `None` if there is none or it cannot be read.

@@ -1,18 +1,19 @@
-//! What this project knows about a Kairos host, without a Kubernetes client. The node-labeller, the
-//! upgrade and the rollback all read a host through this crate, so they cannot disagree about it.
+//! Inspects a Kairos host and controls its boot loader, without a Kubernetes client. The
+//! node-labeller and the node agent's upgrade and rollback all read a host through this crate, so
+//! they interpret it the same way.
 //!
-//! A host has up to three system images. It normally boots the *active* one. An upgrade keeps the
-//! previous active image as the *passive* one, to which the boot loader falls back if the new one
-//! does not boot. The *recovery* image is on a partition of its own.
+//! A host has up to three system images. It normally boots the *active* image. An upgrade keeps the
+//! previous active image as the *passive* image, to which the boot loader falls back if the new one
+//! does not boot. The *recovery* image is on a separate partition.
 //!
-//! | module | answers |
+//! | module | purpose |
 //! | --- | --- |
-//! | [`root`] | how to read a file of the host without following a symlink out of it |
-//! | [`release`] | what a root file system contains |
-//! | [`version`] | which of two versions is newer |
-//! | [`boot`] | which image the host has booted |
-//! | [`boot_loader`] | which image it boots next, and how to change that |
-//! | [`programs`] | how external commands are found and run |
+//! | [`root`] | reads host files without following symlinks out of the host's root |
+//! | [`release`] | parses the release file of a root file system |
+//! | [`version`] | compares versions |
+//! | [`boot`] | detects which image the host has booted |
+//! | [`boot_loader`] | reads and changes which image boots next |
+//! | [`programs`] | finds and runs external commands |
 
 pub mod boot;
 pub mod boot_loader;

@@ -47,7 +47,7 @@ impl Programs {
 
     /// Writes a line to the log, in order with the output of commands.
     pub fn log(&self, line: &str) {
-        // A full log must not interrupt the work on a host.
+        // A failed log write must not interrupt an operation on the host.
         drop(writeln!(&*self.log, "{line}"));
     }
 

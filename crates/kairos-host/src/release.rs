@@ -1,5 +1,5 @@
-//! Parses the release file of a Kairos system. It consists of shell assignments, see os-release(5),
-//! and is read as data: nothing in it is run or expanded.
+//! Parses the release file of a Kairos system. The file consists of shell assignments, see
+//! os-release(5), and is read as data: nothing in it is executed or expanded.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use crate::version::{KubernetesMinor, Version};
 
 /// The file that only Kairos has.
 pub const KAIROS_RELEASE: &str = "etc/kairos-release";
-/// The release files in order of precedence. Before version 3, Kairos had its keys in os-release.
+/// The release files in order of precedence. Before version 3, Kairos stored its keys in
+/// os-release.
 const FILES: [&str; 3] = [KAIROS_RELEASE, "etc/os-release", "usr/lib/os-release"];
 const KEY_PREFIX: &str = "KAIROS_";
 
@@ -18,7 +19,7 @@ const KEY_PREFIX: &str = "KAIROS_";
 pub struct Release {
     /// Values by their key without the prefix. `None` if the value is not a literal.
     values: BTreeMap<String, Option<String>>,
-    /// Whether `ID` names Kairos, which is all that very old images say.
+    /// Whether `ID` names Kairos, which is the only indication in very old images.
     has_kairos_id: bool,
 }
 
@@ -29,7 +30,7 @@ impl Release {
         let mut without_version = Self::default();
         for file in FILES {
             let release = Self::parse(&root.read_text(file)?.unwrap_or_default());
-            // A version that is not a literal is unknown. Another file must not stand in for it.
+            // A version that is not a literal is unknown. Do not fall back to another file.
             let version = release.values.get("VERSION");
             if version.is_some_and(|version| version.as_deref() != Some("")) {
                 return Ok(release);
@@ -52,7 +53,7 @@ impl Release {
             if let Some(key) = key.strip_prefix(KEY_PREFIX) {
                 release.values.insert(key.to_owned(), value);
             } else if key == "ID" {
-                // The name must be a word of its own, as in Kairos-core-ubuntu.
+                // The name must be a separate word, as in Kairos-core-ubuntu.
                 let id = value.unwrap_or_default();
                 let mut words = id.split(|character: char| !character.is_ascii_alphanumeric());
                 release.has_kairos_id = words.any(|word| word.eq_ignore_ascii_case("kairos"));
@@ -66,7 +67,7 @@ impl Release {
         self.has_kairos_id || !self.values.is_empty()
     }
 
-    /// Returns the value of `KAIROS_{key}` as it was assigned, also if it is empty.
+    /// Returns the value of `KAIROS_{key}` as it was assigned, even if it is empty.
     pub fn assigned(&self, key: &str) -> Option<&str> {
         self.values.get(key)?.as_deref()
     }
@@ -75,7 +76,7 @@ impl Release {
         self.assigned(key).filter(|value| !value.is_empty())
     }
 
-    /// Returns the version of Kairos, which is free text of whoever built the image.
+    /// Returns the Kairos version, which is free-form text set when the image is built.
     pub fn version(&self) -> Option<Version<'_>> {
         self.value("VERSION").map(Version)
     }
@@ -100,8 +101,8 @@ impl Release {
         KubernetesMinor::parse(self.kubernetes_version()?.0)
     }
 
-    /// Returns both versions as one text, such as `v4.1.0-k3sv1.36.4+k3s1`. Two systems have the
-    /// same version exactly if these texts are equal.
+    /// Returns both versions as one string, such as `v4.1.0-k3sv1.36.4+k3s1`. Two systems have the
+    /// same version if and only if these strings are equal.
     pub fn full_version(&self) -> Option<String> {
         let version = self.version()?;
         let distribution = self.kubernetes_distribution().unwrap_or_default();
@@ -158,8 +159,8 @@ impl Release {
     }
 }
 
-/// Returns the key that a line assigns, and the value if it is a literal: one word in which a shell
-/// would neither expand nor run anything.
+/// Returns the key that a line assigns, and the value if it is a literal: a single word in which a
+/// shell would neither expand nor execute anything.
 fn assignment(line: &str) -> Option<(&str, Option<String>)> {
     let line = line.trim_start_matches('\u{feff}').trim();
     let line = match line.split_once([' ', '\t']) {
@@ -175,7 +176,8 @@ fn assignment(line: &str) -> Option<(&str, Option<String>)> {
     Some((key, value.filter(|value| is_literal(source, value))))
 }
 
-/// Reports whether `source` means to a shell just `value`. shlex only removes quotes and escapes.
+/// Reports whether a shell would evaluate `source` to exactly `value`. shlex only removes quotes
+/// and escapes.
 fn is_literal(source: &str, value: &str) -> bool {
     const EXPANSIONS: [char; 2] = ['$', '`'];
     const OPERATORS: [char; 8] = [';', '&', '|', '<', '>', '(', ')', '\r'];

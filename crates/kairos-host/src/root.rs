@@ -1,5 +1,5 @@
-//! Opens files of the host below its root folder. The kernel resolves links as if that folder were
-//! `/` (`openat2`), so no link of the host leads into this container.
+//! Opens host files below the host's root directory. The kernel resolves symlinks as if that
+//! directory were `/` (`openat2`), so a symlink on the host cannot escape into this container.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -13,15 +13,15 @@ use rustix::io::Errno;
 /// File with the boot ID. It is read through the `/proc` of the host, because the kubelet reports
 /// that boot ID, and the `/proc` of a container may show another one.
 const BOOT_ID: &str = "proc/sys/kernel/random/boot_id";
-/// Maximum bytes of a boot ID. A UUID has 36.
+/// Maximum length of a boot ID, in bytes. A UUID has 36.
 const MAX_BOOT_ID_BYTES: u64 = 128;
-/// Maximum bytes that are read of a text file. Release files and command lines are far smaller.
+/// Maximum number of bytes read from a text file. Release files and command lines are far smaller.
 const MAX_TEXT_BYTES: u64 = 65_536;
-/// Attempts to resolve a path. The kernel gives up an attempt if anything on the machine is renamed
-/// or mounted meanwhile.
+/// Maximum number of attempts to resolve a path. The kernel aborts an attempt if a rename or mount
+/// happens concurrently anywhere on the machine.
 const MAX_RESOLUTIONS: usize = 1000;
 
-/// The root folder of the host.
+/// The root directory of the host.
 #[derive(Debug)]
 pub struct HostRoot {
     folder: OwnedFd,
@@ -45,8 +45,8 @@ impl HostRoot {
         self.path.join(path).display().to_string()
     }
 
-    /// Returns where this process finds `path` of the host, to write it or to pass it to a command.
-    /// Unlike with the other methods, an absolute symlink there leads out of the host.
+    /// Returns the location of the host's `path` in this process, for writing it or passing it to a
+    /// command. Unlike with the other methods, an absolute symlink in it escapes the host's root.
     pub fn join(&self, path: &str) -> PathBuf {
         self.path.join(path.trim_start_matches('/'))
     }
@@ -76,7 +76,7 @@ impl HostRoot {
         Ok(Some(String::from_utf8_lossy(&content).into_owned()))
     }
 
-    /// Reads the ID of the boot that the host is in.
+    /// Reads the host's current boot ID.
     pub fn boot_id(&self) -> anyhow::Result<String> {
         let failed = || format!("failed to read the boot ID from {}", self.display(BOOT_ID));
         let file = self
@@ -103,8 +103,8 @@ impl HostRoot {
     }
 }
 
-/// Opens `path` as if the folder `root` were `/`, so that no link leads out of it. A new file gets
-/// the permissions in `mode`.
+/// Opens `path` as if the directory `root` were `/`, so that no symlink can escape it. A new file
+/// gets the permissions in `mode`.
 pub fn open_in_root(
     root: &OwnedFd,
     path: &Path,

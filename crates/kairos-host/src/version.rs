@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// A version as a release file has it. Equality is exact, including build metadata such as `+k3s1`.
+/// A version string from a release file. Equality is exact, including build metadata such as
+/// `+k3s1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version<'a>(pub &'a str);
 

@@ -1,4 +1,4 @@
-//! Looks whether a command may run in this boot of the node.
+//! The boot ID check: prevents a command from running if the node has rebooted in the meantime.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,22 +6,23 @@ use std::process::ExitCode;
 use super::host::HostRoot;
 use super::log;
 
-/// Exit code if the node is in another boot. The Job of the command then fails at once.
+/// Exit code if the node has a different boot ID. It fails the command's Job immediately.
 pub const OTHER_BOOT: u8 = 75;
 
 /// Arguments of the `boot` step.
 #[derive(Clone, Debug, clap::Args)]
 pub struct BootArgs {
-    /// Folder at which the root of the host is mounted.
+    /// Directory at which the host's root file system is mounted.
     #[arg(long)]
     pub host_root: PathBuf,
 
-    /// ID of the boot in which the command may run.
+    /// Boot ID that the host must have for the command to run.
     #[arg(long)]
     pub id: String,
 }
 
-/// Succeeds if the host is in this boot. The last line of the log becomes the message of the node.
+/// Succeeds if the host has the expected boot ID. The last log line becomes the node's status
+/// message.
 pub fn run(args: &BootArgs) -> anyhow::Result<ExitCode> {
     if HostRoot::open(&args.host_root)?.boot_id()? == args.id {
         return Ok(ExitCode::SUCCESS);

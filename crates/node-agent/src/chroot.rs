@@ -1,5 +1,5 @@
-//! Runs a program of the host in this container, below the mounted root of the host. So a command
-//! needs no image with a shell.
+//! Runs a host binary in this container, chrooted into the host's mounted root file system, so that
+//! a command does not need an image with a shell.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::chroot;
@@ -12,21 +12,21 @@ use anyhow::Context as _;
 /// Arguments of the `chroot` step.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ChrootArgs {
-    /// Folder with the root of the host.
+    /// Directory at which the host's root file system is mounted.
     #[arg(long, env = "HOST_DIR", default_value = "/host")]
     pub host_root: PathBuf,
 
-    /// File from which the kubelet reads the termination message. The output of the program goes
-    /// there.
+    /// File from which the kubelet reads the termination message. The command's output is written
+    /// to it.
     #[arg(long, default_value = "/dev/termination-log")]
     pub termination_log: PathBuf,
 
-    /// The program of the host, and its arguments.
+    /// The host command and its arguments.
     #[arg(last = true, required = true)]
     pub command: Vec<String>,
 }
 
-/// Replaces this process by the program. Returns only if that fails.
+/// Replaces this process with the command. Returns only on failure.
 pub fn run(args: &ChrootArgs) -> anyhow::Result<()> {
     let log = &args.termination_log;
     let message = OpenOptions::new()

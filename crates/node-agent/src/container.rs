@@ -1,4 +1,4 @@
-//! The container in which a step of an upgrade or a rollback runs, and how the step ends.
+//! The container in which an upgrade or rollback step runs, and the step's exit status.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -28,8 +28,8 @@ pub struct Container<'a> {
 }
 
 impl Container<'_> {
-    /// Returns an environment variable that the nodeop-controller sets. A default would hide that
-    /// the controller has stopped setting it.
+    /// Returns an environment variable that the nodeop-controller sets. There is no default,
+    /// because it would hide a controller that no longer sets the variable.
     pub(crate) fn variable(&self, name: &str) -> anyhow::Result<&str> {
         let value = self.programs.variable(name);
         value.with_context(|| format!("the environment variable {name} is not set"))
@@ -58,7 +58,7 @@ pub struct FileSystemSize {
     pub available: u64,
 }
 
-/// System calls whose results a test cannot arrange with files, or that it must not make.
+/// System calls that tests must not make, or whose results they cannot set up with files.
 pub trait Kernel {
     /// Returns the size of the file system at `path`.
     fn file_system_size(&self, path: &Path) -> Option<FileSystemSize>;
@@ -72,7 +72,7 @@ pub trait Kernel {
     /// Writes all modified data to the disks.
     fn sync(&self);
 
-    /// Waits for this long.
+    /// Sleeps for `duration`.
     fn sleep(&self, duration: Duration);
 }
 
@@ -124,13 +124,13 @@ impl Kernel for Linux {
     }
 }
 
-/// How a container ends.
+/// The exit code and termination message of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {
     /// The exit code.
     pub code: u8,
-    /// The termination message. Without one, the kubelet reports the end of the log of a container
-    /// that has failed. With one, a successful preflight skips its node.
+    /// The termination message. Without one, the kubelet reports the log tail of a failed
+    /// container. If a successful preflight sets one, its node is skipped.
     pub message: Option<String>,
 }
 
@@ -192,7 +192,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the words of the last line that a command prints about a path.
+    /// Returns the fields of the last line that a command prints for a path.
     fn last_line(program: &str, flags: &str, path: &Path) -> Vec<String> {
         let output = Command::new(program).arg(flags).arg(path).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();

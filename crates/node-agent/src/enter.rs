@@ -1,5 +1,5 @@
-//! Runs a program of the host in the namespaces of its process 1, like `nsenter -t 1 -m -u -i -n`.
-//! It is a step of its own, because only a process with one thread may enter a mount namespace.
+//! Runs a host command in the namespaces of the host's PID 1, like `nsenter -t 1 -m -u -i -n`. This
+//! is a separate subcommand because only a single-threaded process may enter a mount namespace.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// Namespaces of the host that the Pod does not share by hostPID. [`run`] opens all of them before
-/// it enters the first, because `/proc` changes with the mount namespace.
+/// Host namespaces that hostPID does not share with the Pod. [`run`] opens all of them before it
+/// enters the first, because `/proc` changes with the mount namespace.
 const NAMESPACES: [(&str, LinkNameSpaceType); 4] = [
     ("ipc", LinkNameSpaceType::InterProcessCommunication),
     ("uts", LinkNameSpaceType::HostNameAndNISDomainName),
@@ -23,16 +23,16 @@ const NAMESPACES: [(&str, LinkNameSpaceType); 4] = [
 /// Arguments of the `enter` step.
 #[derive(Clone, Debug, clap::Args)]
 pub struct EnterArgs {
-    /// Folder that shows the processes of the host.
+    /// Mount point of a proc file system that shows the host's processes.
     #[arg(long, default_value = "/proc")]
     pub proc: PathBuf,
 
-    /// The program of the host, and its arguments.
+    /// The host command and its arguments.
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
 }
 
-/// Replaces this process by the program. Returns only if that fails.
+/// Replaces this process with the command. Returns only on failure.
 pub fn run(args: &EnterArgs) -> anyhow::Result<()> {
     let opened: Vec<(&str, LinkNameSpaceType, OwnedFd)> = NAMESPACES
         .into_iter()
@@ -54,7 +54,7 @@ pub fn run(args: &EnterArgs) -> anyhow::Result<()> {
         .context("there is no program to run")?;
     let error = Command::new(program)
         .args(arguments)
-        // The variables of this container mean nothing on the host.
+        // This container's environment variables do not apply to the host.
         .env_clear()
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
         .current_dir("/")

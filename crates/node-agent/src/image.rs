@@ -1,5 +1,5 @@
-//! Checks whether an image is made for the architecture of the node. A copy of this binary runs in
-//! each image of an operation. See docs/decisions/nodeop.md.
+//! Checks that an image is built for the node's architecture. A copy of this binary runs in each
+//! image of an operation. See docs/decisions/nodeop.md.
 
 use std::env;
 use std::fs::File;
@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 
-/// First word of the termination message if an image is made for another architecture. `: ` and an
-/// explanation follow.
+/// Prefix of the termination message if an image is built for another architecture. It is followed
+/// by `: ` and an explanation.
 pub const WRONG_ARCHITECTURE: &str = "WrongArchitecture";
 
-/// Folders that are searched for programs if the image sets no `PATH`.
+/// Directories that are searched for commands if the image sets no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Checked if the program of the command is a script or is not in the image. Almost every image has
-/// a shell.
+/// Inspected instead if the command's executable is a script or is not in the image. Almost every
+/// image has a shell.
 const SHELL: &str = "sh";
 /// Bytes of an ELF header up to the end of `e_machine`.
 const HEADER_BYTES: usize = 20;
@@ -31,7 +31,7 @@ pub struct CopyArgs {
 /// Arguments of the `image` step.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ImageArgs {
-    /// Program that the operation runs from this image, as its command names it.
+    /// Executable that the operation runs from this image, as written in its command.
     #[arg(long, allow_hyphen_values = true)]
     pub program: String,
 
@@ -40,7 +40,7 @@ pub struct ImageArgs {
     pub termination_log: PathBuf,
 }
 
-/// Copies this binary to a file, from which containers of other images start it.
+/// Copies this binary to a file, so that containers with other images can run it.
 pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     let own = env::current_exe().context("failed to find this program's own file")?;
     std::fs::copy(&own, &args.to)
@@ -48,8 +48,8 @@ pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails if the image is made for another architecture than this node. The termination message says
-/// so.
+/// Fails with a termination message if the image is built for a different architecture than this
+/// node's.
 pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
     let path = env::var("PATH").unwrap_or_else(|_| DEFAULT_PATH.to_owned());
     let programs = [args.program.as_str(), SHELL];
@@ -75,7 +75,7 @@ pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
     bail!(message)
 }
 
-/// Returns the file of a program, which it finds as a container runtime does.
+/// Resolves an executable the way a container runtime does.
 fn find(program: &str, path: &str) -> Option<PathBuf> {
     if program.contains('/') {
         return Some(PathBuf::from(program)).filter(|file| file.is_file());

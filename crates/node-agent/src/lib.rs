@@ -1,5 +1,23 @@
-//! The program `node-agent`, which runs on nodes for NodeOps that check, cordon, drain, reboot,
-//! upgrade or roll back them. It is linked statically, so containers of other images can run it.
+//! The `node-agent` binary, which performs the parts of a NodeOp that have to run on the node:
+//! checks, reboots, upgrades and rollbacks.
+//!
+//! The nodeop-controller runs it in Pods on the node, with one subcommand ([`Step`]) per container,
+//! and reads the result from the exit code and the termination message. The binary is statically
+//! linked and can copy itself to a volume, so it also runs in containers of other images. That is
+//! how an upgrade runs inside the Kairos image that it installs.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`boot`] | checks the boot ID before a command runs |
+//! | [`image`] | copies this binary, and checks the architecture of an image |
+//! | [`chroot`], [`enter`] | run a host command in the host's root directory or namespaces |
+//! | [`reboot`], [`power`] | decide when to request or force a reboot, and perform it |
+//! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
+//! | [`rollback`] | makes the node boot its passive image |
+//! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
+//!
+//! Release files, the boot state and the boot loader are accessed through [`kairos_host`]. See
+//! `docs/decisions/nodeop.md` and `docs/decisions/upgrades.md` for the design.
 
 pub mod boot;
 pub mod chroot;
@@ -16,7 +34,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 pub use kairos_host::root as host;
 
-/// Checks and reboots a node.
+/// Checks, reboots, upgrades or rolls back a node.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "node-agent", version)]
 pub struct Args {
@@ -28,21 +46,21 @@ pub struct Args {
 /// The steps of the agent.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Step {
-    /// Fails if the host is in another boot than this one.
+    /// Fails if the host's boot ID differs from the given one.
     Boot(boot::BootArgs),
-    /// Reboots the host if it is in this boot, and exits after the reboot.
+    /// Reboots the host if it has the given boot ID, and exits after the reboot.
     Reboot(reboot::RebootArgs),
-    /// Copies this program to a file, from which containers of other images start it.
+    /// Copies this binary to a file, so that containers with other images can run it.
     Copy(image::CopyArgs),
-    /// Fails if the image of this container is made for another architecture than the node.
+    /// Fails if this container's image is built for a different architecture than the node's.
     Image(image::ImageArgs),
     /// Runs one step of an upgrade to the image of this container.
     Upgrade(upgrade::UpgradeArgs),
     /// Runs one step of a rollback to the passive image of the host.
     Rollback(rollback::RollbackArgs),
-    /// Replaces this process by a program of the host, below the mounted root of the host.
+    /// Executes a host command, chrooted into the host's mounted root file system.
     Chroot(chroot::ChrootArgs),
-    /// Replaces this process by a program of the host, in the host's namespaces.
+    /// Executes a host command in the host's namespaces.
     #[command(hide = true)]
     Enter(enter::EnterArgs),
 }

@@ -1,4 +1,5 @@
-//! Reboots the host: sync, the host's own `reboot`, reboot(2). Decides nothing.
+//! The mechanisms that reboot the host: sync, the host's own `reboot` command, and reboot(2). The
+//! policy is in the `reboot` module.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -18,9 +19,9 @@ use super::log;
 
 /// Timeout of a sync. A sync can hang forever if the server of a network file system is gone.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout of one program of the host, which only has to forward the request.
+/// Timeout for one host command, which only has to forward the request.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
-/// Programs that may reboot the host, in the order in which they are tried.
+/// Commands that can reboot the host, in the order in which they are tried.
 const PROGRAMS: [&[&str]; 6] = [
     &["/sbin/reboot"],
     &["/usr/sbin/reboot"],
@@ -30,10 +31,10 @@ const PROGRAMS: [&[&str]; 6] = [
     &["/usr/bin/systemctl", "reboot"],
 ];
 
-/// The host's answer to a reboot request.
+/// The result of a reboot request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// The host will reboot, or it may: its command did not exit in time, or was killed.
+    /// The host will reboot, or may do so because its command timed out or was killed.
     Accepted,
     /// The host will not reboot. Contains the cause.
     Rejected(String),
@@ -45,7 +46,7 @@ pub trait Power {
     fn sync(&self) -> impl Future<Output = ()>;
     /// Runs the host's own `reboot`. Gives up after a timeout.
     fn request_reboot(&self) -> impl Future<Output = Request>;
-    /// Reports whether the host has begun to shut down. False if this is unknown.
+    /// Reports whether the host is shutting down. False if this is unknown.
     fn is_shutting_down(&self) -> impl Future<Output = bool>;
     /// Calls reboot(2). Returns only if that fails.
     fn force(&self) -> anyhow::Result<()>;
@@ -54,7 +55,7 @@ pub trait Power {
 /// The host that this process runs on.
 #[derive(Clone, Debug)]
 pub struct HostPower {
-    /// Directory that shows the processes of the host: `/proc` in a Pod with hostPID.
+    /// A proc file system that shows the host's processes: `/proc` in a Pod with hostPID.
     pub proc: PathBuf,
 }
 
@@ -97,7 +98,7 @@ impl Power for HostPower {
                 }
                 Ok(Ok(status)) if status.code().is_some() => format!("ended with {status}"),
                 Ok(Err(error)) => format!("did not start: {error}"),
-                // A shutdown that has begun may kill or block the command.
+                // A shutdown in progress may kill or block the command.
                 Ok(Ok(_)) | Err(_) => {
                     log(&format!("the host's {shown} was killed or timed out"));
                     request = Request::Accepted;
@@ -113,7 +114,8 @@ impl Power for HostPower {
         request
     }
 
-    /// Only systemd knows this. Other init systems kill what is left after some seconds.
+    /// Only systemd reports this. Other init systems kill the remaining processes after a few
+    /// seconds.
     async fn is_shutting_down(&self) -> bool {
         let mut command = self.on_host(&["systemctl", "is-system-running"]);
         let ended = timeout(PROGRAM_TIMEOUT, command.output()).await;
@@ -126,7 +128,7 @@ impl Power for HostPower {
 }
 
 impl HostPower {
-    /// Returns the command that runs a program in the namespaces of process 1.
+    /// Wraps a command so that it runs in the namespaces of PID 1.
     fn on_host(&self, command: &[&str]) -> Command {
         let mut enter = Command::new("/proc/self/exe");
         enter
@@ -141,7 +143,8 @@ impl HostPower {
     }
 }
 
-/// Returns the programs that exist on the host, each once: `/sbin` is often a link to `/usr/sbin`.
+/// Returns the reboot commands that exist on the host, deduplicated because `/sbin` is often a
+/// symlink to `/usr/sbin`.
 fn programs(root: &Path) -> anyhow::Result<Vec<&'static [&'static str]>> {
     let host = HostRoot::open(root)?;
     let mut known = BTreeSet::new();

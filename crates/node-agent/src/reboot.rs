@@ -1,7 +1,7 @@
-//! Reboots the host out of one boot, and exits after the reboot.
+//! Reboots the host if it still has a given boot ID, and exits after the reboot.
 //!
-//! The reboot Pod exists only after a command has succeeded. It names the boot that it may end and
-//! has a time limit, so a Pod that runs again, or too late, reboots nothing.
+//! The reboot Pod is created only after a command has succeeded. It carries the expected boot ID
+//! and a deadline, so a Pod that runs again, or too late, does not reboot the host.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -15,30 +15,31 @@ use super::host::HostRoot;
 use super::log;
 use super::power::{HostPower, Power, Request};
 
-/// Interval between two reads of the boot ID.
+/// Interval at which the boot ID is polled.
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of the `reboot` step.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RebootArgs {
-    /// ID of the boot that the host has to leave.
+    /// Boot ID of the host before the reboot.
     #[arg(long)]
     pub id: String,
 
-    /// Time after which no reboot is requested or forced, in seconds since 1970.
+    /// Deadline after which no reboot is requested or forced, as a Unix timestamp in seconds.
     #[arg(long, requires = "limit_seconds")]
     pub not_after: Option<u64>,
 
-    /// Seconds from the controller's decision until --not-after. No run lasts longer, even if the
-    /// clock of the host is behind.
+    /// Seconds from the controller's decision until --not-after. Bounds each run even if the host's
+    /// clock is behind.
     #[arg(long, requires = "not_after")]
     pub limit_seconds: Option<u64>,
 
-    /// Directory that shows the processes of the host. Process 1 leads to the root of the host.
+    /// Mount point of a proc file system that shows the host's processes. The host's root is
+    /// reached through PID 1.
     #[arg(long, default_value = "/proc")]
     pub proc: PathBuf,
 
-    /// Seconds that the host has to shut down in order, before reboot(2) is called.
+    /// Grace period for an orderly shutdown, in seconds, before reboot(2) is called.
     #[arg(long, default_value_t = 300)]
     pub grace_seconds: u64,
 
@@ -54,7 +55,7 @@ pub enum RebootReport {
     RequestFailed,
     /// The agent reset the host without an orderly shutdown.
     Forced,
-    /// The time limit passed before the host rebooted.
+    /// The deadline passed before the host rebooted.
     Expired,
 }
 
@@ -85,11 +86,11 @@ impl RebootReport {
 /// Result of the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// The host has rebooted, or was in another boot from the start.
+    /// The host has rebooted, or already had a different boot ID.
     Rebooted,
     /// The Pod is being deleted, and the host has accepted no request.
     Stopped,
-    /// The time limit has passed.
+    /// The deadline has passed.
     Expired,
 }
 
@@ -99,13 +100,13 @@ struct Schedule {
     /// Nothing is requested or forced from this time on.
     expires: Option<Instant>,
     /// Time from the controller's decision to the start of this run. The kubelet restarts the
-    /// container after each rejected request, so only the clock of the host connects the runs.
-    /// `None` without a time limit.
+    /// container after each rejected request, so only the host's clock can measure time across
+    /// runs. `None` without a deadline.
     age: Option<Duration>,
 }
 
 impl Schedule {
-    /// `unix_time` is the clock of the host.
+    /// `unix_time` is the current time on the host's clock.
     fn new(args: &RebootArgs, unix_time: Duration) -> Self {
         let limit = args.not_after.zip(args.limit_seconds);
         let remaining = limit.map(|(not_after, seconds)| {
@@ -124,7 +125,7 @@ impl Schedule {
     }
 }
 
-/// Runs the step until the host has rebooted, the time limit has passed, or SIGTERM arrives.
+/// Runs the step until the host has rebooted, the deadline has passed, or SIGTERM arrives.
 pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -157,15 +158,15 @@ pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
 
 /// Requests a reboot, and forces it after the grace period.
 ///
-/// Once the host has accepted the request, `terminate` ends this only if the host is shutting
-/// down. So the Pod exists for as long as the agent may reboot the host.
+/// Once the host has accepted the request, `terminate` takes effect only if the host is shutting
+/// down. This keeps the Pod in existence for as long as the agent may reboot the host.
 async fn reboot(
     args: &RebootArgs,
     schedule: Schedule,
     power: &impl Power,
     terminate: impl Future,
 ) -> anyhow::Result<Ending> {
-    // Opened for each read, because process 1 may change its root.
+    // Reopened for each read, because PID 1 may change its root.
     let boot_id = || HostRoot::open(&args.proc.join("1/root"))?.boot_id();
     if boot_id()? != args.id {
         return Ok(Ending::Rebooted);
@@ -219,14 +220,14 @@ async fn reboot(
             () = sleep(INTERVAL) => {}
         }
         if terminated && power.is_shutting_down().await {
-            // A failure, so that the kubelet starts the container again after the reboot.
+            // Fail, so that the kubelet restarts the container after the reboot.
             bail!("stopped by SIGTERM, because the host is shutting down");
         }
     }
     Ok(Ending::Rebooted)
 }
 
-/// Resets the host, unless the time limit passes first.
+/// Resets the host, unless the deadline passes first.
 async fn force(
     args: &RebootArgs,
     schedule: Schedule,

@@ -1,7 +1,7 @@
-//! Makes a Kairos node boot its passive image: at the next boot, and at each one until an upgrade.
+//! Makes a Kairos node boot its passive image from the next boot until the next upgrade.
 //!
-//! The container has nothing but the node agent, because a broken network may be the reason for the
-//! rollback. So each step changes its root to that of the node, and runs the node's own commands.
+//! The container holds only the node agent, because a broken network may be the reason for the
+//! rollback. Each step therefore chroots into the node's root and runs the node's own commands.
 
 use anyhow::{Context as _, bail, ensure};
 use api_types::agent::{NodeRole, Step};
@@ -16,7 +16,7 @@ use crate::container::{Container, Exit};
 
 /// The directories of the node in which commands are searched.
 const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
-/// Directories in /var/lib that only nodes with a datastore have, whatever their labels say.
+/// Directories in /var/lib that identify a node with a datastore, regardless of its labels.
 const DATASTORES: [&str; 5] = [
     "etcd/member",
     "k0s/etcd",
@@ -83,7 +83,7 @@ fn run_step(step: Step, container: &Container<'_>) -> anyhow::Result<Exit> {
 
 fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Result<()> {
     match boot.state {
-        // After a choice at the console, the next boot would take the active image again.
+        // If the passive image was selected at the console, the active one would boot next.
         BootState::Passive => ensure!(
             !loader.has_fallen_back()?,
             "the node runs its former system already, and boots it until the next upgrade"
@@ -93,7 +93,8 @@ fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Resul
             "the node runs neither its newer nor its former system; choose one of them at its console"
         ),
     }
-    // The installation copies the active image, and only an upgrade makes them differ.
+    // Installation copies the active image to the passive slot, so they differ only after an
+    // upgrade.
     let passive = loader.image_id(Slot::Passive);
     ensure!(
         passive.is_some() && passive != loader.image_id(Slot::Active),

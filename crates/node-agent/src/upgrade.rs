@@ -36,7 +36,7 @@ pub struct UpgradeArgs {
     #[arg(long)]
     pub options: UpgradeOptions,
 
-    /// A path of the image that is left out of the new system. May be repeated.
+    /// A path in the image to exclude from the new system. May be repeated.
     #[arg(long = "exclude-path", value_name = "PATTERN")]
     pub exclude_paths: Vec<String>,
 }
@@ -51,7 +51,7 @@ pub fn run(args: &UpgradeArgs, container: &Container<'_>) -> Exit {
     result.unwrap_or_else(Exit::from)
 }
 
-/// Returns a text, followed by the version if that is known.
+/// Returns `text`, followed by the version if it is known.
 fn with_version(text: impl Display, version: Option<&str>) -> String {
     match version {
         Some(version) => format!("{text} {version}"),

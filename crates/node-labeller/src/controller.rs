@@ -1,4 +1,4 @@
-//! Watches Nodes, and detects the system of each one when it is due.
+//! Watches Nodes, and runs detection on each node that needs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const POD_TIMEOUT: Duration = Duration::from_mins(10);
 const POD_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to write the labels, because other clients also write the Node.
 const MAX_WRITES: u32 = 10;
-/// Delay after a request that failed.
+/// Delay before retrying after a failed request.
 const ERROR_DELAY: Duration = Duration::from_secs(15);
 
 /// State shared by all reconciles.
@@ -78,7 +78,7 @@ pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     }
 }
 
-/// Counts and logs a request that failed.
+/// Counts and logs a failed request.
 fn retry(node: &Node, error: &ApiError, context: &Context) -> Action {
     let category = ("category", error.into());
     context.metrics.errors.get_or_create(&[category]).inc();
@@ -144,7 +144,7 @@ async fn reconcile(node: Arc<Node>, context: Arc<Context>) -> Result<Action> {
     tracing::info!(node = name, result, "detected");
     let detections = &context.metrics.detections;
     detections.get_or_create(&[("result", result)]).inc();
-    // The patch starts the next reconcile, which finds out when the next detection is due.
+    // The patch triggers another reconcile, which schedules the next detection.
     Ok(Action::await_change())
 }
 
@@ -186,7 +186,7 @@ impl Context {
         Ok(values)
     }
 
-    /// Runs a Pod on the node, and returns what it has reported.
+    /// Runs a detection Pod on the node, and returns its result.
     async fn run_pod(&self, node: &Node, with_markers: bool) -> anyhow::Result<Values> {
         let wanted = pod::pod(node, with_markers, &self.settings)?;
         let (namespace, name) = (&self.settings.detect_namespace, wanted.name_any());
@@ -235,8 +235,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs one reconcile of a node that needs a detection. At the first write to the Node, `meanwhile`
-    /// has changed it. Returns the labels that were written.
+    /// Runs one reconcile of a node that needs a detection. `meanwhile` modifies the Node just
+    /// before the first write to it. Returns the labels that were written.
     async fn labels_after(meanwhile: impl Fn(&mut Value) + Send + 'static) -> Vec<Value> {
         let mut node = json!({
             "metadata": {"name": "worker", "uid": "uid", "resourceVersion": "1"},

@@ -13,11 +13,11 @@ use crate::node::{ANNOTATIONS, BOOT_STATE, RELEASE_LABELS};
 /// if the node does not run Kairos.
 pub type Values = BTreeMap<String, String>;
 
-/// Maximum characters of a value. All values together must fit into a termination message, which
-/// has 4 KiB.
+/// Maximum length of a value, in characters. All values together must fit into a termination
+/// message, which is limited to 4 KiB.
 const MAX_VALUE_CHARACTERS: usize = 150;
 
-/// Returns what the files of the host say about its system.
+/// Derives the label and annotation values from the host's files.
 pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
     let release = Release::read(host)?;
     let names = RELEASE_LABELS.into_iter().chain(ANNOTATIONS);

@@ -1,5 +1,5 @@
-//! Everything around a reconcile that does not depend on what is reconciled. All controllers share
-//! it, and it knows no custom resource.
+//! The runtime shared by all controllers: everything around a reconcile that does not depend on the
+//! reconciled resource. It has no knowledge of any custom resource.
 //!
 //! ```text
 //! main ─▶ run::run ─┬─ admin server: /livez, /readyz, /metrics
@@ -21,7 +21,7 @@
 //!   [`events`].
 //! - **Pure helpers.** [`conditions`], [`merge_patch`], [`mesh`], [`names`] and [`webhook`].
 //!
-//! `docs/decisions/running.md` has the reasons for this design.
+//! `docs/decisions/running.md` explains the design.
 
 pub mod admin;
 pub mod api;

@@ -1,4 +1,4 @@
-//! Carries out a plan: creates, edits or deletes the NodeOp. Makes no decisions.
+//! Executes a plan by creating, patching or deleting the NodeOp. Makes no decisions.
 
 use api_types::nodeop::NodeOp;
 use api_types::nodeopupgrade::NodeOpUpgrade;
@@ -9,8 +9,8 @@ use operator_runtime::webhook;
 
 use crate::decide::Action;
 
-/// Sends the request of an action. The NodeOp has the upgrade's name, so an upgrade never has two.
-/// Returns the message of the API server if it has refused the request, with what to do.
+/// Sends the API request for an action. The NodeOp has the upgrade's name, so an upgrade never has
+/// two. If the API server rejects the request, returns its message together with a remedy.
 pub async fn act(
     requests: &Requests,
     upgrade: &NodeOpUpgrade,
@@ -37,7 +37,7 @@ pub async fn act(
         .or_else(|error| refused(error).map(Some))
 }
 
-/// Returns the message of a refusal. Any other error stays as it is.
+/// Returns the message of a rejected request. Other errors are passed through.
 fn refused(error: ApiError) -> Result<String> {
     let words = match error.refusal() {
         Some((400 | 403 | 422, message)) => Some(format!(

@@ -1,4 +1,4 @@
-//! Watches NodeOpUpgrades and their NodeOps, starts reconciles, and schedules the next ones.
+//! Watches NodeOpUpgrades and their NodeOps, and runs and requeues reconciles.
 
 mod reconcile;
 
@@ -31,11 +31,11 @@ struct Context {
     upgrades: Store<WatchedUpgrade>,
 }
 
-/// Runs the controller until shutdown. It watches and writes only while this replica leads.
+/// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register("upgrade", Metrics::register);
     let client = runtime.requests.clients.without_retry.clone();
-    // The watches start only in `run_controller`. The metrics need the store already.
+    // The watches start only in `run_controller`, but the metrics need the store now.
     let controller: Controller<WatchedUpgrade> = args.namespaces.controller(&client);
     let upgrades = controller.store();
     let phases = Phases::new(upgrades.clone());

@@ -1,8 +1,8 @@
-//! Decides on the next request and the status, from a NodeOpUpgrade, its NodeOp, the other upgrades
-//! and `now`. No client, no clock, no randomness.
+//! Computes the next API request and the status from a NodeOpUpgrade, its NodeOp, the other
+//! upgrades and `now`. Pure functions: no client, clock or randomness.
 //!
-//! The status says first what is done next: `accepted` is what the NodeOp is made from, and
-//! `nodeOpName` is set as long as there is a NodeOp whose results count.
+//! Intent is recorded in the status before it is acted on: `accepted` is the request from which the
+//! NodeOp is built, and `nodeOpName` is set as long as there is a NodeOp whose results count.
 
 mod request;
 mod turn;
@@ -22,11 +22,11 @@ use crate::build::BuildSettings;
 use crate::build::node_op::node_op;
 use crate::status::{self, is_over};
 
-/// A NodeOp that has no status for this long has no controller.
+/// If a NodeOp has no status after this long, the nodeop-controller is considered missing.
 const CONTROLLER_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
-/// Time between two checks whether a NodeOp that is being deleted is gone.
+/// Interval at which to check whether a terminating NodeOp is gone.
 const GONE_POLL: SignedDuration = SignedDuration::from_secs(5);
-/// Time between two checks whether the upgrade that goes first has ended.
+/// Interval at which to check whether the upgrade that takes precedence has finished.
 const TURN_POLL: SignedDuration = SignedDuration::from_secs(15);
 
 /// The state that a decision is based on.
@@ -34,17 +34,17 @@ const TURN_POLL: SignedDuration = SignedDuration::from_secs(15);
 pub struct World<'a> {
     /// The NodeOpUpgrade as read from the API server.
     pub upgrade: &'a NodeOpUpgrade,
-    /// The NodeOp with the upgrade's name. `None` is certain, because no cache is involved.
+    /// The NodeOp with the upgrade's name. `None` is authoritative, because no cache is involved.
     pub node_op: Option<&'a NodeOp>,
-    /// The other upgrades that may not have ended. Only needed if the upgrade wants more.
+    /// The other upgrades that may be unfinished. Only needed if this upgrade requests new work.
     pub others: &'a [NodeOpUpgrade],
-    /// The message with which the API server refused the request of this reconcile, if it did.
+    /// The API server's message, if it rejected this reconcile's request.
     pub refusal: Option<&'a str>,
     /// Settings from the controller's flags.
     pub settings: &'a BuildSettings,
 }
 
-/// A request about the NodeOp.
+/// An API request that changes the NodeOp.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Create this NodeOp.
@@ -58,15 +58,16 @@ pub enum Action {
 /// The next step. With an action, send its request and decide again. Without one, write the status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// The request to send. The other fields do not matter then.
+    /// The request to send. If it is set, the other fields are ignored.
     pub action: Option<Action>,
     /// The new status.
     pub status: NodeOpUpgradeStatus,
-    /// Time after which to write the status. None if nothing has changed.
+    /// Delay before the status is written. `None` if nothing has changed.
     pub write_after: Option<SignedDuration>,
-    /// True if the status announces a request. Then decide again as soon as the status is written.
+    /// Whether the status records the intent to send a request. If so, decide again as soon as the
+    /// status is written.
     pub announces: bool,
-    /// Maximum time until the next reconcile, if something has to be looked at again.
+    /// Maximum time until the next reconcile, if something has to be polled.
     pub wake_after: Option<SignedDuration>,
 }
 
@@ -82,7 +83,8 @@ impl Plan {
         }
     }
 
-    /// Returns the plan to report that the upgrade goes on by itself, and what it waits for.
+    /// Returns a plan that reports what the upgrade is waiting for, and that it will continue
+    /// automatically.
     fn wait(
         upgrade: &NodeOpUpgrade,
         status: NodeOpUpgradeStatus,
@@ -115,13 +117,13 @@ pub fn decide(world: &World<'_>, now: Timestamp) -> Plan {
     }
 }
 
-/// Reports whether an upgrade has ended, and nobody asks for more.
+/// Reports whether an upgrade is finished and no new work is requested.
 pub fn has_ended(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_over) && !wants_more(upgrade)
 }
 
-/// Keeps the result of a finished upgrade. An edit that only steers has no effect any more, but Flux
-/// waits for its generation.
+/// Keeps the result of a finished upgrade. Editing a field that is updated in place no longer has
+/// any effect, but Flux waits until the new generation is observed.
 fn stay(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
     let mut status = NodeOpUpgradeStatus {
         observed_generation: upgrade.metadata.generation,
@@ -146,19 +148,19 @@ fn is_own(node_op: &NodeOp, upgrade: &NodeOpUpgrade) -> bool {
     owners.any(|owner| Some(&owner.uid) == upgrade.metadata.uid.as_ref())
 }
 
-/// Reports whether the NodeOp ends early, so that a new one has to take its place.
+/// Reports whether the NodeOp was told to stop early, so that a new one has to replace it.
 fn is_replaced(node_op: &NodeOp) -> bool {
     let value = node_op.annotations().get(ANNOTATION_REPLACED);
     value.is_some_and(|value| value == VALUE_TRUE)
 }
 
-/// Returns what the nodeop-controller says about the NodeOp, if it has seen it.
+/// Returns the NodeOp's status, if the nodeop-controller has observed the NodeOp.
 fn reported(node_op: &NodeOp) -> Option<&NodeOpStatus> {
     let status = node_op.status.as_ref()?;
     (status.phase.is_some() || !status.conditions.is_empty()).then_some(status)
 }
 
-/// Sends a request. If the API server has refused it, reports that in this status.
+/// Plans a request or, if the API server has rejected it, reports the rejection in this status.
 fn act(world: &World<'_>, status: NodeOpUpgradeStatus, action: Action, now: Timestamp) -> Plan {
     let upgrade = world.upgrade;
     let Some(why) = world.refusal else {
@@ -178,8 +180,9 @@ fn act(world: &World<'_>, status: NodeOpUpgradeStatus, action: Action, now: Time
     Plan::report(upgrade, status, now)
 }
 
-/// Makes the NodeOp end, saves its results, and deletes it, so that a new one can have its name. If
-/// another upgrade goes first, the old NodeOp stays until then, and with it the cordons of its nodes.
+/// Stops the NodeOp, saves its results and deletes it, so that a new one can take its name. If
+/// another upgrade takes precedence, the old NodeOp is kept until that one finishes, and its nodes
+/// stay cordoned.
 fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     let upgrade = world.upgrade;
     let name = upgrade.name_any();
@@ -248,7 +251,7 @@ fn wait_for(
     }
 }
 
-/// Creates the NodeOp, after the status has accepted what it is made from.
+/// Creates the NodeOp, once the status has recorded the accepted request.
 fn begin(world: &World<'_>, now: Timestamp) -> Plan {
     let upgrade = world.upgrade;
     let before = status::begun_again(upgrade.status.clone().unwrap_or_default());
@@ -274,7 +277,8 @@ fn begin(world: &World<'_>, now: Timestamp) -> Plan {
     }
 }
 
-/// Waits until the NodeOp of an earlier upgrade is gone. Fails if the NodeOp is somebody else's.
+/// Waits until the NodeOp of an earlier upgrade is gone. Fails the upgrade if the NodeOp belongs to
+/// another client.
 fn name_is_taken(
     upgrade: &NodeOpUpgrade,
     node_op: &NodeOp,
@@ -306,7 +310,7 @@ fn name_is_taken(
     Plan::report(upgrade, status, now)
 }
 
-/// Ends an upgrade whose NodeOp was deleted by somebody else.
+/// Finishes an upgrade whose NodeOp was deleted by another client.
 fn gone(upgrade: &NodeOpUpgrade, now: Timestamp) -> Plan {
     let message = format!(
         "nodeop/{} was deleted before the upgrade had ended; to upgrade the remaining nodes, give the annotation \
@@ -318,7 +322,7 @@ fn gone(upgrade: &NodeOpUpgrade, now: Timestamp) -> Plan {
     Plan::report(upgrade, status, now)
 }
 
-/// Copies the status of the NodeOp to the upgrade, and an edit that only steers to the NodeOp.
+/// Copies the NodeOp's status to the upgrade, and in-place updates of the spec to the NodeOp.
 fn follow(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     let upgrade = world.upgrade;
     let plan = match reported(node_op) {

@@ -24,7 +24,7 @@ pub enum NodeResult {
     Failed,
 }
 
-/// Why a node ended as it did.
+/// The reason for a node's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue, EnumIter)]
 pub enum EndReason {
     /// Upgraded.
@@ -74,7 +74,7 @@ fn results(reason: EndReason) -> &'static [NodeResult] {
 pub struct NodeLabels {
     /// The result of the node.
     pub result: NodeResult,
-    /// Why the node ended like this.
+    /// The reason for the result.
     pub reason: EndReason,
 }
 
@@ -83,7 +83,7 @@ pub struct NodeLabels {
 pub struct Metrics {
     /// Duration and errors of reconciles, and status writes.
     pub reconciles: ReconcileMetrics,
-    /// Nodes that ended, by result and reason.
+    /// Finished nodes, by result and reason.
     pub nodes_ended: Family<NodeLabels, Counter>,
 }
 

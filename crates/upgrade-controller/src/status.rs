@@ -23,20 +23,21 @@ pub use report::{Report, reports};
 const MAX_CONDITION_MESSAGE_BYTES: usize = 1024;
 /// Number of images in the history.
 const MAX_HISTORY: usize = 10;
-/// Number of failed nodes that the history names for each image.
+/// Maximum number of failed nodes that the history lists for each image.
 const MAX_FAILED_NODES: usize = 50;
 /// Minimum time between two writes that report only progress.
 const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 
-/// What a node that has not come back says about its image if it goes back by itself.
+/// Appended to the message of a node that has not returned from its reboot, if its watchdog is
+/// armed.
 const NEITHER_JOINED: &str = "; by now it has booted its former system too, so the image is probably not the cause; \
     look at its console, its power and its network";
-/// What helps if the new system boots, but its kubelet does not start, and the node does not go back
-/// by itself. Kairos falls back only if the system does not boot.
+/// The remedy if the new system boots but its kubelet does not start, and there is no automatic
+/// fallback. Kairos itself falls back only if the system does not boot.
 const WAY_BACK: &str = "; if the new system runs and does not join the cluster, choose the entry fallback at the \
     console, or run by SSH: grub2-editenv /oem/grubenv set next_entry=fallback && reboot";
 
-/// Reports whether the upgrade has ended. The Go operator wrote only a phase.
+/// Reports whether the upgrade is finished. The Go operator wrote only a phase.
 pub fn is_over(status: &NodeOpUpgradeStatus) -> bool {
     let ends = [Some(UpgradePhase::Completed), Some(UpgradePhase::Failed)];
     has_ended(&status.conditions) || status.conditions.is_empty() && ends.contains(&status.phase)
@@ -48,7 +49,7 @@ pub fn mirror(
     node_op: &NodeOp,
     reported: &NodeOpStatus,
 ) -> NodeOpUpgradeStatus {
-    // The pattern names every field, so that a new field is not forgotten.
+    // The destructuring is exhaustive, so that a new field cannot be overlooked.
     let NodeOpStatus {
         phase,
         last_updated: _,
@@ -65,7 +66,7 @@ pub fn mirror(
         node_statuses,
     } = reported.clone();
     let before = upgrade.status.clone().unwrap_or_default();
-    // Otherwise Flux reports a mistake in the spec as a failure after it was corrected.
+    // Otherwise Flux would keep reporting a validation error after the spec was corrected.
     let is_older_than_edit =
         observed_generation < node_op.metadata.generation && !has_ended(&conditions);
     let generation = if is_older_than_edit {
@@ -103,8 +104,9 @@ pub fn mirror(
     status
 }
 
-/// Adds the nodes that the NodeOp has by name to those that it reports: it leaves out nodes that are
-/// done, and the others wait until it begins there. If it is complete, the others do not exist.
+/// Merges the nodes that the NodeOp lists by name with those in its status. Excluded nodes are
+/// already done, and included nodes are pending until the NodeOp starts them. If the NodeOp is
+/// complete, included nodes that it has not reported do not exist.
 fn all_nodes(
     before: &NodeOpUpgradeStatus,
     node_op: &NodeOp,
@@ -142,7 +144,8 @@ fn all_nodes(
     nodes
 }
 
-/// Warns in the message of a node in progress that it will not fall back by itself, and says why.
+/// Adds a warning and its cause to the message of an in-progress node that will not fall back
+/// automatically.
 fn note_missing_watchdog(entry: &mut NodeStatus) {
     let blocker = entry.report.as_deref().and_then(code_of::<WatchdogBlocker>);
     let Some(blocker) = blocker.filter(|_| !entry.phase.is_terminal()) else {
@@ -172,7 +175,8 @@ fn with_done_nodes(
     counts
 }
 
-/// Adds the end of the upgrade to its history. Further ends with the same image replace the entry.
+/// Records the upgrade's result in its history. A later result for the same image replaces the
+/// entry.
 fn remember(status: &mut NodeOpUpgradeStatus, image: &str) {
     let failed = conditions::find(&status.conditions, types::FAILED);
     let result = match failed.filter(|failed| failed.status == "True") {
@@ -202,7 +206,7 @@ fn remember(status: &mut NodeOpUpgradeStatus, image: &str) {
     history.truncate(MAX_HISTORY);
 }
 
-/// Returns the status without what belongs to the former NodeOp. The results of nodes stay.
+/// Returns the status without the fields of the previous NodeOp. Node results are kept.
 pub fn begun_again(status: NodeOpUpgradeStatus) -> NodeOpUpgradeStatus {
     NodeOpUpgradeStatus {
         phase: Some(UpgradePhase::Initializing),
@@ -235,8 +239,8 @@ pub fn failed(
     status
 }
 
-/// Sets message, generation, Complete, Failed and Progressing, and what follows from them. Only the
-/// condition `holds` is True.
+/// Sets the message, the observed generation, the Complete, Failed and Progressing conditions, and
+/// the kstatus conditions derived from them. Of the three, only `holds` is True.
 pub fn set(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
@@ -257,7 +261,7 @@ pub fn set(
     status
 }
 
-/// Returns the time after which `after` has to be written over `before`. None if they are equal.
+/// Returns the delay before `after` has to be written over `before`, or `None` if they are equal.
 pub fn write_after(
     before: &NodeOpUpgradeStatus,
     after: &NodeOpUpgradeStatus,
@@ -276,7 +280,7 @@ pub fn write_after(
     };
     let is_urgent = before.phase != after.phase
         || before.observed_generation != after.observed_generation
-        // The next steps follow from these two.
+        // The controller's next actions depend on these two fields.
         || before.node_op_name != after.node_op_name
         || before.accepted != after.accepted
         || reason(before) != reason(after);

@@ -143,7 +143,7 @@ fn the_preflight_knows_the_versions_of_the_cluster() {
         1,
         "KubernetesDowngrade",
     );
-    // The control plane has no Nodes.
+    // The control plane has no Node objects.
     assert_ends(
         &preflight("worker", Some("v1.36.4+k0s"), 37),
         1,

@@ -1,5 +1,5 @@
 //! Tests the admission policy in `deploy/policies`, which SECURITY.md recommends: which objects it
-//! allows, and the messages of its refusals.
+//! allows, and its denial messages.
 
 use api_types::names::{ANNOTATION_RETRY_NODES, FINALIZER_NODEOP};
 use api_types::nodeop::NodeOp;
@@ -19,8 +19,8 @@ const UPGRADE_CONTROLLER: &str = "system:serviceaccount:kairos-operator:upgrade-
 const JOB_CONTROLLER: &str = "system:serviceaccount:kube-system:job-controller";
 const ADMIN: &str = "an-admin";
 
-/// Creates an object as a dry run, for a user with all rights, so that only the policy can refuse
-/// the object. The error is the message of the refusal.
+/// Creates an object as a dry run, as a user with full RBAC permissions, so that only the policy
+/// can deny it. The error is the denial message.
 async fn create(
     cluster: &Cluster,
     user: &str,
@@ -82,10 +82,10 @@ async fn unguarded() -> Cluster {
     cluster
 }
 
-/// Applies the policy and waits until it is in force.
+/// Applies the policy and waits until it is enforced.
 async fn guard(cluster: &Cluster) {
     cluster.apply_yaml(POLICY).await.unwrap();
-    // The API server enforces a new policy only after a moment.
+    // The API server enforces a new policy only after a short delay.
     for manifest in [job(), node_op(json!({}))] {
         eventually("the policy is in force", async || {
             let created = create(cluster, ADMIN, OPERATIONS, manifest.clone()).await;
@@ -184,7 +184,7 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
     assert_eq!(elsewhere, Ok(()));
 }
 
-/// The NodeOp would be refused today, in its namespace and without an image.
+/// The policy would deny creating this NodeOp now, in its namespace and without an image.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_older_than_the_policy_can_still_be_deleted() {
     let cluster = unguarded().await;

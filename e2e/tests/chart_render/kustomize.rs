@@ -1,4 +1,4 @@
-//! Tests the output of kustomize for the folder `deploy`.
+//! Tests the kustomize output for the `deploy` directory.
 
 use std::fs;
 use std::process::Command;
@@ -18,7 +18,7 @@ fn build(target: &str) -> String {
     run(Command::new(assets::tool(Tool::Kubectl).unwrap()).args(["kustomize", target]))
 }
 
-/// Copies the folder as it is in the checkout, committed or not.
+/// Copies the directory from the working tree, including uncommitted changes.
 fn copy() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let deploy = chart::root().join("deploy");

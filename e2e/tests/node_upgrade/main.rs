@@ -1,5 +1,5 @@
-//! Tests upgrades of three real nodes with reboots, from stand-ins for Kairos images. `sim_nodeop` tests
-//! edits and the order of nodes, and `sim_crash` controllers that are killed.
+//! Tests upgrades of three real nodes, including reboots, with fake Kairos images. `sim_nodeop`
+//! tests edits and node ordering, and `sim_crash` tests controller crashes.
 
 #![allow(
     clippy::panic,
@@ -32,14 +32,14 @@ const CANARY: &str = include_str!("../data/compat/upgrade-canary.yaml");
 const CANARY_IMAGE: &str =
     "quay.io/kairos/opensuse:leap-15.6-standard-amd64-generic-v3.4.2-k3sv1.30.11-k3s1";
 
-/// An image that another one replaces while its agent works.
+/// An image that is superseded by another while its agent is running.
 const SUPERSEDED_IMAGE: &str = "registry.example.com/kairos:superseded";
 
 /// Timeout for the upgrade of all nodes.
 const TIMEOUT: Duration = Duration::from_mins(15);
 
-/// Runs all cases on one cluster, because its start and the reboots take most of the time. Each
-/// case begins with the nodes as the previous case left them.
+/// Runs all cases on one cluster, because cluster startup and reboots take most of the time. Each
+/// case starts with the nodes as the previous case left them.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_of_real_nodes_stops_at_the_first_failure_and_reports_it() {
     let _lock = nodes::lock_passive_image().unwrap();
@@ -149,7 +149,7 @@ async fn the_plugin_upgrades_node_by_node(site: &Site) {
         let message = site.applied(EXAMPLE_NAME, node).await;
         assert!(message.starts_with(blocker), "{node}: {message}");
     }
-    // The first node also has the calls of the failed upgrade before.
+    // The first node has also recorded the calls of the earlier, failed upgrade.
     for node in &NODES[1..] {
         assert_eq!(
             site.node(node).state_file("calls").unwrap().lines().count(),

@@ -13,7 +13,7 @@ use kube::api::{DeleteParams, ListParams};
 use serde_json::{Value, json};
 
 pub(crate) const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
-/// Command line of an ordinary upgrade, as the stand-in for kairos-agent records it.
+/// Command line of an ordinary upgrade, as the fake kairos-agent records it.
 pub(crate) const CALL: &str = "upgrade|--source|dir:/|--exclude-path|/oem/grubenv|\
      --exclude-path|/etc/hostname|--exclude-path|/etc/resolv.conf|";
 
@@ -33,7 +33,7 @@ pub(crate) fn release(version: &str) -> String {
 pub(crate) struct Site {
     nodes: RealNodes,
     _controllers: [ProcessHandle; 2],
-    // The last field is dropped last, and the cluster must end last.
+    // Fields are dropped in order, and the cluster must be shut down last.
     pub(crate) world: World<NodeOpUpgrade>,
 }
 
@@ -70,7 +70,7 @@ impl Site {
         }
     }
 
-    /// Serves a stand-in for a Kairos image, whose agent works for some seconds.
+    /// Serves a fake Kairos image whose agent runs for a few seconds.
     pub(crate) fn image(&self, name: &str, version: &str, upgrade: Upgrade, seconds: u32) {
         let busybox = self.nodes.busybox().unwrap();
         let image = images::kairos(busybox, &release(version), upgrade)

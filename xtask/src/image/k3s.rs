@@ -1,5 +1,5 @@
-//! The installation of the operator on a machine with k3s, as one file: images and manifest at the
-//! places below `/var/lib/rancher/k3s` where k3s looks for them.
+//! Packages the operator for a k3s machine as one archive, with the images and the manifest at the
+//! paths below `/var/lib/rancher/k3s` from which k3s loads them.
 
 use std::{
     fs::{self, File},
@@ -14,15 +14,15 @@ use super::contents;
 use crate::workspace::Workspace;
 
 pub(super) const FILE: &str = "kairos-operator-k3s.tar";
-/// k3s imports all images in this directory, at once and at each start.
+/// k3s imports all images in this directory, immediately and on every start.
 const IMAGES: &str = "agent/images";
-/// k3s applies the files in this directory, at once and at each start.
+/// k3s applies the files in this directory, immediately and on every start.
 const MANIFEST: &str = "server/manifests/kairos-operator.yaml";
-/// The files for `kubectl apply -k`, which the manifest consists of.
+/// The kustomize sources from which the manifest is built.
 const COMPONENTS: &str = "deploy";
 
-/// Writes the file into a directory. `archives` are the images by the names of their controllers,
-/// and `registry` is the prefix of the image names.
+/// Writes the archive into a directory. `archives` are the images by controller name, and
+/// `registry` is the prefix of the image names.
 pub(crate) fn write(
     workspace: &Workspace,
     archives: impl IntoIterator<Item = (impl AsRef<str>, PathBuf)>,
@@ -44,12 +44,12 @@ pub(crate) fn write(
 fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let mut archive = Builder::new(File::create(path)?);
-    // Without directories, because those of a running k3s keep their modes.
+    // Omit directory entries, so that the directories of a running k3s keep their modes.
     for (name, content) in files {
         let mut header = Header::new_gnu();
         header.set_mode(0o600);
         header.set_size(content.len() as u64);
-        // k3s ignores a new version of a file whose time is not later.
+        // k3s ignores a new version of a file unless its modification time is later.
         header.set_mtime(now);
         archive.append_data(&mut header, name, &**content)?;
     }
@@ -77,7 +77,7 @@ fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
     }
     let mut manifest = documents.join("---\n");
     for (name, version) in &images {
-        // Also in the variables that name the image for Pods of a controller.
+        // This also covers the environment variables that name the image for a controller's Pods.
         let bare = format!(": {name}:{version}\n");
         ensure!(
             manifest.contains(&bare),

@@ -67,7 +67,8 @@ impl<'a> Grub<'a> {
         })
     }
 
-    /// Writes what GRUB itself writes after a failed boot. `saved_entry` would outlive an upgrade.
+    /// Writes the variables that GRUB itself sets after a failed boot. `saved_entry` is not used,
+    /// because it would outlive an upgrade.
     fn mark_as_failed(&self, programs: &Programs, editor: &str) -> anyhow::Result<()> {
         let [enabled, tentative] = ASSESSMENT_VARIABLES.map(|name| format!("{name}=yes"));
         let assessment = self.host.join(ASSESSMENT);
@@ -115,19 +116,19 @@ impl BootLoader for Grub<'_> {
     }
 
     fn fall_back(&self, programs: &Programs) -> anyhow::Result<()> {
-        // Alpine has the second name.
+        // Alpine uses the second name.
         let editor = ["grub2-editenv", "grub-editenv"]
             .into_iter()
             .find(|name| programs.find(name).is_some())
             .context("neither grub2-editenv nor grub-editenv is installed")?;
         let state = self.host.join(STATE);
-        // If an upgrade has made the partition writable, it still needs that.
+        // If an upgrade has remounted the partition read-write, it must stay writable.
         let is_read_only = !self.is_state_writable();
         if is_read_only {
             programs.run("mount", &[&"-o", &"remount,rw", &state])?;
         }
         let marked = self.mark_as_failed(programs, editor);
-        // The change must survive a power cut before the reboot.
+        // The change must survive a power failure before the reboot.
         for path in ENVIRONMENTS.into_iter().chain([ASSESSMENT]) {
             drop(File::open(self.host.join(path)).and_then(|file| file.sync_all()));
         }
@@ -152,7 +153,7 @@ mod tests {
     use super::*;
     use crate::testing::root;
 
-    /// The order is that of the GRUB configuration of Kairos.
+    /// The order of precedence matches the GRUB configuration of Kairos.
     #[test]
     fn next_entry_precedes_the_assessment_which_precedes_saved_entry() {
         let failed = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";

@@ -1,4 +1,4 @@
-//! Tests the loop with a boot ID in a real file, and a host that only records what it is asked.
+//! Tests the reboot loop with a boot ID in a real file and a fake host that records its calls.
 
 use std::cell::RefCell;
 use std::fs;
@@ -9,15 +9,15 @@ use super::*;
 
 const HOUR: Duration = Duration::from_hours(1);
 
-/// A host that is in boot `boot-1`.
+/// A fake host with the boot ID `boot-1`.
 struct Host {
     folder: tempfile::TempDir,
     start: Instant,
-    /// The actions on the host, each with its seconds after the start.
+    /// The recorded calls, each with its time in seconds since the start.
     done: RefCell<Vec<(&'static str, u64)>>,
-    /// True if the host reboots when it is asked.
+    /// Whether the host reboots on request.
     obeys: bool,
-    /// The answer to a reboot request.
+    /// The result of a reboot request.
     answer: Request,
     /// The arguments `--not-after` and `--limit-seconds`. The clock of the host starts at 1000.
     limit: Option<(u64, u64)>,
@@ -57,7 +57,7 @@ impl Host {
         self.done.borrow().iter().map(|(what, _)| *what).collect()
     }
 
-    /// Runs the agent with this boot to leave, until SIGTERM after `lifetime`.
+    /// Runs the agent with this expected boot ID, and sends SIGTERM after `lifetime`.
     async fn leave(&self, id: &str, lifetime: Duration) -> anyhow::Result<Ending> {
         let args = RebootArgs {
             id: id.to_owned(),

@@ -1,4 +1,4 @@
-//! Writes the image to the node with the kairos-agent of the image. This step can be repeated, also
+//! Writes the image to the node with the image's own kairos-agent. This step is safe to retry, even
 //! after a reboot.
 
 use std::fs::{self, File};
@@ -18,8 +18,8 @@ use super::target::{Target, WRITTEN_RECORD};
 use super::{probes, space, watchdog};
 use crate::container::Exit;
 
-/// Directories of the node that kairos-agent needs at their usual paths: it finds the disks in /dev,
-/// their mounts in /run, and the boot state in the variables of the firmware.
+/// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
+/// mounts in /run, and the boot state in the EFI variables.
 const NODE_DIRECTORIES: [&str; 3] = ["dev", "run", "sys/firmware/efi/efivars"];
 
 pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
@@ -75,7 +75,7 @@ fn prerequisites(target: &Target<'_>) -> CheckResult {
     probes::excluded_paths(target)
 }
 
-/// Ends without a termination message, so that the kubelet reports the last output of the agent.
+/// Exits without a termination message, so that the kubelet reports kairos-agent's last output.
 fn agent_failure(status: ExitStatus) -> Exit {
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Exit {
@@ -84,7 +84,8 @@ fn agent_failure(status: ExitStatus) -> Exit {
     }
 }
 
-/// Makes the root file system of the container equal to the image, and shows it the node's devices.
+/// Restores the container's root file system to the contents of the image, and exposes the node's
+/// devices in it.
 fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
     let (programs, image) = (target.programs, &target.image_root);
     if !uncover_image_file(target, "/etc/hosts") {
@@ -121,7 +122,7 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
 }
 
 /// Unmounts what Kubernetes has mounted over a file of the image. Reports whether the image has a
-/// file with content there. If it has a symlink, Kubernetes mounts at the target of the link.
+/// non-empty file there. If the path is a symlink, Kubernetes mounts over its target.
 fn uncover_image_file(target: &Target<'_>, path: &str) -> bool {
     let file = target.image_root.join(path);
     if file.is_symlink() {
@@ -134,8 +135,8 @@ fn uncover_image_file(target: &Target<'_>, path: &str) -> bool {
     file.metadata().is_ok_and(|file| file.len() > 0)
 }
 
-/// Upgrades the active system, once per boot and image. In a second run, the agent would keep the new
-/// system as the passive one, although it has never booted, and delete the running one.
+/// Upgrades the active system, at most once per boot and image. On a second run, kairos-agent would
+/// keep the new image, which has never booted, as the passive one and delete the running one.
 fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<ExitStatus> {
     let programs = target.programs;
     let record = target.image_identity() + &installer.exclusions.join(" ");
@@ -146,15 +147,16 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     let record_path = target.node_root.join(WRITTEN_RECORD);
     remove_file(&record_path)?;
 
-    // The agent sees only this file of /oem: it would run the hooks of the node, and copy them into
-    // the new system. It writes the next boot entry there, and keeps the other lines.
+    // Expose only this file of /oem, because kairos-agent would otherwise run the node's hooks and
+    // copy them into the new system. It writes the next boot entry to the file and keeps the other
+    // lines.
     let of_node = target.node_root.join(grub::OEM_ENVIRONMENT);
     let of_agent = target.image_root.join(grub::OEM_ENVIRONMENT);
     fs::create_dir_all(target.image_root.join("oem")).context("failed to create /oem")?;
     remove_file(&of_agent)?;
     copy_file(&of_node, &of_agent).context("failed to copy /oem/grubenv of the node")?;
-    // After a fallback, GRUB of Kairos up to v4.1 does not try the new system unless its entry is
-    // chosen (kairos#4303). If the agent chooses an entry itself, it overwrites this choice.
+    // After a fallback, GRUB in Kairos up to v4.1 does not try the new system unless its entry is
+    // selected (kairos#4303). If kairos-agent selects an entry itself, it overwrites this one.
     if target.boot.state != BootState::Active {
         let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
         if let Err(error) = programs.run("grub2-editenv", &[&of_agent, &"set", &entry]) {
@@ -173,7 +175,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     let id_before = active_id();
     let status = installer.upgrade(Slot::Active)?;
     if !status.success() {
-        // The end of the log becomes the message of the node. The agent may refuse an older image.
+        // The log tail becomes the node's status message. kairos-agent may reject an older image.
         if let Some(advice) = rollback_advice {
             programs.log(&advice);
         }
@@ -199,8 +201,8 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     Ok(status)
 }
 
-/// Says what the node boots next after the agent has failed, unless nothing has changed about that.
-/// `is_replaced` says that a new image is in the active slot.
+/// Returns a warning about what the node boots next after kairos-agent has failed, or `None` if
+/// that is unchanged. `is_replaced` means that a new image is in the active slot.
 fn next_boot_warning(target: &Target<'_>, is_replaced: bool) -> Option<String> {
     let next_boot = target.boot_loader()?.next_boot().ok()?;
     let runs_active = target.boot.state == BootState::Active;
@@ -222,8 +224,9 @@ fn next_boot_warning(target: &Target<'_>, is_replaced: bool) -> Option<String> {
     }
 }
 
-/// After another upgrade in this boot, the running system is passive.img. The agent keeps that file
-/// only if the node has booted it, so it is shown the kernel command line of such a node.
+/// After an earlier upgrade in this boot, the running system is passive.img. kairos-agent keeps
+/// that file only if the node has booted from it, so it is given the kernel command line of a
+/// passive boot.
 fn protect_running_system(target: &Target<'_>) -> anyhow::Result<()> {
     if !target.was_moved_to_passive() {
         return Ok(());
@@ -256,7 +259,7 @@ fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
     write_atomically(to, &fs::read(from)?)
 }
 
-/// Replaces a file so that a power cut never leaves it incomplete.
+/// Replaces a file so that a power failure never leaves it incomplete.
 pub(super) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let unfinished = path.with_added_extension("new");
     fs::write(&unfinished, content)?;

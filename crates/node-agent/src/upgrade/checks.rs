@@ -1,5 +1,5 @@
-//! The preflight checks that need only facts about the image, the node and the cluster. What these
-//! do not tell is no reason to reject an image.
+//! The preflight checks that need only facts about the image, the node and the cluster. An unknown
+//! fact is not a reason to reject an image.
 
 use api_types::agent::{NodeRole, UpgradeCode};
 use api_types::nodeopupgrade::Refusal;
@@ -7,7 +7,7 @@ use kairos_host::boot::{Boot, BootState};
 use kairos_host::release::Release;
 use kairos_host::version::KubernetesMinor;
 
-/// Why an image is not installed on a node. The text names the cause, then the remedy.
+/// Why an image is rejected for a node. The message names the cause, then the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rejection {
     /// The upgrade cannot succeed.
@@ -22,16 +22,16 @@ pub(super) type CheckResult = Result<(), Rejection>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     Always,
-    /// Those that write the active system.
+    /// Upgrades that write the active system.
     Active,
-    /// Those that write the recovery system.
+    /// Upgrades that write the recovery system.
     Recovery,
 }
 
 /// A row in a table of checks: its name for the log, its scope and its function.
 pub(super) type Check<Function> = (&'static str, Scope, Function);
 
-/// What the checks decide on.
+/// The input of the checks.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
     pub(super) image: Release,
@@ -128,7 +128,8 @@ fn live_media(facts: &Facts) -> CheckResult {
     Ok(())
 }
 
-/// A system in memory may have no disk to upgrade. kairos-agent would notice after the drain.
+/// A system that runs in memory may have no disk to upgrade. kairos-agent would notice only after
+/// the drain.
 fn state_partition(facts: &Facts) -> CheckResult {
     if facts.boot.runs_in_memory() && !facts.has_partition("COS_STATE") {
         return fatal(UpgradeCode::LiveMedia, INSTALL_FIRST);
@@ -136,7 +137,7 @@ fn state_partition(facts: &Facts) -> CheckResult {
     Ok(())
 }
 
-/// Kairos can be installed without this partition. kairos-agent would notice after the drain.
+/// Kairos can be installed without this partition. kairos-agent would notice only after the drain.
 fn recovery_partition(facts: &Facts) -> CheckResult {
     // The state partition shows that udev lists the labels of this disk.
     if facts.has_partition("COS_STATE") && !facts.has_partition("COS_RECOVERY") {
@@ -161,7 +162,7 @@ fn hardware_model(facts: &Facts) -> CheckResult {
     )
 }
 
-/// A missing key counts as no FIPS support, because images that have it always say so.
+/// A missing key counts as no FIPS support, because FIPS images always set it.
 fn fips(facts: &Facts) -> CheckResult {
     if facts.node.has_fips() && facts.image.is_kairos() && !facts.image.has_fips() {
         return overridable(
@@ -228,12 +229,12 @@ fn kubernetes_skew(facts: &Facts) -> CheckResult {
     let Some(new) = facts.image.kubernetes_minor() else {
         return Ok(());
     };
-    // By how many minor versions a kubelet may be older than an API server.
+    // The number of minor versions by which a kubelet may be older than an API server.
     let max_skew = match facts.image.kubernetes_distribution() {
         Some("k0s") => 1,
         _ => 3,
     };
-    // Where a version is unknown, that of the image stands in for it, which always passes.
+    // An unknown version defaults to the image's version, which always passes.
     let oldest_server = facts.api_servers.iter().copied().min().unwrap_or(new);
     let newest_server = facts.api_servers.iter().copied().max().unwrap_or(new);
     let oldest_worker = facts.workers.iter().copied().min().unwrap_or(new);

@@ -1,4 +1,4 @@
-//! Runs the kairos-agent of the image, and finds out what it supports.
+//! Runs the image's kairos-agent, and detects which features it supports.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -22,15 +22,16 @@ pub(super) fn can_exclude(programs: &Programs) -> bool {
     help.mentions("--exclude-path") || !help.mentions("--source")
 }
 
-/// Reports whether the agent rejects an image that an older kairos-init has built than the running
-/// system. That rule came with the subcommand `upgrade-finalize` (kairos#4456, kairos#4917).
+/// Reports whether the agent rejects an image built by an older kairos-init than the running system
+/// was. That rule was introduced with the `upgrade-finalize` subcommand (kairos#4456, kairos#4917).
 pub(super) fn rejects_older_images(programs: &Programs) -> bool {
     let help = programs.probe(PROGRAM, &[&"help", &"upgrade-finalize"]);
     help.mentions("--context-file")
 }
 
-/// Reports whether the agent would stop because no cloud config of the node has an admin user. It
-/// checks this before its source, which cannot exist here.
+/// Reports whether the agent would fail because no cloud config on the node defines an admin user.
+/// The agent checks this before it reads its source, and this probe passes a source that cannot
+/// exist.
 pub(super) fn misses_admin_user(programs: &Programs) -> bool {
     // Hides the disks, because the agent would mount one of them.
     let programs = programs.with_variable("GHW_CHROOT", "/dev/null");
@@ -95,9 +96,9 @@ impl Installer {
     }
 }
 
-/// The agent copies the image by rsync: without /mnt, which no one can create on the read-only system
-/// later, without file capabilities, and each hard link as a file of its own. With this wrapper, the
-/// result equals that of `kairos-agent upgrade --source oci:IMAGE`.
+/// The agent copies the image with rsync, but omits /mnt (which cannot be created later on the
+/// read-only system), drops file capabilities, and turns hard links into separate files. With this
+/// wrapper, the result equals that of `kairos-agent upgrade --source oci:IMAGE`.
 fn rsync_wrapper(programs: &Programs, rsync: &Path) -> String {
     let version = programs.probe("rsync", &[&"--version"]);
     let capabilities = if version.mentions("xattrs") && !version.mentions("no xattrs") {

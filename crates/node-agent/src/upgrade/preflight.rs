@@ -43,7 +43,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     Ok(Exit::SILENT)
 }
 
-/// Returns why there is nothing to do on the node, if so.
+/// Returns the reason to skip the node, if there is one.
 fn skip_message(target: &Target<'_>, is_up_to_date: bool) -> Option<String> {
     let skip = target.options.skip;
     let version = target.node.full_version();
@@ -94,7 +94,7 @@ fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
     })
 }
 
-/// Logs the result of a check. Returns how the container ends if the check stops the upgrade.
+/// Logs the result of a check. Returns the container's exit status if the check blocks the upgrade.
 pub(super) fn failure(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Exit> {
     let log = |outcome: &str| target.programs.log(&format!("check {name}: {outcome}"));
     let message = match result {

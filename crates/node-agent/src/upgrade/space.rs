@@ -1,6 +1,6 @@
 //! Checks that the image fits on the node. kairos-agent would drop what does not fit, and report
-//! success for a broken system. A size that cannot be measured is no reason to reject an image. All
-//! sizes are in KiB.
+//! success for a broken system. A size that cannot be measured is not a reason to reject an image.
+//! All sizes are in KiB.
 
 use std::fs;
 use std::path::Path;
@@ -21,9 +21,9 @@ const NEVER_COPIED: [&str; 3] = ["/mnt", "/run", "/tmp"];
 
 /// The default of the kubelet's `imageGCHighThresholdPercent`.
 const DEFAULT_IMAGE_GC_PERCENT: u64 = 85;
-/// Its name in a kubelet configuration, and as a flag in the configuration of k3s.
+/// The setting's name in a kubelet configuration, and as a flag in the k3s configuration.
 const IMAGE_GC_SETTINGS: [&str; 2] = ["imageGCHighThresholdPercent", "image-gc-high-threshold"];
-/// Where it may be set. The last occurrence wins.
+/// The locations that may contain the setting. The last occurrence wins.
 const KUBELET_CONFIGS: [&str; 4] = [
     "etc/kubernetes",
     "etc/rancher",
@@ -46,8 +46,8 @@ pub(super) fn state_partition(target: &Target<'_>) -> CheckResult {
     fits(target, "COS_STATE", free_space(target, &partition), "")
 }
 
-/// Checks the recovery partition without a mount, which could change it. A running node does not
-/// mount it. This needs debugfs and a privileged container.
+/// Checks the recovery partition without mounting it, because a mount could modify it. A running
+/// node does not have it mounted. This needs debugfs and a privileged container.
 pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
     recovery_partition(target, |device| {
         let debugfs = |request: &str| {
@@ -56,7 +56,8 @@ pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
                 .probe("debugfs", &[&"-R", &request, &device])
         };
         let files = debugfs("ls /cOS").stdout;
-        // The size of a compressed system is unknown, and so is what an interrupted upgrade has left.
+        // The size of a compressed system is unknown, as is that of an interrupted upgrade's
+        // leftovers.
         if files.trim().is_empty()
             || files.contains("recovery.squashfs")
             || files.contains("transition.img")
@@ -67,7 +68,7 @@ pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
     })
 }
 
-/// Checks the recovery partition through a mount. It is writable, as the agent's mount will be.
+/// Checks the recovery partition by mounting it read-write, as kairos-agent will.
 pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
     recovery_partition(target, |device| {
         let partition = target.image_root.join("tmp/recovery");
@@ -77,7 +78,7 @@ pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
         let systems = partition.join("cOS");
         let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
         let free = is_plain.then(|| free_space(target, &partition));
-        // If this fails, the mount ends with the container.
+        // If this fails, the mount disappears with the container.
         drop(target.programs.probe("umount", &[&partition]));
         free?
     })
@@ -92,8 +93,8 @@ fn recovery_partition(target: &Target<'_>, free: impl Fn(&Path) -> Option<u64>) 
     fits(target, "COS_RECOVERY", free(&device), remedy)
 }
 
-/// Returns the free space from the output of `debugfs -R 'stats -h'`. The numbers are outdated while
-/// the partition is mounted, and if it was not unmounted.
+/// Returns the free space from the output of `debugfs -R 'stats -h'`. The numbers are stale while
+/// the partition is mounted, or if it was not cleanly unmounted.
 fn free_space_in_superblock(stats: &str) -> Option<u64> {
     if stats.contains("needs_recovery") || stats.contains("not clean") {
         return None;
@@ -105,8 +106,8 @@ fn free_space_in_superblock(stats: &str) -> Option<u64> {
     Some(number("Free blocks:")?.checked_mul(number("Block size:")?)? / 1024)
 }
 
-/// Returns the space that a new system can take on a mounted partition. The agent keeps the systems
-/// there, but overwrites what an interrupted upgrade has left.
+/// Returns the space available for a new system on a mounted partition. kairos-agent keeps the
+/// existing images, but overwrites the leftovers of an interrupted upgrade.
 fn free_space(target: &Target<'_>, partition: &Path) -> Option<u64> {
     let kernel = target.container.kernel;
     let leftover = kernel.disk_usage(&partition.join("cOS/transition.img"));
@@ -147,8 +148,8 @@ fn fits(target: &Target<'_>, label: &str, free: Option<u64>, other_remedy: &str)
     }
 }
 
-/// Checks that the kubelet will not delete images after the drain, when few Pods use any. It does so
-/// while their disk is filled up to its threshold. The image of the upgrade is there already.
+/// Checks that the kubelet will not garbage-collect images after the drain, when few are in use. It
+/// does so while disk usage is at or above its threshold. The upgrade image is already pulled.
 pub(super) fn image_disk(target: &Target<'_>) -> CheckResult {
     if target.programs.variable(ENV_NODE_IS_DRAINED) != Some("yes") {
         return Ok(());
@@ -158,7 +159,7 @@ pub(super) fn image_disk(target: &Target<'_>) -> CheckResult {
         .container
         .kernel
         .file_system_size(&target.container.root);
-    // With 100, the kubelet deletes no images.
+    // A threshold of 100 disables image garbage collection.
     let Some(disk) = disk.filter(|disk| disk.total > 0 && threshold < 100) else {
         return Ok(());
     };

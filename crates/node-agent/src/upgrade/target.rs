@@ -1,4 +1,4 @@
-//! The node and the image of an upgrade, as all three steps see them.
+//! The node and the image of an upgrade, shared by all three steps.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ use crate::container::Container;
 /// Records the last image that was written to the active slot. /run is empty after each boot.
 pub(super) const WRITTEN_RECORD: &str = "run/kairos-upgrade-written";
 
-/// What is upgraded, and to what.
+/// The node to upgrade and the image to install.
 pub(super) struct Target<'a> {
     pub(super) options: &'a UpgradeOptions,
     pub(super) exclude_paths: &'a [String],
@@ -41,7 +41,7 @@ impl<'a> Target<'a> {
         let image_root = HostRoot::open(&container.root)?;
         let mut boot = Boot::read(&node_root)?;
         if boot.command_line.is_empty() {
-            // The node hides its file. The container runs on the same kernel.
+            // The node's own file is not visible, but the container runs on the same kernel.
             let command_line = image_root.read_text("proc/cmdline")?.unwrap_or_default();
             boot = Boot::new(&command_line, &node_root);
         }
@@ -80,8 +80,8 @@ impl<'a> Target<'a> {
         boot_loader::detect(&self.node_root, &self.boot)
     }
 
-    /// Reports whether the active system can stay: the node runs the version of the image, boots it
-    /// next, and the upgrade is not forced.
+    /// Reports whether the active system needs no upgrade: the node runs the image's version, boots
+    /// it next, and the upgrade is not forced.
     pub(super) fn is_up_to_date(&self) -> anyhow::Result<bool> {
         let Some(version) = self.image.full_version() else {
             return Ok(false);
@@ -110,8 +110,8 @@ impl<'a> Target<'a> {
         Some(record.trim_end_matches('\n').to_owned()).filter(|record| !record.is_empty())
     }
 
-    /// Returns how a record of this image starts: its version, and its layers, in which two images
-    /// of one version differ.
+    /// Returns the prefix of this image's record: its version, and its layers, which distinguish
+    /// two images with the same version.
     pub(super) fn image_identity(&self) -> String {
         let mounts = self.container_mounts();
         let root = mounts.lines().find(|mount| mount.contains(" / overlay "));
@@ -138,8 +138,8 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Returns the advice to roll back if the passive image has the requested version. Only an image
-    /// with debugfs can tell.
+    /// Returns a recommendation to roll back if the passive image has the requested version.
+    /// Detecting this requires debugfs in the image.
     pub(super) fn rollback_advice(&self) -> Option<String> {
         if self.boot.state != BootState::Active || self.was_moved_to_passive() {
             return None;

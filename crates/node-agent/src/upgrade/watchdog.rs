@@ -1,8 +1,8 @@
-//! Arms the rollback watchdog, which boots the passive image again if the new system does not join
-//! its cluster. docs/decisions/guard.md explains it.
+//! Arms the rollback watchdog, which falls back to the passive image if the new system does not
+//! join its cluster. See docs/decisions/guard.md.
 //!
-//! The watchdog itself is a shell script: it runs on a system that may be broken, is installed
-//! atomically as one cloud config, and can be read at the console.
+//! The watchdog itself is a shell script, because it runs on a system that may be broken, is
+//! installed atomically as one cloud config, and can be read at the console.
 
 use std::fs;
 
@@ -17,11 +17,11 @@ pub const SCRIPT: &str = include_str!("watchdog.sh");
 
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
 const CONFIG: &str = "oem/95_upgrade_guard.yaml";
-/// The directory for what the watchdog and the upgrade tell each other across reboots.
+/// The directory for state that the watchdog and the upgrade share across reboots.
 const NOTES: &str = "usr/local/.kairos/upgrade-guard";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/upgrade-guard/network";
-/// Maximum characters of the kubelet's log in a message.
+/// Maximum number of characters from the kubelet's log in a message.
 const MAX_LOG_CHARACTERS: usize = 200;
 
 /// Returns why the watchdog cannot be armed, as far as an unprivileged container can tell.
@@ -50,14 +50,14 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
     )
 }
 
-/// Installs the watchdog with this timeout. Returns why it is not armed, if so.
+/// Installs the watchdog with this timeout. Returns the blocker if it cannot be armed.
 pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<WatchdogBlocker>> {
     if let Some(blocker) = blocker(target)? {
         return Ok(Some(blocker));
     }
     let (programs, node) = (target.programs, &target.node_root);
-    // The trial proves that the commands of the new image can see whether the node has joined. It
-    // prints the arguments of the watchdog.
+    // The trial run proves that the new image's commands can detect whether the node has joined. It
+    // prints the watchdog's arguments.
     let network = format!("--net={}", node.join("proc/1/ns/net").display());
     let name = target.container.variable(ENV_NODE_NAME)?;
     let trial = programs.output(
@@ -74,7 +74,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
     let version = target.node.full_version();
     let version = version.as_deref().unwrap_or("its former system");
     let notes = node.join(NOTES);
-    // Only a message needs this file.
+    // This file is only used in a message.
     drop(
         fs::create_dir_all(&notes)
             .and_then(|()| fs::write(notes.join("former"), format!("{version}\n"))),
@@ -87,13 +87,13 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
     Ok(None)
 }
 
-/// Stops the watchdog of an earlier upgrade, and removes its notes. There is usually none.
+/// Stops the watchdog of an earlier upgrade, if any, and removes its state files.
 pub(super) fn disarm(target: &Target<'_>) {
     drop(fs::remove_file(target.node_root.join(CONFIG)));
     drop(fs::remove_dir_all(target.node_root.join(NOTES)));
 }
 
-/// Of all stages of Kairos, only initramfs comes before systemd reads its units.
+/// initramfs is the only Kairos stage that runs before systemd reads its units.
 fn cloud_config(seconds: u32, arguments: &str) -> String {
     let script = SCRIPT.trim_end().replace('\n', "\n            ");
     format!(
@@ -123,7 +123,7 @@ stages:
     )
 }
 
-/// What the watchdog says about the network of the node.
+/// The network state of the node as reported by the watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Network {
     /// The watchdog is gone, or does not check the network of this node.
@@ -162,7 +162,7 @@ pub(super) fn previous_version(target: &Target<'_>) -> String {
     printable(&read(target, &format!("{NOTES}/former")))
 }
 
-/// Returns the whole text of a file of the watchdog, which is empty if the file is missing.
+/// Returns the contents of a watchdog file, or an empty string if the file is missing.
 fn read(target: &Target<'_>, path: &str) -> String {
     let content = fs::read(target.node_root.join(path)).unwrap_or_default();
     String::from_utf8_lossy(&content).into_owned()

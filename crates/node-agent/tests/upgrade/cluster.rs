@@ -1,4 +1,4 @@
-//! Tests that an image is refused with which the node could not work in its cluster.
+//! Tests that an image is rejected if the node could not work in its cluster with it.
 
 use crate::test_node::{Outcome, TestNode};
 
@@ -31,14 +31,14 @@ fn preflight(node: &mut TestNode, cluster: [&str; 3], words: &[&str]) -> Outcome
     node.run(&[&["preflight", "active"][..], words].concat())
 }
 
-/// Expects that the node is refused with this message, unless its code is permitted.
+/// Asserts that the preflight fails with this message, unless its code is allowed.
 fn refuses(mut node: TestNode, cluster: [&str; 3], message: &str) {
     let (code, _) = message.split_once(';').unwrap();
     let expected = format!("{message}, or permit this with allow: [{code}]");
     let outcome = preflight(&mut node, cluster, &[]);
     assert_eq!(outcome.termination, expected, "{}", outcome.output);
     assert_eq!(outcome.status, 1);
-    // The status of a failed upgrade has 256 bytes, some of them for the words before.
+    // The status message of a failed upgrade is limited to 256 bytes, including a prefix.
     assert!(
         expected.len() <= 230,
         "{} bytes: {expected}",
@@ -68,7 +68,7 @@ fn an_image_without_the_kubernetes_of_the_node_is_refused() {
         UNKNOWN,
         "OtherKubernetes; the image has k0s and the node runs k3s; use an image with k3s",
     );
-    // Nothing says that there is no Kubernetes in the image or on the node.
+    // Nothing indicates that the image or the node lacks Kubernetes.
     accepts(node(&k3s, "KAIROS_VERSION=v2\n"), UNKNOWN);
     accepts(node("KAIROS_VERSION=v1\n", &release("a", "", "")), UNKNOWN);
     accepts(node("KAIROS_VERSION=v1\n", &k3s), UNKNOWN);
@@ -85,7 +85,7 @@ fn an_image_of_another_linux_distribution_is_refused() {
     accepts(node(&release("ubuntu-22-lts"), &release("ubuntu")), UNKNOWN);
 }
 
-/// The images would come back over a slow line.
+/// The images would have to be pulled again over a slow link.
 #[test]
 fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_refused() {
     let full = |used: u32| {
@@ -134,8 +134,8 @@ fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_refuse
     }
 }
 
-/// Each row: role of the node, API servers, workers, Kubernetes of the node and of the image, and
-/// the refusal.
+/// Each row: the node's role, API server versions, worker versions, the Kubernetes versions of the
+/// node and the image, and the rejection.
 const VERSIONS: [(&str, &str, &str, &str, &str, &str); 11] = [
     (
         "control-plane",
@@ -215,7 +215,7 @@ fn k0s_permits_workers_that_are_one_minor_version_older() {
     );
 }
 
-/// As after a revert in Git. The node needs no upgrade to go back.
+/// This happens after a revert in Git. The node can roll back without an upgrade.
 #[test]
 fn a_node_whose_former_system_has_the_refused_version_says_how_to_boot_it() {
     let [old, new] = [("v1.35.9+k3s1"), ("v1.36.3+k3s1")].map(|one| release("hadron", "k3s", one));
@@ -234,7 +234,7 @@ fn a_node_whose_former_system_has_the_refused_version_says_how_to_boot_it() {
         outcome.termination
     );
     assert!(outcome.termination.len() <= 256);
-    // The former system has another version, or runs.
+    // The passive image has another version, or is the one that is running.
     node.write("fake/former", &new);
     assert!(
         preflight(&mut node, cluster, &[])

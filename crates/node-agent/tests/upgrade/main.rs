@@ -1,4 +1,4 @@
-//! Runs the steps of an upgrade and a rollback on root directories made for the test.
+//! Runs the steps of an upgrade and a rollback against temporary root directories.
 
 #![allow(
     clippy::panic,
@@ -100,7 +100,7 @@ fn the_agents_choice_of_the_next_boot_entry_reaches_the_node() {
     }
 }
 
-/// GRUB of Kairos up to v4.1 does not try the new system after a fallback, unless it is chosen.
+/// After a fallback, GRUB in Kairos up to v4.1 does not try the new system unless it is selected.
 #[test]
 fn after_a_fallback_the_next_boot_tries_the_new_system() {
     for (command_line, chosen) in [
@@ -245,9 +245,9 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
         "{}",
         outcome.output
     );
-    // The message is empty, so that the kubelet uses the end of the log.
+    // The message is empty, so that the kubelet uses the log tail.
     assert_eq!(outcome.termination, "");
-    // The agent refuses some older images.
+    // kairos-agent rejects some older images.
     node.program("debugfs", "#!/bin/sh\necho KAIROS_VERSION=v2\n");
     let outcome = node.run(&["run", "active", "--"]);
     let advice = "no space left on device\nits former system has this version: kubectl kairos rollback NODE boots it\n";
@@ -271,14 +271,14 @@ fn a_retried_pod_does_not_upgrade_the_new_system_unless_forced() {
     assert_eq!(forced.agent.len(), 2);
 }
 
-/// The agent ends the boot if `upgrade.reboot` or `upgrade.poweroff` is set in a cloud config.
+/// kairos-agent shuts the node down if a cloud config sets `upgrade.reboot` or `upgrade.poweroff`.
 #[test]
 fn the_agent_cannot_reboot_the_node() {
     let node = TestNode::new();
     for program in ["reboot", "shutdown", "poweroff"] {
         node.program(program, "#!/bin/sh\necho \"$0\" >> \"$FAKE/ended\"\n");
     }
-    // Some machines have a /bin/sh that prefers its own reboot, which is a real one.
+    // On some machines, /bin/sh prefers its built-in reboot, which really reboots.
     let agent = "#!/bin/sh
 case $* in *--help*) exit ;; esac
 for program in reboot shutdown poweroff; do dash -c \"$program\"; done
@@ -320,7 +320,8 @@ fn another_image_is_written_in_the_same_boot() {
     assert!(writes("8/fs:3/fs", "24", &["/opt"]), "another version");
 }
 
-/// The upgrade before has made the running system the passive one, which the agent would replace.
+/// The previous upgrade moved the running system to the passive slot, which the agent would
+/// overwrite.
 #[test]
 fn another_image_does_not_replace_the_running_system() {
     let node = TestNode::new();

@@ -2,7 +2,7 @@
 
 use crate::test_node::TestNode;
 
-/// Expects that the preflight fails with this message and upgrades nothing.
+/// Asserts that the preflight fails with this message and upgrades nothing.
 fn fails(node: &TestNode, arguments: &[&str], words: &str) {
     let outcome = node.run(arguments);
     assert_eq!(
@@ -12,11 +12,11 @@ fn fails(node: &TestNode, arguments: &[&str], words: &str) {
         outcome.output
     );
     assert_eq!((outcome.agent, outcome.mounts), (vec![], vec![]));
-    // The status of the node cuts longer messages.
+    // Longer messages are truncated in the node's status.
     assert!(words.len() <= 512, "{} bytes", words.len());
 }
 
-/// Expects that the preflight lets the upgrade continue.
+/// Asserts that the preflight lets the upgrade continue.
 fn passes(node: &TestNode, arguments: &[&str]) {
     let outcome = node.run(arguments);
     assert_eq!(
@@ -57,7 +57,8 @@ fn a_node_that_has_the_version_in_its_passive_or_recovery_system_is_upgraded() {
     }
 }
 
-/// An edit came after the new system was written, or somebody has chosen the former one.
+/// The spec was edited after the new system was written, or an administrator has selected the
+/// previous image.
 #[test]
 fn a_node_that_runs_the_version_and_boots_another_system_next_is_upgraded() {
     const LOOP: &str = "image/sys/block/loop3/loop/backing_file";
@@ -125,7 +126,7 @@ fn a_node_that_runs_the_version_and_boots_another_system_next_is_upgraded() {
             *is_skipped,
             "{files:?}"
         );
-        // The command asks again.
+        // The apply step repeats the check.
         let outcome = node.run_again(&["run", "active", "recheck", "--"]);
         let calls = usize::from(!is_skipped);
         assert_eq!(outcome.agent.len(), calls, "{files:?}: {}", outcome.output);

@@ -7,8 +7,8 @@ use api_types::agent::rollback_command;
 
 use crate::test_node::{TestNode, read};
 
-/// Acts like each command of the node, and logs the call with the paths that the node sees. A mount
-/// of the passive image shows its release file.
+/// Fakes each command of the node, and logs the call with paths as the node sees them. Mounting the
+/// passive image exposes its release file.
 const PROGRAM: &str = r#"#!/bin/sh
 PATH=/usr/bin:/bin host=$HOST_DIR
 for word; do shift; set -- "$@" "${word#"$host"}"; done

@@ -2,7 +2,8 @@
 
 use crate::test_node::TestNode;
 
-/// The image and what an interrupted upgrade has left need 2 GiB, `/opt` of the image 1.5 GiB.
+/// Reports 2 GiB for the image and for an interrupted upgrade's leftovers, and 1.5 GiB for the
+/// image's `/opt`.
 const DU: &str = r#"#!/bin/sh
 [ -e "$2" ] || exit 1
 case $2 in
@@ -13,7 +14,7 @@ esac
 "#;
 const DF: &str =
     "#!/bin/sh\necho Filesystem 1024-blocks\necho /dev/vda4 5242880 4194304 0 99% /state\n";
-/// Says what is in the files `systems` and `features`, and that 1 GiB is free.
+/// Prints the contents of the files `systems` and `features`, and reports 1 GiB free.
 const DEBUGFS: &str = r#"#!/bin/sh
 case "$1 $2" in
 "-R ls /cOS") cat "$FAKE/systems" ;;
@@ -64,7 +65,7 @@ fn an_image_larger_than_the_free_space_fails_the_node_with_both_sizes() {
 #[test]
 fn without_the_partition_of_the_active_system_there_is_nothing_to_compare_with() {
     let node = full_node();
-    // Then the folder is the partition of the recovery system.
+    // In this boot state, the directory is the recovery partition.
     node.boots("root=LABEL=COS_SYSTEM");
     assert_eq!(message(&node, &["preflight", "active"]), "");
     node.boots("root=LABEL=COS_ACTIVE");
@@ -79,7 +80,7 @@ fn excluded_paths_need_no_space() {
     for (path, expected) in [
         ("/srv", TOO_LARGE),
         ("/opt", ""),
-        // A pattern leaves out at most the folder that it stands in.
+        // A pattern excludes at most the directory that contains it.
         ("/srv/*", TOO_LARGE),
         ("/opt/v?ndor", ""),
         ("/o*", ""),
@@ -105,7 +106,7 @@ fn add_recovery(node: &TestNode) {
     node.link("host/dev/disk/by-label/COS_RECOVERY", "../../vda3");
 }
 
-/// Otherwise the node would be drained in vain.
+/// Otherwise the node would be drained unnecessarily.
 #[test]
 fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
     let node = full_node();
@@ -113,10 +114,10 @@ fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
     node.program("debugfs", DEBUGFS);
     for (systems, features, expected) in [
         ("recovery.img", "", TOO_LARGE_FOR_RECOVERY),
-        // Nobody knows how large the image becomes when it is compressed.
+        // The compressed size of the image is unknown.
         ("recovery.squashfs", "", ""),
         ("recovery.img transition.img", "", ""),
-        // The partition is mounted, so its numbers are old.
+        // The partition is mounted, so its superblock is stale.
         ("recovery.img", "needs_recovery", ""),
         ("recovery.img", "\nFilesystem state:         not clean", ""),
         ("", "", ""),
@@ -141,7 +142,7 @@ fn a_recovery_system_larger_than_the_free_space_is_not_written() {
     );
     assert_eq!(message(&node, &upgrade), TOO_LARGE_FOR_RECOVERY);
     assert_eq!(message(&node, &["run", "active", "--"]), "");
-    // Nobody knows how large the image becomes when it is compressed.
+    // The compressed size of the image is unknown.
     node.write("image/tmp/recovery/cOS/recovery.squashfs", "");
     assert_eq!(message(&node, &upgrade), "");
 }

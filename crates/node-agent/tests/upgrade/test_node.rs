@@ -34,8 +34,8 @@ fn exclusive() -> MutexGuard<'static, ()> {
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the container command for a shorthand: the step (`preflight`, `run` or `verify`), words
-/// for its options, and after `--` the excluded paths.
+/// Returns the container command for a shorthand: the step (`preflight`, `run` or `verify`),
+/// keywords for its options, and after `--` the excluded paths.
 fn command(words: &[&str]) -> Vec<String> {
     let (step, skip) = match words[0] {
         "preflight" => (Step::Preflight, SkipPolicy::SameVersion),
@@ -61,7 +61,7 @@ fn command(words: &[&str]) -> Vec<String> {
     }
     let paths: Vec<String> = words.map(str::to_owned).collect();
     let command = options.command(step, &paths).into_iter();
-    // As the kubelet does.
+    // Unescape `$$` as the kubelet does.
     command.map(|word| word.replace("$$", "$")).collect()
 }
 
@@ -147,7 +147,7 @@ impl TestNode {
         fs::set_permissions(self.path(path), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Sets what the agent answers when its source does not exist.
+    /// Sets the error that the agent prints when its source does not exist.
     pub(crate) fn agent_refuses(&self, text: &str) {
         self.write("fake/refusal", text);
     }
@@ -160,7 +160,7 @@ impl TestNode {
         self.write("fake/fails", "");
     }
 
-    /// Runs a step of an upgrade in a new boot of the node. [`command`] explains the words.
+    /// Runs an upgrade step in a new boot of the node. See [`command`] for the shorthand.
     pub(crate) fn run(&self, words: &[&str]) -> Outcome {
         fs::remove_file(self.path("host/run/kairos-upgrade-written")).ok();
         self.run_again(words)

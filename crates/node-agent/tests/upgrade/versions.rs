@@ -13,7 +13,7 @@ struct Case {
     name: String,
     /// The file /etc/kairos-release of the node.
     text: Option<String>,
-    /// Number of bytes before this text.
+    /// Number of padding bytes before this text.
     repeat: Option<usize>,
     /// All files of the node, if it has others.
     files: Option<BTreeMap<String, File>>,
@@ -21,7 +21,7 @@ struct Case {
     image: Option<String>,
     /// The node is skipped with this report.
     skip: Option<String>,
-    /// The node is upgraded, and the log names this version of the node.
+    /// The node is upgraded, and the log names this as its current version.
     go: Option<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Tests how an upgrade arms the rollback watchdog, and what verify makes of its notes.
+//! Tests how an upgrade arms the rollback watchdog, and how the verify step interprets its state
+//! files.
 
 use serde_json::Value;
 
@@ -7,7 +8,7 @@ use crate::test_node::{TestNode, read};
 const CONFIG: &str = "oem/95_upgrade_guard.yaml";
 const NETWORK: &str = "run/upgrade-guard/network";
 
-/// Creates a node that an upgrade can give a guard. Its Node says `facts`.
+/// Creates a node on which the watchdog can be armed. The watchdog's trial run prints `facts`.
 fn test_node(facts: &str) -> TestNode {
     let node = TestNode::new();
     node.write("host/run/initramfs/cos-state/grub_boot_assessment", "");
@@ -47,7 +48,7 @@ fn the_upgrade_leaves_a_cloud_config_that_starts_the_guard() {
     assert_eq!(content(1), node_agent::upgrade::watchdog::SCRIPT);
     let former = node.path("host/usr/local/.kairos/upgrade-guard/former");
     assert_eq!(read(&former), "v1\n");
-    // Without the word, an earlier guard goes, and none comes.
+    // Without the option, an earlier watchdog is removed and no new one is armed.
     let outcome = node.run(&["run", "active", "--"]);
     assert_eq!((outcome.status, &*outcome.termination), (0, ""));
     assert_eq!(read(&node.path("host").join(CONFIG)), "");
@@ -84,7 +85,7 @@ fn a_node_that_cannot_go_back_by_itself_gets_no_guard_and_the_report_says_why() 
         assert_eq!(outcome.status, 0, "{}", outcome.output);
         let report = outcome.termination.split(';').next();
         assert_eq!(report, Some(code), "{}", outcome.termination);
-        // Without an answer, the question to the API server takes 20 seconds.
+        // The query to the API server takes 20 seconds if there is no response.
         let can_go_back = ["Guarded", "NodeUnreadable"].contains(&code);
         assert_eq!(node.path("asked").exists(), can_go_back, "{code}");
         if code != "NodeUnreadable" {
@@ -154,7 +155,7 @@ fn a_control_plane_node_is_not_upgraded_before_it_has_its_network() {
         ("joined", 0, (0, "Upgraded v2")),
         ("unknown", 0, (1, lost)),
         ("unknown", 60, (0, "Upgraded v2")),
-        // The guard does not run, so it cannot know.
+        // The watchdog is not running, so the network state is unknown.
         ("", 0, (0, "Upgraded v2")),
     ] {
         let node = TestNode::new();

@@ -1,6 +1,6 @@
-//! Plays a machine after an upgrade: its boot menu, its clock, and what its API server says. Programs
-//! that the guard calls are fakes in a folder. Its PATH has no other folder, so that no test can
-//! reboot or mount anything here.
+//! Simulates a machine after an upgrade: its boot menu, its clock and its API server's responses.
+//! The commands that the watchdog calls are fakes in one directory. That is the only directory in
+//! its PATH, so that no test can reboot the real machine or mount anything on it.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -12,7 +12,8 @@ use node_agent::upgrade::watchdog::SCRIPT;
 pub(crate) const CONFIG: &str = "oem/95_upgrade_guard.yaml";
 pub(crate) const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 
-/// Each fake begins with this. Those that write count down to a power cut, which ends all processes.
+/// The preamble of every fake. Fakes that write count down to a power failure, which kills all
+/// processes.
 const FAKE: &str = r#"#!/bin/sh
 read -r now _ < "$HOST_DIR/proc/uptime"
 now=${now%.*}
@@ -34,7 +35,7 @@ const FAKES: [(&str, &str); 10] = [
 [ "$1" != cat ] || set -- cat "$HOST_DIR$2"
 exec "$@""#,
     ),
-    // Says what /world/api has for this uptime.
+    // Responds with the entry of /world/api for the current uptime.
     (
         "curl",
         r#"for url; do
@@ -95,7 +96,8 @@ done"#,
     ("sync", ""),
     ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
     ("systemctl", r#"echo "$now" > "$HOST_DIR/rebooted""#),
-    // Time passes only here. Kairos clears the boot assessment some time after the guard has begun.
+    // Time advances only here. Kairos clears the boot assessment some time after the watchdog has
+    // started.
     (
         "sleep",
         r#"read -r step < "$HOST_DIR/step"
@@ -108,13 +110,13 @@ fi
     ),
 ];
 
-/// Programs of this machine that only read and write text.
+/// Real commands that are safe to use because they only read and write text.
 const REAL: [&str; 14] = [
     "base64", "cat", "cksum", "cut", "dd", "grep", "head", "mkdir", "mv", "sed", "sh", "tail",
     "tr", "wc",
 ];
 
-/// The text behind `certificate-authority-data` is `secret`.
+/// The value of `certificate-authority-data` decodes to `secret`.
 const KUBECONFIG: &str = "clusters:
 - cluster:
     certificate-authority-data: c2VjcmV0Cg==
@@ -129,7 +131,7 @@ const ARP: &str = "IP address       HW type     Flags       HW address          
 10.0.0.1         0x1         0x2         02:00:00:00:00:01     *        eth0
 ";
 
-/// Which system runs.
+/// The system that is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     New,
@@ -142,8 +144,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Creates a control-plane node whose active system is new. `seconds` is fallbackAfterSeconds,
-    /// and `api` says from which uptime on the API server says what about the node.
+    /// Creates a control-plane node with a new active system. `seconds` is fallbackAfterSeconds,
+    /// and `api` lists what the API server reports about the node from each uptime on.
     pub(crate) fn upgraded(shell: &'static str, seconds: u32, api: &str) -> Self {
         let machine = Self {
             folder: tempfile::tempdir().unwrap(),
@@ -164,8 +166,9 @@ impl Machine {
         for (name, text) in FAKES {
             machine.write(&format!("drafts/{name}"), &format!("{FAKE}{text}\n"));
         }
-        // A child process writes the programs: if this process had written them, a process that
-        // another test starts at this moment could keep them open, so that they could not be run.
+        // A child process writes the executables. If this process wrote them, a process forked
+        // concurrently by another test could hold them open for writing, which would prevent
+        // running them.
         let install = "cp -r drafts bin && chmod +x bin/* && for program; do ln -s \"$(command -v $program)\" bin; done";
         let status = Command::new("sh")
             .args(["-c", install, "install"])
@@ -179,8 +182,8 @@ impl Machine {
         machine
     }
 
-    /// Lets the guard prove itself before the reboot, and writes the line of the cloud config that it
-    /// reads itself.
+    /// Performs the watchdog's trial run before the reboot, and writes the line of the cloud config
+    /// that the watchdog reads.
     pub(crate) fn arm(&self, seconds: u32) {
         self.write("api", "0 joined\n");
         let facts = self.run(&["check", "node-1"]);
@@ -210,8 +213,8 @@ impl Machine {
         fs::read_to_string(self.path(path)).unwrap_or_default()
     }
 
-    /// Boots as GRUB with the configuration of Kairos does, and runs the guard until it ends.
-    /// Returns the system that has booted, and what the guard has printed.
+    /// Boots as GRUB does with the Kairos configuration, and runs the watchdog until it exits.
+    /// Returns the booted system and the watchdog's output.
     pub(crate) fn boot(&self) -> (System, String) {
         let chosen = self.read("oem/grubenv").contains("next_entry=cos");
         self.write("oem/grubenv", "next_entry=\n");
@@ -235,7 +238,7 @@ impl Machine {
         (system, self.start(name))
     }
 
-    /// Runs the guard in a boot of this system.
+    /// Runs the watchdog in a boot of this system.
     pub(crate) fn start(&self, system: &str) -> String {
         let before = self.read("proc/sys/kernel/random/boot_id");
         self.write("proc/sys/kernel/random/boot_id", &format!("b{before}"));
@@ -260,7 +263,7 @@ impl Machine {
             .args(arguments)
             .env("PATH", self.path("bin"))
             .env("HOST_DIR", self.folder.path())
-            // A power cut ends this group.
+            // A simulated power failure kills this process group.
             .process_group(0)
             .output()
             .unwrap();
@@ -268,7 +271,7 @@ impl Machine {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Returns the uptime at which the guard has rebooted the node.
+    /// Returns the uptime at which the watchdog rebooted the node.
     pub(crate) fn rebooted_at(&self) -> Option<u32> {
         self.read("rebooted").trim().parse().ok()
     }

@@ -1,5 +1,5 @@
-//! Tests for the guard, which an upgrade leaves on the node: it boots the former system again if the
-//! new one does not join its cluster, and does nothing else.
+//! Tests the rollback watchdog that an upgrade installs on the node: it falls back to the previous
+//! image if the new one does not join its cluster, and does nothing else.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -7,37 +7,38 @@ mod machine;
 
 use machine::{ASSESSMENT, CONFIG, Machine, System};
 
-/// What the guard of a control-plane node says about its network.
+/// The file in which the watchdog of a control-plane node reports its network state.
 const NETWORK: &str = "run/upgrade-guard/network";
 const LIMIT: u32 = 1800;
-/// Seconds between two readings of the guard.
+/// The watchdog's polling interval, in seconds.
 const STEP: u32 = LIMIT / 15;
 
 fn upgraded(api: &str) -> Machine {
     Machine::upgraded("dash", LIMIT, api)
 }
 
-/// Expects that the guard has ended and changed nothing, and that the node goes on with its system.
+/// Asserts that the watchdog has exited without changes, and that the node keeps its current
+/// system.
 fn leaves_alone(machine: &Machine, output: &str) {
     assert_eq!(machine.rebooted_at(), None, "{output}");
     assert_eq!(machine.read(CONFIG), "", "{output}");
     assert_eq!(machine.boot(), (System::New, String::new()), "{output}");
 }
 
-/// Without the operator, the NodeOpUpgrade and the registry, the guard sees the same.
+/// The watchdog does not depend on the operator, the NodeOpUpgrade or the registry.
 #[test]
 fn a_node_that_joins_in_time_keeps_its_new_system() {
     for api in [
         "0 joined",
         "0 absent, 300 joined",
         "0 starting, 1700 joined",
-        // A cluster of one node that takes twenty minutes to start.
+        // A single-node cluster that takes twenty minutes to start.
         "0 silent, 1200 joined",
-        // An outage of the API server that ends after the limit, when the Node looks lost at first.
+        // An API server outage that ends after the timeout, with the Node appearing lost at first.
         "0 absent, 100 silent, 1900 absent, 1960 joined",
         "0 joined, 240 silent, 3500 absent, 3560 joined",
         "0 broken, 3500 joined",
-        // Single bad readings.
+        // Isolated failed polls.
         "0 joined, 200 absent, 260 joined, 400 silent, 460 joined",
         "0 absent, 1700 joined, 1900 absent, 1960 joined",
     ] {
@@ -45,7 +46,7 @@ fn a_node_that_joins_in_time_keeps_its_new_system() {
         let (system, output) = machine.boot();
         assert_eq!(system, System::New);
         leaves_alone(&machine, &output);
-        // It asks for nothing that an operator, a registry or a clock would have to answer.
+        // It makes no request that depends on an operator, a registry or a clock.
         let urls = machine.read("urls");
         let node = "https://127.0.0.1:6443/api/v1/nodes/node-1";
         assert!(urls.lines().all(|url| url == node), "{urls}");
@@ -58,9 +59,9 @@ fn a_node_that_does_not_join_boots_its_former_system_for_good() {
         ("dash", "0 absent", LIMIT),
         ("bash", "0 starting", LIMIT),
         ("dash", "0 joined, 180 absent", LIMIT),
-        // Lost for less than five minutes at the limit.
+        // Lost for less than five minutes when the timeout expires.
         ("dash", "0 absent, 1700 joined, 1800 absent", LIMIT + 240),
-        // Without an answer, it waits twice as long.
+        // Without a response, it waits twice as long.
         ("bash", "0 silent", 2 * LIMIT),
         ("dash", "0 silent, 1000 broken", 2 * LIMIT),
     ] {
@@ -127,7 +128,7 @@ fn the_guard_only_acts_in_the_system_that_its_upgrade_has_written() {
             (String::new(), assessment)
         );
     }
-    // Somebody has upgraded the node by hand before it booted.
+    // An administrator upgraded the node manually before it booted.
     for (active, passive) in [('h', 'n'), ('n', 'x')] {
         let machine = upgraded("0 absent");
         machine.write_images(active, passive);
@@ -140,7 +141,7 @@ fn the_guard_only_acts_in_the_system_that_its_upgrade_has_written() {
 fn an_upgrade_by_hand_is_neither_interrupted_nor_undone() {
     let machine = upgraded("0 absent");
     let state = "$HOST_DIR/run/initramfs/cos-state";
-    // It begins before the limit, ends after it, and chooses the entry for the next boot.
+    // It starts before the timeout, finishes after it, and selects the next boot entry.
     let event = format!(
         "case $now in
 1620) echo '/dev/vda3 /run/initramfs/cos-state ext4 rw 0 0' > $HOST_DIR/proc/mounts; echo > {state}/cOS/transition.img ;;
@@ -164,7 +165,8 @@ esac
 #[test]
 fn the_guard_of_a_later_upgrade_is_left_alone() {
     let machine = upgraded("0 joined");
-    // The later upgrade has written its images and its guard while the first one still ran.
+    // The later upgrade wrote its images and its watchdog while the first watchdog was still
+    // running.
     machine.write_images('l', 'n');
     machine.arm(LIMIT);
     let later = machine.read(CONFIG);
@@ -192,7 +194,7 @@ fn the_third_boot_in_a_row_that_has_not_joined_is_that_of_the_former_system() {
         assert_eq!(machine.boot().0, System::Former);
         assert_eq!(machine.read(CONFIG), "");
     }
-    // A node that joins in its second boot stays, also in the next one.
+    // A node that joins in its second boot keeps the new system, in the following boot too.
     let machine = upgraded("0 absent, 300 joined");
     machine.write("event", "[ $now -lt 240 ] || kill -9 0\n");
     machine.boot();
@@ -201,7 +203,8 @@ fn the_third_boot_in_a_row_that_has_not_joined_is_that_of_the_former_system() {
     leaves_alone(&machine, &output);
 }
 
-/// Cuts the power at each program that the guard calls, then lets the machine boot undisturbed.
+/// Simulates a power failure at each command that the watchdog calls, then lets the machine boot
+/// normally.
 #[test]
 fn a_power_cut_at_any_moment_ends_with_one_system_and_no_guard() {
     for api in ["0 joined", "0 absent"] {
@@ -245,7 +248,7 @@ fn the_guard_reads_the_kubeconfigs_of_all_distributions() {
             "{facts}"
         );
     }
-    // It does not trust itself if it does not see that a healthy node has joined.
+    // The trial run fails if it cannot see that a healthy node has joined.
     machine.write("api", "0 absent\n");
     assert_eq!(machine.run(&["check", "node-1"]), "");
 }

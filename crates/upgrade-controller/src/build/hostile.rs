@@ -1,5 +1,5 @@
-//! Tests that hostile user input stays in the field of the NodeOp that it belongs to.
-//! `tests/upgrade` of the node-agent tests that such input reaches kairos-agent unchanged.
+//! Tests that hostile user input stays in the NodeOp field that it belongs to. The node-agent's
+//! `tests/upgrade` checks that such input reaches kairos-agent unchanged.
 
 use serde_json::json;
 use simulation::{hostile, places};
@@ -8,7 +8,7 @@ use super::BuildSettings;
 use super::node_op::node_op;
 use crate::testing::upgrade;
 
-/// Expands a word of a command as the kubelet does in a container with the variable `HOST_DIR`.
+/// Expands a command argument as the kubelet does in a container with the variable `HOST_DIR`.
 fn as_the_kubelet_reads(word: &str) -> String {
     let parts = word.split("$$");
     let expanded: Vec<String> = parts

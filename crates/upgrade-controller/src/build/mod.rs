@@ -1,4 +1,4 @@
-//! Builds the NodeOp of an upgrade from the NodeOpUpgrade and the flags. No client, no clock.
+//! Builds the NodeOp of an upgrade from the NodeOpUpgrade and the flags. Pure functions.
 
 #[cfg(test)]
 mod hostile;

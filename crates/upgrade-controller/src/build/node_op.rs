@@ -1,4 +1,4 @@
-//! Builds the NodeOp that carries out an upgrade.
+//! Builds the NodeOp that performs an upgrade.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,13 @@ use super::BuildSettings;
 /// The maximum length of a label value.
 /// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#syntax-and-character-set>
 const MAX_LABEL_VALUE_LENGTH: usize = 63;
-/// Retries of a failed upgrade on one node, for Pods that were killed. Fewer than the six of a
-/// NodeOp, because the node stays drained and an image that does not fit fails each time.
+/// Retries of a failed upgrade on one node, intended for Pods that were killed. Lower than the
+/// NodeOp default of six, because the node stays drained and an image that does not fit fails every
+/// time.
 const BACKOFF_LIMIT: i32 = 2;
 
-/// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice. Nodes
-/// that the status of the upgrade knows are left out if they are done, and included if not.
+/// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice.
+/// Nodes listed in the upgrade's status are excluded if they are done, and included otherwise.
 pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     let name = upgrade.metadata.name.clone().unwrap_or_default();
     let label = cut_with_hash(&name, MAX_LABEL_VALUE_LENGTH);
@@ -69,7 +70,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     }
 }
 
-/// Builds the spec. The pattern names every field, so that a new field is not forgotten.
+/// Builds the spec. The destructuring is exhaustive, so that a new field cannot be overlooked.
 fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: &BuildSettings) -> NodeOpSpec {
     let NodeOpUpgradeSpec {
         image,
@@ -94,11 +95,12 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: &BuildSettings
         debug: _,
         exclude_paths: _,
     } = upgrade;
-    // If no system is selected, the active system is upgraded. Only this disturbs the running node.
+    // If no system is selected, the active system is upgraded. Only an upgrade of the active system
+    // disrupts the node.
     let active = *upgrade_active || !*upgrade_recovery;
     let options = options(upgrade, active, keeps_newer);
-    // kairos-agent splits at commas, which objects of the Go operator may have, and takes `?` for
-    // any character.
+    // kairos-agent splits patterns at commas, which objects created for the Go operator may
+    // contain, and treats `?` as any character.
     let excluded = upgrade.exclude_paths.iter().flatten();
     let excluded: Vec<String> = excluded.map(|path| path.replace(',', "?")).collect();
     NodeOpSpec {
@@ -122,7 +124,8 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: &BuildSettings
             command: options.command(Step::Preflight, &excluded),
             image: None,
             active_deadline_seconds: settings.preflight_deadline_seconds,
-            // To read the free space of the recovery partition, which the node does not mount.
+            // Needed to read the free space of the recovery partition, which the node does not
+            // mount.
             privileged: *upgrade_recovery,
         }),
         verify: active.then(|| VerifyCommand {
@@ -139,8 +142,8 @@ fn spec(upgrade: &NodeOpUpgradeSpec, keeps_newer: bool, settings: &BuildSettings
     }
 }
 
-/// Returns what the node agent is asked for. `active` says whether the system that the node boots is
-/// upgraded, and `keeps_newer` that a node with a newer version is left alone.
+/// Returns the options for the node agent. `active` is whether the active system is upgraded, and
+/// `keeps_newer` is whether nodes with a newer version are skipped.
 fn options(upgrade: &NodeOpUpgradeSpec, active: bool, keeps_newer: bool) -> UpgradeOptions {
     // The running version says nothing about the version of the recovery system.
     let skip = if upgrade.force || !active {

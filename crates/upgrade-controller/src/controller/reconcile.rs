@@ -21,9 +21,9 @@ use crate::status::{is_over, reports};
 
 /// Maximum time between two reconciles of an unfinished upgrade, in case a watch event was missed.
 const RESYNC: SignedDuration = SignedDuration::from_mins(5);
-/// Delay after a conflict. The watch event of the newer object usually comes earlier.
+/// Requeue delay after a conflict. The watch event for the newer object usually arrives first.
 const AFTER_CONFLICT: Duration = Duration::from_millis(200);
-/// Maximum number of decisions in one reconcile. To replace a NodeOp takes six.
+/// Maximum number of decisions in one reconcile. Replacing a NodeOp takes six.
 const MAX_DECISIONS: usize = 8;
 
 pub(super) async fn reconcile_upgrade(watched: &WatchedUpgrade, context: &Context) -> Result<Next> {
@@ -33,8 +33,8 @@ pub(super) async fn reconcile_upgrade(watched: &WatchedUpgrade, context: &Contex
     let (namespace, name) = (upgrade.namespace().unwrap_or_default(), upgrade.name_any());
     let mut refusal: Option<String> = None;
     for _ in 0..MAX_DECISIONS {
-        // The API server is asked, because a cache could be stale. Of an object that cannot be read,
-        // the owner and the progress of its nodes are enough.
+        // Read from the API server, because a cache could be stale. If the object cannot be
+        // deserialized, its owner and the progress of its nodes are sufficient.
         let node_op = stored::read(&context.requests, &namespace, &name).await?;
         let node_op: Option<NodeOp> = node_op.map(|found| {
             found.unwrap_or_else(|unreadable| NodeOp::readable_parts(unreadable.object))
@@ -80,12 +80,12 @@ pub(super) async fn reconcile_upgrade(watched: &WatchedUpgrade, context: &Contex
             Next::After(delay)
         });
     }
-    // Another client changes the objects at the same time. The next reconcile continues.
+    // Another client is modifying the objects concurrently. Continue in the next reconcile.
     Ok(Next::After(AFTER_CONFLICT))
 }
 
-/// Returns the upgrade, or `None` if nothing is left to do for it: it is being deleted, or cannot be
-/// read.
+/// Returns the upgrade, or `None` if there is nothing to reconcile because it is being deleted or
+/// cannot be read.
 async fn read_open(watched: &WatchedUpgrade, context: &Context) -> Result<Option<NodeOpUpgrade>> {
     if watched.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the NodeOp with its owner. The NodeOp's finalizer releases the nodes.
@@ -108,8 +108,8 @@ async fn read_open(watched: &WatchedUpgrade, context: &Context) -> Result<Option
     }
 }
 
-/// Returns the other upgrades except those that this process knows to have ended. The cache has only
-/// their metadata.
+/// Returns the other upgrades, except those that this process knows to be finished. The cache holds
+/// only their metadata.
 async fn unfinished_others(
     context: &Context,
     upgrade: &NodeOpUpgrade,
@@ -127,7 +127,8 @@ async fn unfinished_others(
     Ok(found)
 }
 
-/// Writes the status, and then publishes and counts its changes. Returns `None` on a conflict.
+/// Writes the status, then publishes Events and updates metrics for its changes. Returns `None` on
+/// a conflict.
 async fn write(
     context: &Context,
     upgrade: &NodeOpUpgrade,
@@ -156,7 +157,7 @@ async fn write(
             context.requests.publish(object, "Upgrade", report).await;
         }
     };
-    // The upgrade must not wait for long if Events get no answer, for example from a webhook.
+    // A slow Event request, for example one held up by a webhook, must not stall the upgrade.
     if timeout(context.requests.timeout, published).await.is_err() {
         tracing::warn!("events are lost, because they got no answer in time");
     }

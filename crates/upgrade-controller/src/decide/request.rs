@@ -1,4 +1,5 @@
-//! Compares what a person asks for with what the latest NodeOp was made from.
+//! Compares the current spec and retry annotation with the request from which the latest NodeOp was
+//! built.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::build::BuildSettings;
 use crate::build::node_op::node_op;
 use crate::status::is_over;
 
-/// Fields that only steer, so a running NodeOp takes them over. Both kinds have them.
+/// Fields that are updated in place on a running NodeOp. Both kinds have them.
 const STEERING: [&str; 7] = [
     "concurrency",
     "healthChecks",
@@ -26,7 +27,7 @@ const STEERING: [&str; 7] = [
     "stopOnFailure",
 ];
 
-/// Fields that say what is installed on a node.
+/// Fields that determine what is installed on a node.
 const INSTALLED: [&str; 5] = [
     "excludePaths",
     "force",
@@ -35,12 +36,12 @@ const INSTALLED: [&str; 5] = [
     "upgradeRecovery",
 ];
 
-/// Reports whether a person asks for more than the latest NodeOp was made for. The generation of the
-/// spec changes only by an edit, so a later release with other defaults starts nothing.
+/// Reports whether the upgrade requests work that the latest NodeOp does not cover. Only an edit
+/// changes the generation, so an operator release with different defaults does not start a rollout.
 pub fn wants_more(upgrade: &NodeOpUpgrade) -> bool {
     let Some(accepted) = accepted(upgrade) else {
-        // What the Go operator has finished stays finished. Otherwise, the objects of all former
-        // versions would begin again.
+        // Upgrades finished by the Go operator stay finished. Otherwise, the objects for all
+        // previous versions would run again.
         return !upgrade.status.as_ref().is_some_and(is_over);
     };
     let is_edited = upgrade.metadata.generation != Some(accepted.generation);
@@ -56,7 +57,7 @@ fn is_retry(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
     value.is_some() && value != accepted.retry.as_ref()
 }
 
-/// Reports whether the specs differ in more than steering fields.
+/// Reports whether the specs differ in any field that is not updated in place.
 fn changes_work(accepted: &AcceptedRequest, spec: &NodeOpUpgradeSpec) -> bool {
     let [mut before, mut after] = [former_spec(accepted), json(spec)];
     for spec in [&mut before, &mut after] {
@@ -67,7 +68,7 @@ fn changes_work(accepted: &AcceptedRequest, spec: &NodeOpUpgradeSpec) -> bool {
     before != after
 }
 
-/// Returns the accepted spec with the defaults of fields that it did not have yet.
+/// Returns the accepted spec, with defaults for fields that were added since it was stored.
 fn former_spec(accepted: &AcceptedRequest) -> Value {
     let spec = serde_json::from_value::<NodeOpUpgradeSpec>(accepted.spec.clone());
     spec.as_ref().map_or(Value::Null, json)
@@ -77,7 +78,7 @@ fn json(spec: &impl Serialize) -> Value {
     serde_json::to_value(spec).unwrap_or_default()
 }
 
-/// Returns what the upgrade asks for now. The status keeps it as `accepted`.
+/// Returns the upgrade's current request, which the status stores as `accepted`.
 pub(super) fn accept(upgrade: &NodeOpUpgrade) -> AcceptedRequest {
     let former = accepted(upgrade).cloned().unwrap_or_default();
     let status = upgrade.status.iter();
@@ -94,19 +95,19 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade) -> AcceptedRequest {
     }
 }
 
-/// Returns the known nodes that the next NodeOp gets by name: it leaves those out that are done, and
-/// includes the others whatever their labels are now.
+/// Returns the known nodes that the next NodeOp lists by name: it excludes those that are done, and
+/// includes the others regardless of their current labels.
 pub(super) fn nodes_for_the_next(upgrade: &NodeOpUpgrade) -> BTreeMap<String, NodeStatus> {
     let (Some(status), Some(accepted)) = (&upgrade.status, accepted(upgrade)) else {
         return BTreeMap::new();
     };
     let [before, after] = [former_spec(accepted), json(&upgrade.spec)];
     let differs = |field: &&str| before[*field] != after[*field];
-    // After an edit, the preflight finds out which nodes are done, unless it cannot see that.
+    // After an edit, the preflight determines which nodes are done, except where it cannot tell.
     let spec = &upgrade.spec;
     let only_known_here = is_retry(upgrade, accepted) || spec.force || spec.upgrade_recovery;
     let stays_done = only_known_here && !INSTALLED.iter().any(differs);
-    // With another selector, only nodes that were interrupted are finished all the same.
+    // If the selector has changed, only interrupted nodes are carried over and finished.
     let is_selected_anew = differs(&"nodeSelector");
     let counts = |entry: &NodeStatus| match entry.phase {
         NodePhase::Completed => stays_done,
@@ -119,8 +120,8 @@ pub(super) fn nodes_for_the_next(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
         .collect()
 }
 
-/// Returns the patch that copies the steering fields of a new edit to the NodeOp. Other changes of
-/// the NodeOp stay, such as a pause by hand.
+/// Returns the patch that applies a new edit's in-place updates to the NodeOp. Other changes to the
+/// NodeOp, such as a manual pause, are preserved.
 pub(super) fn steer(
     upgrade: &NodeOpUpgrade,
     current: &NodeOp,

@@ -11,7 +11,8 @@ use crate::testing::{at, node_op_status, upgrade};
 mod gitops;
 mod turns;
 
-/// An upgrade and its NodeOp. Tests change them as people and the nodeop-controller do.
+/// An upgrade and its NodeOp. Tests modify them as an administrator and the nodeop-controller
+/// would.
 struct Site {
     upgrade: NodeOpUpgrade,
     node_op: Option<NodeOp>,
@@ -33,7 +34,7 @@ impl Site {
         }
     }
 
-    /// Returns a site whose NodeOp has reported this.
+    /// Returns a fixture whose NodeOp has reported this status.
     fn at_work(spec: &str, conditions: [&str; 2], nodes: &str) -> Self {
         let mut site = Self::new(spec);
         site.reconcile();
@@ -41,7 +42,7 @@ impl Site {
         site
     }
 
-    /// Reconciles like the controller, and returns the requests about the NodeOp in words.
+    /// Reconciles like the controller, and returns a summary of the requests for the NodeOp.
     fn reconcile(&mut self) -> String {
         let mut requests = Vec::new();
         for _ in 0..8 {
@@ -95,7 +96,7 @@ impl Site {
         decide(&world, at(self.second))
     }
 
-    /// Lets the NodeOp report the condition that holds with its reason, and its nodes.
+    /// Sets the NodeOp's status: the condition that is True, its reason, and the nodes.
     fn report(&mut self, [holds, reason]: [&str; 2], nodes: &str) {
         let phase = match holds {
             "Complete" => "Completed",
@@ -116,7 +117,7 @@ impl Site {
         self.node_op.as_mut().unwrap().status = Some(status);
     }
 
-    /// Edits the spec as a person does.
+    /// Edits the spec as an administrator would.
     fn edit(&mut self, spec: &str) {
         self.upgrade.spec = upgrade(spec).spec;
         *self.upgrade.metadata.generation.as_mut().unwrap() += 1;
@@ -131,7 +132,7 @@ impl Site {
         self.upgrade.status.as_ref().unwrap()
     }
 
-    /// Returns the reason of the condition Progressing, and the condition by which kstatus judges.
+    /// Returns the reason of the Progressing condition, and the condition that kstatus evaluates.
     fn state(&self) -> [&str; 2] {
         let conditions = &self.status().conditions;
         let reason = &conditions::find(conditions, "Progressing").unwrap().reason;
@@ -141,7 +142,7 @@ impl Site {
         [reason, holds.unwrap_or_default()]
     }
 
-    /// Returns the nodes that the NodeOp has by name: included, and left out.
+    /// Returns the nodes that the NodeOp lists by name: included, then excluded.
     fn named(&self) -> [String; 2] {
         let spec = &self.node_op.as_ref().unwrap().spec;
         [spec.include_nodes.join(" "), spec.exclude_nodes.join(" ")]
@@ -198,7 +199,7 @@ fn what_only_steers_is_copied_into_the_running_node_op_and_starts_nothing_after_
         site.edit(&format!("image: i\n{field}"));
         assert_eq!(site.reconcile(), copied);
         assert_eq!(site.reconcile(), "", "{field} is copied once");
-        // The next edit takes it back.
+        // The next edit reverts it.
         site.edit("image: i");
         assert!(site.reconcile().starts_with('{'), "{field}");
         site.report(COMPLETED, "a: {phase: Completed}");
@@ -253,7 +254,7 @@ fn any_other_edit_replaces_the_node_op_by_a_new_one_after_its_end() {
     }
 }
 
-/// The NodeOp ends early, although the upgrade asks for the same as before.
+/// The NodeOp stops early, although the upgrade's request is the same as before.
 #[test]
 fn an_edit_that_is_taken_back_at_once_lets_the_upgrade_go_on() {
     let mut site = Site::at_work("image: i", RUNNING, "a: {phase: Running}");
@@ -328,7 +329,7 @@ fn a_retry_leaves_out_nodes_that_are_done_and_includes_the_others_by_name() {
             site.reconcile();
             assert_eq!(site.status().summary.as_ref().unwrap().done, "2/2");
         }
-        // A removed annotation asks for nothing.
+        // Removing the annotation does not request a retry.
         site.upgrade.metadata.annotations = None;
         assert_eq!(site.reconcile(), "");
     }
@@ -361,7 +362,7 @@ fn nodes_that_a_node_op_has_by_name_are_not_forgotten_before_it_begins_there() {
     site.report(REPLACED, "a: {phase: Failed, reason: Replaced}");
     assert_eq!(site.reconcile(), "delete, create");
     assert_eq!(site.named(), ["a b", ""]);
-    // The machine of b is gone.
+    // Node b no longer exists.
     site.report(COMPLETED, "a: {phase: Completed}");
     site.reconcile();
     assert_eq!(site.status().node_statuses.len(), 1);
@@ -429,7 +430,7 @@ fn the_history_has_the_last_ten_images_with_result_time_and_failed_nodes() {
     assert_eq!(history[2].result, UpgradeResult::Completed);
 }
 
-/// Without this, Flux reports a mistake in the spec as a failure after it was corrected.
+/// Without this, Flux would keep reporting a validation error after the spec was corrected.
 #[test]
 fn a_report_from_before_an_edit_does_not_count_for_the_edit() {
     let mut site = Site::at_work("image: i", RUNNING, "");
@@ -459,7 +460,7 @@ fn a_node_op_without_a_status_for_a_minute_means_that_the_controller_is_missing(
     assert_eq!(site.state()[0], "NodeOpControllerMissing");
     let message = site.status().message.as_deref().unwrap();
     assert!(message.contains("check that it runs"), "{message}");
-    // Nothing has to end before this NodeOp is replaced.
+    // This NodeOp can be replaced without waiting for anything to finish.
     site.edit("image: other");
     assert_eq!(site.reconcile(), "delete, create");
 }
@@ -512,7 +513,7 @@ fn a_foreign_node_op_with_the_name_of_the_upgrade_fails_it_and_is_left_alone() {
         0,
         "they are not its nodes"
     );
-    // To delete the other NodeOp must not start the upgrade.
+    // Deleting the other NodeOp must not start the upgrade.
     site.node_op = None;
     assert_eq!(site.reconcile(), "");
     site.retry("now");
@@ -539,7 +540,7 @@ fn an_upgrade_that_is_being_deleted_gets_no_node_op() {
     assert_eq!(site.upgrade.status, None);
 }
 
-/// There is often one object for each version. Together, they would bring back the first one.
+/// There is often one object per version. Rerunning them all would reinstall the first version.
 #[test]
 fn an_upgrade_that_the_go_operator_has_finished_stays_finished_until_an_edit() {
     for (phase, state) in [("Completed", "Ready"), ("Failed", "Stalled")] {

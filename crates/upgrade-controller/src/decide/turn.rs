@@ -1,4 +1,4 @@
-//! Decides which of two upgrades goes first if they have different images for one node.
+//! Decides which of two upgrades takes precedence if they have different images for the same node.
 
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
@@ -7,8 +7,8 @@ use k8s_openapi::jiff::Timestamp;
 use super::wants_more;
 use crate::status::is_over;
 
-/// Returns an upgrade that goes before this one: it has another image for nodes that both may select,
-/// and it has begun, or is older.
+/// Returns an upgrade that takes precedence over this one: it has a different image for nodes that
+/// both may select, and it has already started or is older.
 pub(super) fn goes_first<'a>(
     upgrade: &NodeOpUpgrade,
     others: &'a [NodeOpUpgrade],
@@ -31,8 +31,8 @@ pub(super) fn goes_first<'a>(
     })
 }
 
-/// Sorts older upgrades first. Objects of one manifest often have the same time, and a version in
-/// their name.
+/// Sorts older upgrades first. Objects from one manifest often have the same creation timestamp and
+/// a version in their name.
 fn age(upgrade: &NodeOpUpgrade) -> (Option<Timestamp>, Option<&String>, Option<&String>) {
     let metadata = &upgrade.metadata;
     let created = metadata.creation_timestamp.as_ref().map(|time| time.0);

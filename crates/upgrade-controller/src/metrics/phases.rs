@@ -1,5 +1,5 @@
-//! Gauges for the phases of NodeOpUpgrades, and for the time without progress. They are computed
-//! when they are read, so deleted and stuck upgrades show without a reconcile.
+//! Gauges for the phases of NodeOpUpgrades and for the time without progress. They are computed at
+//! scrape time, so they reflect deleted and stuck upgrades without a reconcile.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const PHASES: [(UpgradePhase, &str); 5] = [
     (UpgradePhase::Failed, "Failed"),
 ];
 
-/// Reasons of an upgrade that needs no progress.
+/// Reasons for which an upgrade is not expected to make progress.
 const WAITS: [&str; 3] = [
     reasons::BEFORE_FIRST_NODE,
     reasons::HEALTH_CHECK,
@@ -46,7 +46,8 @@ pub struct Phases {
 struct Seen {
     phase: UpgradePhase,
     has_ended: bool,
-    /// When a node last ended or changed its step. Only for upgrades that run and may start nodes.
+    /// When a node last finished or changed its step. Only set for running upgrades that may start
+    /// nodes.
     moved: Option<Timestamp>,
 }
 
@@ -59,8 +60,8 @@ impl Phases {
         }
     }
 
-    /// Notes the phase and progress of an upgrade. An upgrade that is paused, or waits for a window,
-    /// a health check or the Job before the first node, needs no progress.
+    /// Records the phase and progress of an upgrade. No progress is expected while it is paused or
+    /// waits for a maintenance window, a health check or the pre-rollout Job.
     pub fn note(&self, upgrade: &NodeOpUpgrade, has_ended: bool) {
         let status = upgrade.status.clone().unwrap_or_default();
         let phase = status.phase.unwrap_or_default();
@@ -82,13 +83,13 @@ impl Phases {
             .insert(upgrade.uid().unwrap_or_default(), seen);
     }
 
-    /// Reports whether an upgrade is known to have ended.
+    /// Reports whether an upgrade is known to be finished.
     pub fn has_ended(&self, uid: &str) -> bool {
         self.seen.lock().get(uid).is_some_and(|seen| seen.has_ended)
     }
 }
 
-/// Returns when a node ended, or when its current step began.
+/// Returns when a node finished, or when its current step started.
 fn moved(entry: &NodeStatus) -> Option<Timestamp> {
     let time = if entry.phase.is_terminal() {
         &entry.last_updated

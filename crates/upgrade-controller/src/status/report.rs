@@ -1,4 +1,4 @@
-//! Reports changes of a status as Events and metrics: results of nodes, and changes of the upgrade
+//! Reports status changes as Events and metrics: node results, and transitions of the upgrade
 //! itself.
 
 use api_types::agent::{UpgradeCode, code_of};
@@ -9,10 +9,10 @@ use operator_runtime::conditions;
 
 use crate::metrics::{EndReason, NodeResult};
 
-/// A change to report. Its result says how a node ended and why.
+/// A change to report, with a node's result and its reason.
 pub type Report = operator_runtime::report::Report<(NodeResult, EndReason)>;
 
-/// Waits of a node that last until somebody does something.
+/// Node blockers that persist until an administrator intervenes.
 const NEEDS_A_PERSON: [NodeReason; 4] = [
     NodeReason::ControlPlaneNotReady,
     NodeReason::DrainBlocked,
@@ -27,7 +27,7 @@ pub fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> Vec
         known.is_none_or(|known| known.phase != entry.phase || known.reason != entry.reason)
     };
     let changed = after.node_statuses.iter().filter(is_new);
-    // The same result after an edit or a retry is another Event.
+    // The same result after an edit or a retry gets a new Event.
     let accepted = after.accepted.clone().unwrap_or_default();
     let retry = accepted.retry.unwrap_or_default();
     let key = format!("/{}/{retry}", accepted.generation);
@@ -54,7 +54,7 @@ fn of_node(name: &str, entry: &NodeStatus) -> Option<Report> {
             (NodeResult::Upgraded, EndReason::Done),
             format!("{name} upgraded"),
         ),
-        // An edit or a retry came first. The next NodeOp goes on there.
+        // Interrupted by an edit or a retry. The next NodeOp resumes this node.
         NodePhase::Failed if entry.reason == Some(NodeReason::Replaced) => return None,
         NodePhase::Failed => (
             reasons::NODE_FAILED,
@@ -63,7 +63,7 @@ fn of_node(name: &str, entry: &NodeStatus) -> Option<Report> {
         ),
         NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => {
             let reason = entry.reason?;
-            // Other waits have Events at the NodeOp only.
+            // Other blockers have Events only on the NodeOp.
             if !NEEDS_A_PERSON.contains(&reason) {
                 return None;
             }
@@ -113,8 +113,8 @@ fn upgrade_change(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> 
         (true, _) => ("UpgradeCompleted", false),
         (false, _) => match now.reason.as_str() {
             reasons::RUNNING => ("UpgradeStarted", false),
-            // The first three are steps on the way. The others concern single nodes and change
-            // often; the NodeOp has Events for them.
+            // The first three are transient. The others concern individual nodes and change often;
+            // the NodeOp has Events for them.
             reasons::PENDING
             | reasons::CREATING_NODE_OP
             | reasons::INITIALIZING

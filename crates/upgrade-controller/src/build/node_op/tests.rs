@@ -33,7 +33,8 @@ stopOnFailure: true",
     insta::assert_yaml_snapshot!(node_op);
 }
 
-/// It is read at each reconcile, rewritten at each status change, and printed by kubectl describe.
+/// The NodeOp is read on every reconcile, rewritten on every status change, and printed by kubectl
+/// describe.
 #[test]
 fn the_spec_for_the_example_upgrade_is_smaller_than_4_kib() {
     let example = include_str!("../../../../../deploy/examples/nodeopupgrade.yaml");
@@ -80,7 +81,8 @@ fn each_choice_of_systems_has_its_commands_and_only_the_active_system_disturbs_t
     }
 }
 
-/// Each row: a field of the upgrade, a value other than its default, and both in the NodeOp.
+/// Each row: a field of the upgrade, a non-default value, and the corresponding field and value in
+/// the NodeOp.
 const FIELDS: &str = "
 - [/image, 'quay.example/kairos:v9', /image, 'quay.example/kairos:v9']
 - [/imagePullSecrets, [{name: key}], /imagePullSecrets, [{name: key}]]

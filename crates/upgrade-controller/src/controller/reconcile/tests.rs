@@ -72,7 +72,7 @@ impl Site {
     }
 }
 
-/// Returns what a watch of the metadata shows.
+/// Returns the upgrade as a metadata-only watch delivers it.
 fn watched(upgrade: &NodeOpUpgrade) -> WatchedUpgrade {
     serde_json::from_value(json!({"metadata": upgrade.metadata})).unwrap()
 }

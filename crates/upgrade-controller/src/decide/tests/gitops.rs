@@ -7,7 +7,7 @@ use super::*;
 const EXAMPLE: &str = include_str!("../../../../../deploy/examples/argo-cd-health.yaml");
 const HEALTH_CHECK: &str = "resource.customizations.health.operator.kairos.io_NodeOpUpgrade";
 
-/// Returns what Flux reads. The rules are those of kstatus:
+/// Returns the status that Flux computes, following the kstatus rules:
 /// <https://github.com/kubernetes-sigs/cli-utils/blob/master/pkg/kstatus/README.md>
 fn for_flux(upgrade: &NodeOpUpgrade) -> &'static str {
     let status = upgrade.status.clone().unwrap_or_default();
@@ -21,7 +21,7 @@ fn for_flux(upgrade: &NodeOpUpgrade) -> &'static str {
     }
 }
 
-/// Returns the health that the check in the example finds.
+/// Returns the result of the example's Argo CD health check.
 fn for_argo_cd(upgrade: &NodeOpUpgrade) -> String {
     let settings: Value = serde_saphyr::from_str(EXAMPLE).unwrap();
     let lua = Lua::new();

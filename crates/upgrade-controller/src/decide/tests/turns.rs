@@ -1,10 +1,10 @@
-//! Tests of two upgrades for one node.
+//! Tests two upgrades that select the same node.
 
 use api_types::agent::{SkipPolicy, UpgradeOptions};
 
 use super::*;
 
-/// Returns an upgrade with another name that was created in this second.
+/// Returns an upgrade with another name, created at this second.
 fn other(name: &str, spec: &str, second: i64) -> NodeOpUpgrade {
     let mut other = upgrade(spec);
     other.metadata.name = Some(name.to_owned());
@@ -13,7 +13,7 @@ fn other(name: &str, spec: &str, second: i64) -> NodeOpUpgrade {
     other
 }
 
-/// Returns a site whose upgrade was created in second 10, beside another one.
+/// Returns a fixture whose upgrade was created at second 10, alongside another upgrade.
 fn beside(other: NodeOpUpgrade, spec: &str) -> Site {
     let mut site = Site::new(spec);
     site.upgrade.metadata.creation_timestamp = Some(Time(at(10)));
@@ -84,7 +84,7 @@ fn an_upgrade_that_has_begun_goes_first_and_a_finished_one_holds_up_nobody() {
     running.upgrade.metadata = other("running", "image: v3", 99).metadata;
     let mut site = beside(running.upgrade.clone(), "image: v2");
     assert_eq!(site.reconcile(), "");
-    // The one that has begun does not look at others, not even after an edit that only steers.
+    // An upgrade that has started ignores other upgrades, even after an in-place update.
     running.others = vec![site.upgrade.clone()];
     running.edit("image: v3\npaused: true");
     assert!(!wants_more(&running.upgrade));
@@ -108,7 +108,7 @@ fn an_edited_upgrade_keeps_its_node_op_and_so_the_cordons_while_it_waits() {
     assert_eq!(site.reconcile(), "");
     assert_eq!(site.state()[0], "OtherUpgrade");
     site.others.clear();
-    // The former NodeOp takes a moment to go.
+    // The previous NodeOp is still terminating.
     let going = site.node_op.as_mut().unwrap();
     going.metadata.deletion_timestamp = Some(Time(at(20)));
     assert_eq!(site.reconcile(), "");
