@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-use crate::rollout::PreviewObstacle;
+use crate::rollout::PreviewBlocker;
 
 /// The reason for a node's wait or result. Clients may rely on these values. The accompanying
 /// message is for humans and may change.
@@ -90,7 +90,7 @@ pub enum NodeReason {
     Unknown,
 }
 
-impl PreviewObstacle {
+impl PreviewBlocker {
     /// Returns a blocker for one node.
     pub fn on_node(node: &str, reason: NodeReason, message: String) -> Self {
         Self {

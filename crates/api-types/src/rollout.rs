@@ -197,12 +197,12 @@ pub struct Preview {
     pub groups: Vec<PreviewGroup>,
 
     /// Number of blockers that were found.
-    pub obstacle_count: i64,
+    pub blocker_count: i64,
 
     /// The first 20 blockers: those of the whole operation, then those of nodes in starting order.
     /// Pods that merely restart in place when their node reboots come last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub obstacles: Vec<PreviewObstacle>,
+    pub blockers: Vec<PreviewBlocker>,
 }
 
 /// Nodes that would start before those of the next group.
@@ -230,7 +230,7 @@ impl PreviewGroup {
 /// A blocker that would keep nodes from starting, or Pods from being evicted.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct PreviewObstacle {
+pub struct PreviewBlocker {
     /// The name of the node. Not set if the blocker affects the whole operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,

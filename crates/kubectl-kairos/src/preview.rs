@@ -22,9 +22,9 @@ pub(crate) fn lines(preview: &Preview) -> Vec<String> {
     let mut lines = vec![format!("nodes in starting order: {}", preview.nodes)];
     lines.extend(table(&["GROUP", "NODES", "FIRST"], groups));
     lines.push(String::new());
-    lines.push(format!("blockers: {}", preview.obstacle_count));
-    if !preview.obstacles.is_empty() {
-        let blockers = preview.obstacles.iter().map(|blocker| {
+    lines.push(format!("blockers: {}", preview.blocker_count));
+    if !preview.blockers.is_empty() {
+        let blockers = preview.blockers.iter().map(|blocker| {
             let node = blocker.node.clone().unwrap_or_default();
             let reason = Severity::Warning.paint(&blocker.reason);
             vec![node, reason, blocker.message.clone()]
@@ -130,8 +130,8 @@ mod tests {
                 {"name": "ControlPlane", "nodes": 3, "first": ["control-1", "control-2", "control-3"]},
                 {"name": "Workers", "nodes": 97, "first": workers},
             ],
-            "obstacleCount": 2,
-            "obstacles": [
+            "blockerCount": 2,
+            "blockers": [
                 {"reason": "WindowClosed", "message": "no maintenance window is open"},
                 {"node": "worker-1", "reason": "DrainBlocked", "message": "PDB team/db allows no eviction"},
             ],

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api_types::conditions::reasons;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::nodeop::NodeReason;
-use api_types::rollout::{Preview, PreviewGroup, PreviewObstacle};
+use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -48,18 +48,18 @@ pub async fn refresh(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Opti
 
 async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
-    let mut obstacles = of_operation(ctx, selected.first().map(|(name, _)| name.as_str())).await?;
+    let mut blockers = of_operation(ctx, selected.first().map(|(name, _)| name.as_str())).await?;
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
         if let Some((reason, message)) = of_node(view, name, node) {
             blocked.insert(*name);
-            obstacles.push(PreviewObstacle::on_node(name, reason, message));
+            blockers.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    obstacles.extend(of_drains(ctx, &selected).await?);
-    obstacles.sort_by_key(|obstacle| obstacle.reason == <&str>::from(NodeReason::PodsKept));
-    let obstacle_count = signed(obstacles.len());
-    obstacles.truncate(MAX_SHOWN);
+    blockers.extend(of_drains(ctx, &selected).await?);
+    blockers.sort_by_key(|blocker| blocker.reason == <&str>::from(NodeReason::PodsKept));
+    let blocker_count = signed(blockers.len());
+    blockers.truncate(MAX_SHOWN);
     let group = |name: &str, control_plane: bool| {
         let nodes = selected.iter().filter(|(name, node)| {
             is_control_plane(node) == control_plane && !blocked.contains(name)
@@ -80,8 +80,8 @@ async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview>
         time: Some(Time(ctx.now)),
         nodes: signed(selected.len()),
         groups,
-        obstacle_count,
-        obstacles,
+        blocker_count,
+        blockers,
     })
 }
 
@@ -89,9 +89,9 @@ async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview>
 async fn of_operation(
     ctx: &ReconcileContext<'_>,
     first_node: Option<&str>,
-) -> Result<Vec<PreviewObstacle>> {
+) -> Result<Vec<PreviewBlocker>> {
     let spec = &ctx.node_op.spec;
-    let obstacle = |reason: &str, message: String| PreviewObstacle {
+    let blocker = |reason: &str, message: String| PreviewBlocker {
         node: None,
         reason: reason.to_owned(),
         message,
@@ -101,17 +101,17 @@ async fn of_operation(
         .closed_gates
         .iter()
         .filter(|closed| closed.reason != reasons::PAUSED);
-    found.extend(closed.map(|closed| obstacle(closed.reason, closed.message.clone())));
+    found.extend(closed.map(|closed| blocker(closed.reason, closed.message.clone())));
     if let Some(node) = first_node
         && let Some(why) = admission::dry_run(ctx, node).await?
     {
-        found.push(obstacle(reasons::POD_REFUSED, why));
+        found.push(blocker(reasons::POD_REFUSED, why));
     }
     if let Some(before) = &spec.rollout.before_first_node
         && gates::read_cron_job(ctx, &before.cron_job).await?.is_none()
     {
         let why = gates::missing_cron_job(ctx, &before.cron_job);
-        found.push(obstacle(reasons::BEFORE_FIRST_NODE_FAILED, why));
+        found.push(blocker(reasons::BEFORE_FIRST_NODE_FAILED, why));
     }
     let checks = &spec.rollout.health_checks;
     match ctx
@@ -121,8 +121,8 @@ async fn of_operation(
         .await
     {
         Health::Passed => {}
-        Health::Pending => found.push(obstacle(reasons::HEALTH_CHECK, health::PENDING.to_owned())),
-        Health::Failed(problem) => found.push(obstacle(reasons::HEALTH_CHECK, problem)),
+        Health::Pending => found.push(blocker(reasons::HEALTH_CHECK, health::PENDING.to_owned())),
+        Health::Failed(problem) => found.push(blocker(reasons::HEALTH_CHECK, problem)),
     }
     let control_plane = ctx
         .nodes
@@ -132,7 +132,7 @@ async fn of_operation(
     if control_plane == 2 && spec.reboot_on_success {
         let message = "the cluster has two control-plane nodes; if they run etcd, the Kubernetes API stops while one of \
                        them reboots, because two members need each other";
-        found.push(obstacle(
+        found.push(blocker(
             reasons::TWO_CONTROL_PLANE_NODES,
             message.to_owned(),
         ));
@@ -176,7 +176,7 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
 async fn of_drains(
     ctx: &ReconcileContext<'_>,
     selected: &[(&String, &Node)],
-) -> Result<Vec<PreviewObstacle>> {
+) -> Result<Vec<PreviewBlocker>> {
     let context = ctx.context;
     let mut found = Vec::new();
     // One node at a time, so that memory does not grow with the Pods of the cluster.
@@ -186,10 +186,10 @@ async fn of_drains(
         };
         let kept = plan.kept_pods();
         if let Some((reason, message)) = plan.permanent_blocker(context).await? {
-            found.push(PreviewObstacle::on_node(name, reason, message));
+            found.push(PreviewBlocker::on_node(name, reason, message));
         }
         if let Some(kept) = kept {
-            found.push(PreviewObstacle::on_node(name, NodeReason::PodsKept, kept));
+            found.push(PreviewBlocker::on_node(name, NodeReason::PodsKept, kept));
         }
     }
     Ok(found)

@@ -511,7 +511,7 @@ async fn the_preview_of_a_paused_operation_names_its_closed_window_and_hopeless_
     add_workload(&world, "a", &json!([]));
     world.reconcile().await.unwrap();
     let preview = world.status().preview.unwrap();
-    let found = preview.obstacles.iter().map(|found| &*found.reason);
+    let found = preview.blockers.iter().map(|found| &*found.reason);
     let found: Vec<&str> = found.collect();
     assert_eq!(found, [reasons::WINDOW_CLOSED, "DrainBlocked"]);
     assert_progressing(&world, reasons::PAUSED, "");

@@ -1139,7 +1139,7 @@ async fn the_preview_names_rejected_pods_and_a_missing_cron_job() {
     world.reject("POST /api/v1/namespaces/shop/pods", 403);
     world.reconcile().await.unwrap();
     let preview = world.status().preview.unwrap();
-    let found = preview.obstacles.iter().map(|found| &*found.reason);
+    let found = preview.blockers.iter().map(|found| &*found.reason);
     let expected = [reasons::POD_REFUSED, reasons::BEFORE_FIRST_NODE_FAILED];
     assert_eq!(found.collect::<Vec<_>>(), expected);
 }
