@@ -59,8 +59,9 @@ impl<'a> Grub<'a> {
     }
 
     fn is_state_writable(&self) -> bool {
-        let mounts = fs::read_to_string(self.host.join("proc/mounts")).unwrap_or_default();
-        mounts.lines().any(|mount| {
+        // The path of another mount need not be UTF-8.
+        let mounts = fs::read(self.host.join("proc/mounts")).unwrap_or_default();
+        String::from_utf8_lossy(&mounts).lines().any(|mount| {
             let fields: Vec<&str> = mount.split(' ').collect();
             matches!(fields[..], [_, path, _, options, ..]
                 if path.ends_with(STATE) && options.starts_with("rw"))

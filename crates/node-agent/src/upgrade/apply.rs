@@ -36,7 +36,15 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     // Read before anything is written, so that a missing variable changes nothing.
     target.role()?;
-    if let Some(failure) = failure(target, "prerequisites", prerequisites(target)) {
+    // An earlier Pod of the Job may have got further than this one.
+    let earlier_warning = || {
+        let is_replaced = options.active && has_replaced_active(target);
+        is_replaced.then(|| next_boot_warning(target, true))?
+    };
+    if let Some(mut failure) = failure(target, "prerequisites", prerequisites(target)) {
+        if let (Some(message), Some(warning)) = (&mut failure.message, earlier_warning()) {
+            *message = format!("{message}; {warning}");
+        }
         return Ok(failure);
     }
 
@@ -44,6 +52,9 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     if options.recovery {
         let status = installer.upgrade(Slot::Recovery)?;
         if !status.success() {
+            if let Some(warning) = earlier_warning() {
+                target.programs.log(&warning);
+            }
             return Ok(agent_failure(status));
         }
     }
@@ -180,8 +191,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
             programs.log(&advice);
         }
         // An earlier Pod of the Job may have got further than this one.
-        let was_moved = target.boot.state == BootState::Active && target.was_moved_to_passive();
-        let is_replaced = was_moved || active_id() != id_before;
+        let is_replaced = has_replaced_active(target) || active_id() != id_before;
         if let Some(warning) = next_boot_warning(target, is_replaced) {
             programs.log(&warning);
         }
@@ -199,6 +209,11 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         ));
     }
     Ok(status)
+}
+
+/// Reports whether an upgrade in this boot has replaced the active system that the node runs.
+fn has_replaced_active(target: &Target<'_>) -> bool {
+    target.boot.state == BootState::Active && target.was_moved_to_passive()
 }
 
 /// Returns a warning about what the node boots next after kairos-agent has failed, or `None` if

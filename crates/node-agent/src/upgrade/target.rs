@@ -123,7 +123,9 @@ impl<'a> Target<'a> {
 
     /// Returns the mount table of the container.
     pub(super) fn container_mounts(&self) -> String {
-        fs::read_to_string(self.image_root.join("proc/mounts")).unwrap_or_default()
+        // The table includes the node's mounts, whose paths need not be UTF-8.
+        let table = fs::read(self.image_root.join("proc/mounts")).unwrap_or_default();
+        String::from_utf8_lossy(&table).into_owned()
     }
 
     /// Reports whether the file of the running system is now passive.img. On a node that has booted

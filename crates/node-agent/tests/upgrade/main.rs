@@ -141,6 +141,46 @@ fn the_node_gets_the_files_of_the_image_and_not_those_of_the_pod() {
 }
 
 #[test]
+fn a_mount_whose_path_is_not_utf_8_does_not_hide_the_files_of_the_pod() {
+    let node = TestNode::new();
+    node.program("umount", "#!/bin/sh\nmv \"$1.own\" \"$1\"\n");
+    node.write("image/etc/hosts", "of the Pod\n");
+    node.write("image/etc/hosts.own", "of the image\n");
+    node.write("image/proc/mounts", "");
+    let mounts = b"//nas/b\xfcro /host/mnt cifs rw 0 0\n/dev/vda1 /etc/hosts ext4 rw 0 0\n";
+    std::fs::write(node.path("image/proc/mounts"), mounts).unwrap();
+    node.run(&["run", "active", "--"]);
+    assert_eq!(read(&node.path("image/etc/hosts")), "of the image\n");
+}
+
+/// An earlier Pod of the Job has replaced the active system before it failed.
+#[test]
+fn a_retry_that_fails_earlier_still_says_that_a_new_system_is_installed() {
+    let boots_new = "the node boots it next, without the rollback watchdog";
+    let node = TestNode::new();
+    node.write(
+        "image/sys/block/loop3/loop/backing_file",
+        "/run/initramfs/cos-state/cOS/passive.img\n",
+    );
+    node.agent_fails();
+    let recovery_fails = node.run(&["run", "recovery", "active", "--"]);
+    assert!(
+        recovery_fails.output.contains(boots_new),
+        "{recovery_fails:?}"
+    );
+    node.remove("bin/kairos-agent");
+    let check_fails = node.run(&["run", "active", "--"]);
+    assert!(
+        check_fails.termination.starts_with("NoAgent; "),
+        "{check_fails:?}"
+    );
+    assert!(
+        check_fails.termination.contains(boots_new),
+        "{check_fails:?}"
+    );
+}
+
+#[test]
 fn resolv_conf_is_kept_if_it_is_a_link() {
     let node = TestNode::new();
     let target = "../run/systemd/resolve/stub-resolv.conf";

@@ -108,7 +108,7 @@ async fn follow_pod(
         }
         Progress::Failed(why) => {
             if let Some((_, detail)) = why.split_once(WRONG_ARCHITECTURE) {
-                let detail = detail.trim_start_matches(": ");
+                let detail = detail.trim_start_matches([':', ';', ' ']);
                 StepOutcome::Failed(NodeReason::WrongArchitecture, detail.to_owned())
             } else {
                 entry.report = pods::report(pod);
