@@ -9,7 +9,7 @@ use api_types::agent::{Step, rollback_command};
 use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{NodeOpStatus, NodeReason, NodeStatus};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{LocalObjectReference, Node};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -64,17 +64,33 @@ pub(crate) struct RollbackArguments {
     dry_run: DryRunFlags,
 }
 
+/// An image with the node agent, and the Secrets that are needed to pull it.
+#[derive(Debug, PartialEq)]
+struct AgentImage {
+    name: String,
+    pull_secrets: Option<Vec<LocalObjectReference>>,
+}
+
+impl AgentImage {
+    fn without_secrets(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            pull_secrets: None,
+        }
+    }
+}
+
 /// Returns the NodeOp that rolls the selected nodes back, one at a time until one fails. All its Pods
 /// use one image that the nodes already have, because a broken network may be the reason for the
 /// rollback.
-fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &str) -> Value {
-    manifest::<NodeOp>(json!({
+fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) -> Value {
+    let mut node_op = manifest::<NodeOp>(json!({
         "metadata": {"generateName": "rollback-", "namespace": namespace},
         "spec": {
             "nodeSelector": selector::no_node(),
             "includeNodes": nodes,
-            "image": agent_image,
-            "agentImage": agent_image,
+            "image": agent_image.name,
+            "agentImage": agent_image.name,
             // Privileged, to read the former system.
             "preflight": {"command": rollback_command(Step::Preflight), "privileged": true},
             "command": rollback_command(Step::Apply),
@@ -85,7 +101,12 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &str) -> Value 
             "concurrency": 1,
             "stopOnFailure": true,
         },
-    }))
+    }));
+    // A kubelet may ask for the credentials even if it has the image.
+    if let Some(secrets) = &agent_image.pull_secrets {
+        node_op["spec"]["imagePullSecrets"] = json!(secrets);
+    }
+    node_op
 }
 
 /// Rolls the nodes back.
@@ -101,7 +122,7 @@ pub(crate) async fn run(
     let connection = Connection::open(flags, PERMISSIONS).await?;
     let known = connection.nodes().await?;
     let image = match &arguments.agent_image {
-        Some(image) => image.clone(),
+        Some(image) => AgentImage::without_secrets(image),
         None => agent_image(&connection, &names, &arguments.operator_namespace).await?,
     };
     let manifest = node_op(&names, flags.namespace.as_deref(), &image);
@@ -147,14 +168,27 @@ async fn agent_image(
     connection: &Connection,
     nodes: &[&str],
     operator_namespace: &str,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<AgentImage> {
     let api = connection.api::<NodeOp>();
     let of_upgrades = ListParams::default().labels(LABEL_NODEOPUPGRADE);
     let what = "list the NodeOps of upgrades".to_owned();
     let node_ops = connection.call(what, api.list(&of_upgrades)).await?;
-    match image_of_last_upgrade(&node_ops.items, nodes)? {
-        Some(image) => Ok(image.to_owned()),
-        None => controller_image(connection, operator_namespace).await,
+    if let Some(image) = image_of_last_upgrade(&node_ops.items, nodes)? {
+        return Ok(with_secrets(&node_ops.items, image));
+    }
+    let image = controller_image(connection, operator_namespace).await?;
+    Ok(AgentImage::without_secrets(&image))
+}
+
+/// Adds the pull secrets of the last upgrade that used this image.
+fn with_secrets(node_ops: &[NodeOp], image: &str) -> AgentImage {
+    let last = node_ops
+        .iter()
+        .filter(|node_op| node_op.spec.agent_image.as_deref() == Some(image))
+        .max_by_key(|node_op| node_op.creation_timestamp());
+    AgentImage {
+        name: image.to_owned(),
+        pull_secrets: last.and_then(|node_op| node_op.spec.image_pull_secrets.clone()),
     }
 }
 
@@ -244,7 +278,8 @@ mod tests {
     #[test]
     fn the_node_op_cordons_drains_and_reboots_one_node_at_a_time() {
         let names = ["worker-1", "worker-2"];
-        let manifest = node_op(&names, None, "localhost/nodeop-controller:0.1.0");
+        let image = AgentImage::without_secrets("localhost/nodeop-controller:0.1.0");
+        let manifest = node_op(&names, None, &image);
         serde_json::from_value::<NodeOp>(manifest.clone()).unwrap();
         insta::assert_snapshot!(serde_saphyr::to_string(&manifest).unwrap());
     }
@@ -275,6 +310,15 @@ mod tests {
                 .to_string()
                 .contains("agent:1, agent:2")
         );
+    }
+
+    #[test]
+    fn the_rollback_has_the_pull_secrets_of_the_upgrade() {
+        let secrets = json!([{"name": "registry"}]);
+        let spec = json!({"command": [], "agentImage": "agent", "imagePullSecrets": secrets});
+        let upgrade = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+        let manifest = node_op(&["a"], None, &with_secrets(&[upgrade], "agent"));
+        assert_eq!(manifest["spec"]["imagePullSecrets"], secrets);
     }
 
     #[test]
