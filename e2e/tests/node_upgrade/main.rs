@@ -82,7 +82,7 @@ async fn an_image_that_cannot_be_pulled_fails_before_any_cordon(site: &Site) {
         "{message}"
     );
     assert!(
-        message.starts_with("an image cannot be pulled"),
+        message.starts_with("an image was not pulled within 15 s: "),
         "{message}"
     );
     assert!(status.message.unwrap().contains(NODES[0]));
