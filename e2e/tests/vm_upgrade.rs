@@ -97,14 +97,14 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
         assert!(images.contains("quay.io/kairos/debian:"), "{images}");
     }
     assert!(preview.contains("the node can be upgraded"), "{preview}");
-    assert!(!preview.contains("would not go back"), "{preview}");
+    assert!(!preview.contains("has no automatic fallback"), "{preview}");
     assert_eq!(upgraded.report, Some(report));
     assert_eq!(after_upgrade, "v3.7.0 COS_ACTIVE");
     // Not the system that was written before the edit, which has never booted.
     assert!(former.contains(INSTALLED), "{former}");
     assert_eq!(mount_point, "/mnt\n");
     assert_eq!(differences, "");
-    let lasts = "the node runs its former system, and boots it until the next upgrade";
+    let lasts = "the node runs its previous image, and boots it until the next upgrade";
     assert!(rolled_back.contains(lasts), "{rolled_back}");
     assert_eq!(after_rollback, "v3.7.0 COS_PASSIVE");
     let message = failed.message.unwrap();

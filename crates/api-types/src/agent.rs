@@ -190,13 +190,13 @@ impl WatchdogBlocker {
                 "its previous Kubernetes minor version may not read the datastore after the new one"
             }
             Self::NoSystemd => "it does not run systemd",
-            Self::OldKairos => "its version of Kairos can boot the former system only once",
+            Self::OldKairos => "its version of Kairos can boot the previous image only once",
             Self::NoCurl => "the image has no curl",
             Self::NoNsenter => "the image has no nsenter",
             Self::NodeUnreadable => {
                 "the certificate of its kubelet does not show whether it is Ready"
             }
-            Self::OemReadOnly => "its folder /oem is not writable",
+            Self::OemReadOnly => "its /oem directory is not writable",
         }
     }
 }

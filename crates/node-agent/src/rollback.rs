@@ -71,11 +71,11 @@ fn run_step(step: Step, container: &Container<'_>) -> anyhow::Result<Exit> {
         Step::Verify => {
             ensure!(
                 boot.state == BootState::Passive,
-                "the node did not boot its former system; choose the entry Kairos (fallback) at its \
+                "the node did not boot its previous image; choose the entry Kairos (fallback) at its \
                  console"
             );
             Ok(Exit::success(
-                "the node runs its former system, and boots it until the next upgrade",
+                "the node runs its previous image, and boots it until the next upgrade",
             ))
         }
     }
@@ -86,11 +86,11 @@ fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Resul
         // If the passive image was selected at the console, the active one would boot next.
         BootState::Passive => ensure!(
             !loader.has_fallen_back()?,
-            "the node runs its former system already, and boots it until the next upgrade"
+            "the node runs its previous image already, and boots it until the next upgrade"
         ),
         BootState::Active if !boot.runs_in_memory() => {}
         _ => bail!(
-            "the node runs neither its newer nor its former system; choose one of them at its console"
+            "the node runs neither its new nor its previous image; choose one of them at its console"
         ),
     }
     // Installation copies the active image to the passive slot, so they differ only after an
@@ -98,11 +98,11 @@ fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Resul
     let passive = loader.image_id(Slot::Passive);
     ensure!(
         passive.is_some() && passive != loader.image_id(Slot::Active),
-        "there is no former system, because the node was not upgraded since its installation"
+        "there is no previous image, because the node was not upgraded since its installation"
     );
     ensure!(
         loader.can_fall_back(),
-        "this version of Kairos can boot the former system only once; choose the entry Kairos \
+        "this version of Kairos can boot the previous image only once; choose the entry Kairos \
          (fallback) at its console, and upgrade the node from there"
     );
     Ok(())
@@ -115,7 +115,7 @@ fn keeps_kubernetes_minor(host: &HostRoot, programs: &Programs) -> anyhow::Resul
     let image = host.join(&grub::image_path(Slot::Passive));
     if let Err(error) = programs.run("mount", &[&"-o", &"ro,loop", &image, &mount_point]) {
         bail!(
-            "failed to read the former system: {error:#}; choose the entry Kairos (fallback) at its \
+            "failed to read the previous image: {error:#}; choose the entry Kairos (fallback) at its \
              console"
         );
     }
@@ -125,8 +125,8 @@ fn keeps_kubernetes_minor(host: &HostRoot, programs: &Programs) -> anyhow::Resul
     if let Some((previous, current)) = passive?.kubernetes_minor().zip(current) {
         ensure!(
             previous >= current,
-            "the former system has Kubernetes {previous} and this control-plane node {current}, whose \
-             datastore {previous} may not be able to read; go back by hand, and restore a snapshot of \
+            "the previous image has Kubernetes {previous} and this control-plane node {current}, whose \
+             datastore {previous} may not be able to read; roll back by hand, and restore a snapshot of \
              the datastore from before the upgrade"
         );
     }

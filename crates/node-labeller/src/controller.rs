@@ -209,7 +209,7 @@ impl Context {
         let report = loop {
             sleep(POD_INTERVAL).await;
             let Some(pod) = self.find(&pods, &name).await? else {
-                bail!("somebody has deleted the Pod");
+                bail!("another client deleted the Pod");
             };
             if let Some(report) = pod::report(&pod) {
                 break report;

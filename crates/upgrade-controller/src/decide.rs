@@ -200,7 +200,7 @@ fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
             }
             let at_work = status.current.as_deref().map(|names| format!(": {names}"));
             let message = format!(
-                "the upgrade begins again after an edit or a retry, when the nodes at work are done{}",
+                "the upgrade restarts after an edit or a retry, when the nodes in progress have finished{}",
                 at_work.unwrap_or_default()
             );
             return Plan::wait(upgrade, status, reasons::REPLACED, &message, now);
@@ -213,7 +213,7 @@ fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     }
     if !is_saved {
         let message =
-            format!("the upgrade begins again after an edit or a retry; deleting nodeop/{name}");
+            format!("the upgrade restarts after an edit or a retry; deleting nodeop/{name}");
         return Plan {
             announces: true,
             ..Plan::wait(upgrade, status, reasons::REPLACED, &message, now)

@@ -30,11 +30,11 @@ const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 
 /// Appended to the message of a node that has not returned from its reboot, if its watchdog is
 /// armed.
-const NEITHER_JOINED: &str = "; by now it has booted its former system too, so the image is probably not the cause; \
+const NEITHER_JOINED: &str = "; by now it has booted its previous image too, so the image is probably not the cause; \
     look at its console, its power and its network";
 /// The remedy if the new system boots but its kubelet does not start, and there is no automatic
 /// fallback. Kairos itself falls back only if the system does not boot.
-const WAY_BACK: &str = "; if the new system runs and does not join the cluster, choose the entry fallback at the \
+const MANUAL_FALLBACK: &str = "; if the new system runs and does not join the cluster, choose the entry fallback at the \
     console, or run by SSH: grub2-editenv /oem/grubenv set next_entry=fallback && reboot";
 
 /// Reports whether the upgrade is finished. The Go operator wrote only a phase.
@@ -132,9 +132,11 @@ fn all_nodes(
         if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted {
             let report = entry.report.as_deref().unwrap_or_default();
             let advice = match code_of::<WatchdogBlocker>(report) {
-                Some(blocker) => format!("; it does not go back by itself ({blocker}){WAY_BACK}"),
+                Some(blocker) => {
+                    format!("; it does not fall back by itself ({blocker}){MANUAL_FALLBACK}")
+                }
                 None if code_of(report) == Some(UpgradeCode::Guarded) => NEITHER_JOINED.to_owned(),
-                None => WAY_BACK.to_owned(),
+                None => MANUAL_FALLBACK.to_owned(),
             };
             entry.message.get_or_insert_default().push_str(&advice);
         }

@@ -91,7 +91,7 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) ->
             "includeNodes": nodes,
             "image": agent_image.name,
             "agentImage": agent_image.name,
-            // Privileged, to read the former system.
+            // Privileged, to read the previous image.
             "preflight": {"command": rollback_command(Step::Preflight), "privileged": true},
             "command": rollback_command(Step::Apply),
             "verify": {"command": rollback_command(Step::Verify)},

@@ -119,7 +119,7 @@ pub(super) fn failure(target: &Target<'_>, name: &str, result: CheckResult) -> O
 fn preview_message(target: &Target<'_>) -> anyhow::Result<String> {
     let verdict = match watchdog::blocker(target)? {
         Some(blocker) => format!(
-            "the node can be upgraded, but would not go back by itself: {}",
+            "the node can be upgraded, but has no automatic fallback: {}",
             blocker.explanation()
         ),
         None => "the node can be upgraded".to_owned(),

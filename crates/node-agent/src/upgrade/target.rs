@@ -153,7 +153,7 @@ impl<'a> Target<'a> {
         let version = Release::parse(&file.stdout).full_version()?;
         let node = self.programs.variable(ENV_NODE_NAME)?;
         (Some(version) == self.image.full_version()).then(|| {
-            format!("its former system has this version: kubectl kairos rollback {node} boots it")
+            format!("its previous image has this version: kubectl kairos rollback {node} boots it")
         })
     }
 }

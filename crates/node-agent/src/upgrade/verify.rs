@@ -53,7 +53,7 @@ pub(super) fn run(target: &Target<'_>) -> Exit {
     }
     if !wait_for_network(target) {
         return Exit::failure(format!(
-            "{}; {} did not join the network: no gateway answers; if this lasts, the node goes back \
+            "{}; {} did not join the network: no gateway answers; if this lasts, the node falls back \
              to {} by itself",
             report(UpgradeCode::NoNetwork),
             with_version("the new system", running.as_deref()),

@@ -72,7 +72,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
         }
     };
     let version = target.node.full_version();
-    let version = version.as_deref().unwrap_or("its former system");
+    let version = version.as_deref().unwrap_or("its previous image");
     let notes = node.join(NOTES);
     // This file is only used in a message.
     drop(
@@ -107,7 +107,7 @@ stages:
           permissions: 0644
           content: |
             [Unit]
-            Description=Boots the former system again if the new one does not join its cluster
+            Description=Boots the previous image again if the new one does not join its cluster
             [Service]
             Restart=on-failure
             StandardOutput=journal+console

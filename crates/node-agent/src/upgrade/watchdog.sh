@@ -10,7 +10,7 @@ system_id() {
     echo "${checksum% *}"
 }
 
-# With yes, GRUB boots the former system from now on, until the next upgrade. With an empty word, it
+# With yes, GRUB boots the previous image from now on, until the next upgrade. With an empty word, it
 # boots the newer one. GRUB makes the same notes itself when a new system does not boot.
 boot_former_system() {
     editenv=$(on_node sh -c 'command -v grub2-editenv || command -v grub-editenv') || return 1
@@ -28,7 +28,7 @@ boot_former_system() {
     [ -n "$writable" ] || on_node mount -o remount,ro "$state" || true
     [ -z "$failed" ]
 }
-# Boots the former system of a Kairos node again if the new one does not join its cluster. POSIX sh.
+# Boots the previous image of a Kairos node again if the new one does not join its cluster. POSIX sh.
 # An upgrade puts this script on the node, where it runs alone. docs/decisions/guard.md explains it.
 # To stop it, run: rm /oem/95_upgrade_guard.yaml
 set -u
@@ -155,13 +155,13 @@ retire() {
     exit 0
 }
 
-# Boots the former system. There is only one attempt, whatever GRUB does.
+# Boots the previous image. There is only one attempt, whatever GRUB does.
 go_back() {
     if is_upgrading || ! boot_former_system yes; then
         return
     fi
     rm -f "$config"
-    echo "this node has not joined its cluster with its new system, and boots the former one again"
+    echo "this node has not joined its cluster with its new system, and boots the previous image again"
     set --
     for unit in kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker; do
         set -- "$@" "_SYSTEMD_UNIT=$unit.service"
@@ -180,7 +180,7 @@ expire() {
         go_back
     elif [ $((due - now)) -le $((2 * settle)) ] && [ $((now - announced)) -ge 60 ]; then
         announced=$now
-        echo "this node has not joined its cluster with its new system, and boots the former one in" \
+        echo "this node has not joined its cluster with its new system, and boots the previous image in" \
             "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/95_upgrade_guard.yaml"
     fi
 }
@@ -197,7 +197,7 @@ watch() {
     read_uptime
     last_joined=$now last_away=$now last_unknown=$now announced=0
     while is_needed; do
-        # If this boot ends too soon as well, the third one is that of the former system. Kairos
+        # If this boot ends too soon as well, the third one is that of the previous image. Kairos
         # removes the note when it has booted, so it may have to be written again.
         [ "$boots" -lt 2 ] || is_upgrading ||
             grep -qs '^boot_assessment_tentative=yes' "$host$state/boot_assessment" || boot_former_system yes

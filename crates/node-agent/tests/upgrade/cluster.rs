@@ -226,7 +226,7 @@ fn a_node_whose_former_system_has_the_refused_version_says_how_to_boot_it() {
         "#!/bin/sh\n[ \"$2\" != 'cat /etc/kairos-release' ] || cat \"$FAKE/former\"\n",
     );
     let cluster = ["control-plane", "1.36", "1.36"];
-    let advice = "use an image with 1.36; its former system has this version: kubectl kairos rollback NODE boots it";
+    let advice = "use an image with 1.36; its previous image has this version: kubectl kairos rollback NODE boots it";
     let outcome = preflight(&mut node, cluster, &[]);
     assert!(
         outcome.termination.ends_with(advice),

@@ -290,7 +290,7 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
     // kairos-agent rejects some older images.
     node.program("debugfs", "#!/bin/sh\necho KAIROS_VERSION=v2\n");
     let outcome = node.run(&["run", "active", "--"]);
-    let advice = "no space left on device\nits former system has this version: kubectl kairos rollback NODE boots it\n";
+    let advice = "no space left on device\nits previous image has this version: kubectl kairos rollback NODE boots it\n";
     assert_eq!(outcome.status, 7);
     assert!(outcome.output.ends_with(advice), "{}", outcome.output);
 }

@@ -99,7 +99,7 @@ fn a_node_without_a_former_system_that_it_can_boot_is_refused() {
             "neither",
         ),
         ("proc/cmdline", "rd.immucore.uki active.img", "Trusted Boot"),
-        (&passive, &"a".repeat(2048), "there is no former system"),
+        (&passive, &"a".repeat(2048), "there is no previous image"),
     ] {
         let node = Node::upgraded();
         node.write(path, text);
@@ -107,7 +107,7 @@ fn a_node_without_a_former_system_that_it_can_boot_is_refused() {
         assert!(refusal.contains(expected), "{refusal}");
     }
     for (missing, expected) in [
-        ("cOS/passive.img", "there is no former system"),
+        ("cOS/passive.img", "there is no previous image"),
         ("grub_boot_assessment", "only once"),
     ] {
         let node = Node::upgraded();
@@ -125,7 +125,7 @@ fn a_node_that_runs_its_former_system_is_refused_only_if_it_goes_on_to_boot_it()
     assert_eq!(node.run("apply"), Ok(String::new()));
     let refusal = node.run("preflight").unwrap_err();
     assert!(
-        refusal.contains("runs its former system already"),
+        refusal.contains("runs its previous image already"),
         "{refusal}"
     );
 }
@@ -157,13 +157,13 @@ fn only_a_node_that_runs_its_former_system_is_rolled_back() {
     let node = Node::upgraded();
     let failure = node.run("verify").unwrap_err();
     assert!(
-        failure.contains("did not boot its former system"),
+        failure.contains("did not boot its previous image"),
         "{failure}"
     );
     node.write("proc/cmdline", PASSIVE);
     let message = node.run("verify").unwrap();
     assert!(
-        message.starts_with("the node runs its former system"),
+        message.starts_with("the node runs its previous image"),
         "{message}"
     );
 }

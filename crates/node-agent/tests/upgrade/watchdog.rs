@@ -150,7 +150,7 @@ fn verify_says_that_the_new_system_did_not_join_and_what_its_kubelet_said() {
 #[test]
 fn a_control_plane_node_is_not_upgraded_before_it_has_its_network() {
     let lost = "NoNetwork v2; the new system v2 did not join the network: no gateway answers; \
-        if this lasts, the node goes back to v1 by itself";
+        if this lasts, the node falls back to v1 by itself";
     for (network, seconds_until_joined, expected) in [
         ("joined", 0, (0, "Upgraded v2")),
         ("unknown", 0, (1, lost)),

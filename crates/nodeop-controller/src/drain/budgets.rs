@@ -69,7 +69,7 @@ fn several(budgets: &[&PodDisruptionBudget]) -> Option<String> {
     let names: Vec<String> = budgets.iter().map(|budget| display(budget)).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "{} select it, and Kubernetes then refuses every eviction; delete all but one",
+            "{} select it, and Kubernetes then rejects every eviction; delete all but one",
             names.join(" and ")
         )
     })
@@ -189,7 +189,7 @@ mod tests {
             budget(&json!({"metadata": {"name": "all"}})),
         );
         let message = "PodDisruptionBudget shop/web and PodDisruptionBudget shop/all select it, and Kubernetes then \
-                       refuses every eviction; delete all but one";
+                       rejects every eviction; delete all but one";
         assert_eq!(
             permanent_blocker(&[&one, &two], &pod(true)).as_deref(),
             Some(message)
