@@ -19,9 +19,9 @@ pub(super) struct Contents {
     pub(super) repository: Option<String>,
 }
 
-/// Returns the images of a workspace.
+/// Returns the images of a workspace, sorted by name.
 pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
-    workspace
+    let mut images: Vec<Contents> = workspace
         .packages
         .iter()
         .filter(|package| {
@@ -31,7 +31,9 @@ pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
         })
         .filter(|package| package.name != PLUGIN)
         .filter_map(contents)
-        .collect()
+        .collect();
+    images.sort_by(|one, other| one.name.cmp(&other.name));
+    images
 }
 
 fn contents(package: &Package) -> Option<Contents> {
