@@ -34,4 +34,33 @@ roleRef:
   kind: Role
   name: {{ .name }}
 {{ include "kairos-operator.subjects" (dict "name" .name "namespace" $.Release.Namespace) }}
+{{- if eq .key "nodeop" }}
+---
+# Grants permission to read the heartbeats of kubelets. A control-plane node that has just died still
+# looks Ready, but no longer renews its Lease.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ .name }}
+  namespace: kube-node-lease
+  labels:
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ .name }}
+  namespace: kube-node-lease
+  labels:
+    {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ .name }}
+{{ include "kairos-operator.subjects" (dict "name" .name "namespace" $.Release.Namespace) }}
+{{- end }}
 {{- end }}

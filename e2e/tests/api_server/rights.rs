@@ -167,8 +167,14 @@ async fn no_controller_touches_leases_of_other_namespaces_or_of_each_other() {
                 // RBAC cannot restrict `create` by name. The permission is harmless, because a
                 // Lease cannot be created under a name that is already taken.
                 let own = verb == "create" && namespace == NAMESPACE;
+                let heartbeat = (controller, verb, namespace)
+                    == ("nodeop-controller", "get", "kube-node-lease");
                 let found = may(verb, namespace, name).await;
-                assert_eq!(found, own, "{controller}: {verb} {namespace}/{name}");
+                assert_eq!(
+                    found,
+                    own || heartbeat,
+                    "{controller}: {verb} {namespace}/{name}"
+                );
             }
         }
     }
