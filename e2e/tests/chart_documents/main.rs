@@ -241,6 +241,7 @@ async fn filled(site: &Site, commands: &str) -> String {
         .replace("kairos.io/NAME-", "kairos.io/release-")
         .replace("v1.33.x", "v1.33.0")
         .replace("vX", "v0.1.0")
+        .replace("DIRECTORY", "deploy")
         .replace("MACHINE", "127.0.0.1")
         .replace("IMAGE", "registry.example.com/kairos:v4.7.0")
         // The upgrade of docs/rollouts.md is only checked, and not created.
