@@ -559,6 +559,26 @@ spec:
         preview:
          description: Preview of what the upgrade would do, and of what would block it. Only set while it is paused and no node has started.
          properties:
+          blockerCount:
+           description: Number of blockers that were found.
+           format: int64
+           type: integer
+          blockers:
+           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
+           items:
+            description: A blocker that would keep nodes from starting, or Pods from being evicted.
+            properties:
+             message:
+              description: A human-readable description of the blocker and its remedy.
+              type: string
+             node:
+              description: The name of the node. Not set if the blocker affects the whole operation.
+              type: string
+             reason:
+              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
+              type: string
+            type: object
+           type: array
           groups:
            description: "The nodes that could start now, in starting order: control plane, then workers."
            items:
@@ -582,26 +602,6 @@ spec:
            description: Number of nodes that are selected.
            format: int64
            type: integer
-          obstacleCount:
-           description: Number of blockers that were found.
-           format: int64
-           type: integer
-          obstacles:
-           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
-           items:
-            description: A blocker that would keep nodes from starting, or Pods from being evicted.
-            properties:
-             message:
-              description: A human-readable description of the blocker and its remedy.
-              type: string
-             node:
-              description: The name of the node. Not set if the blocker affects the whole operation.
-              type: string
-             reason:
-              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
-              type: string
-            type: object
-           type: array
           time:
            description: Time at which the cluster was read. The preview is refreshed while the operation is paused.
            format: date-time

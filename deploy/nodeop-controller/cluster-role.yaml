@@ -66,9 +66,9 @@ rules:
   # patch: counts the repeats of an Event.
   verbs: [create, patch]
 - apiGroups: [coordination.k8s.io]
-  # The heartbeats of control-plane nodes in kube-node-lease, and the Lease of the Go operator, which
-  # may be in any namespace: while that operator runs, this controller stays on standby.
+  # While the Go operator holds this Lease, in any namespace, this controller stays on standby.
   resources: [leases]
+  resourceNames: [ce9721c3.kairos.io]
   verbs: [get]
 ---
 # Grants permission to read the objects in spec.healthChecks. It has no rules of its own: Kubernetes

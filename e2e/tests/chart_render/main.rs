@@ -189,8 +189,8 @@ fn with_watched_namespaces_no_right_to_make_pods_or_jobs_is_cluster_wide() {
             }
         }
     }
-    // Four Leases, the detection Pods, and two controllers in two namespaces each.
-    assert_eq!(roles, 9);
+    // Four Leases, the heartbeats, the detection Pods, and two controllers in two namespaces each.
+    assert_eq!(roles, 10);
 }
 
 /// In YAML, a plain `no` is false and a plain `2024` is a number.
