@@ -134,6 +134,7 @@ mod tests {
         let entries: Vec<_> = archive.entries().unwrap().map(Result::unwrap).collect();
         assert_eq!(entries.len(), 1);
         assert_eq!(entries[0].path().unwrap(), Path::new(MANIFEST));
-        assert!(written - entries[0].header().mtime().unwrap() < 60);
+        // The kernel dates files by a coarse clock, which can be a second behind the header.
+        assert!(written.abs_diff(entries[0].header().mtime().unwrap()) < 60);
     }
 }
