@@ -119,7 +119,7 @@ fn the_preview_names_a_command_that_the_image_lacks_for_the_watchdog() {
         node.variables = vec![("PATH", path), ("PREVIEW", "yes".to_owned())];
         let preview = node.run(&["preflight", "active"]).termination;
         assert!(
-            preview.ends_with(&format!("by itself: the image has no {program}")),
+            preview.ends_with(&format!("automatic fallback: the image has no {program}")),
             "{preview}"
         );
     }
