@@ -182,7 +182,7 @@ pub(crate) mod tests {
                 "401 -\r\nwww-authenticate: Basic realm=\"a\"",
                 "requires a login",
             ),
-            ("404 Not Found", "404"),
+            ("404 Not Found", "code: 404, message: ; check --registry"),
         ] {
             let address = testing::serve(move |_, _| (head.to_owned(), String::new())).await;
             let registry = Registry::new(&format!("http://{address}"), None).unwrap();
