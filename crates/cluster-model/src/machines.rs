@@ -259,7 +259,7 @@ impl World {
         self.patch(Kind::Node, name, &patch, Actor::Kubernetes);
     }
 
-    /// Brings the heartbeat Leases up to date. They are written only when somebody reads them.
+    /// Brings the heartbeat Leases up to date. They are written only when a client reads them.
     pub(crate) fn publish_heartbeats(&mut self) {
         for (name, machine) in &self.machines {
             let renewed = timestamp(machine.last_heartbeat(self.now));

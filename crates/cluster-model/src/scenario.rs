@@ -1,4 +1,4 @@
-//! Scenarios: a cluster, an operation, and what disturbs it when. They come from a table that is
+//! Scenarios: a cluster, an operation, and its timed disturbances. They come from a table that is
 //! complete by construction, or from a seed. None is written by hand.
 
 use std::collections::HashMap;

@@ -98,7 +98,7 @@ fn cloud_config(seconds: u32, arguments: &str) -> String {
     let script = SCRIPT.trim_end().replace('\n', "\n            ");
     format!(
         "#cloud-config
-name: The way back from an upgrade
+name: Rollback watchdog of an upgrade
 stages:
   initramfs:
     - name: Start the guard
