@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::images::{Image, ImageConfig, Store};
-use crate::nodes::{Distribution, Machine, RealNodes, System};
+use crate::nodes::{BootMode, Distribution, Machine, RealNodes, System};
 use crate::operator::{self, CONTROLLERS, Controller};
 use crate::supervisor::ProcessHandle;
 use crate::world::has_finished;
@@ -61,12 +61,22 @@ impl Fixture {
     /// Makes the images, and starts the machine and the operator. The console is logged to
     /// `LOG.log`.
     pub async fn start(log: &str) -> anyhow::Result<Self> {
+        Self::start_with(log, BootMode::Grub, store_images).await
+    }
+
+    /// Like [`Fixture::start`], with a function that stores the images.
+    pub async fn start_with(
+        log: &str,
+        mode: BootMode,
+        store_images: fn(&Store, &System) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Self> {
         let distribution = Distribution::from_environment()?;
         let mut times = Times::default();
         let (cluster, nodes) = Cluster::builder().start_with_nodes(&[]).await?;
         times.end("start a control plane and a registry");
         let directory = cluster.directory().join("machine");
-        let system = block_in_place(|| System::make(&directory, INSTALLED, distribution.clone()))?;
+        let system =
+            block_in_place(|| System::make(&directory, INSTALLED, distribution.clone(), mode))?;
         times.end("make a Kairos system");
         block_in_place(|| store_images(nodes.images(), &system))?;
         times.end("make images of newer systems");

@@ -1,10 +1,10 @@
 #!/bin/sh
 # Turns a small Debian into a Kairos system. Runs in mount and PID namespaces of its own.
 set -eu
-# usage: system.sh ROOT DEBIAN KAIROS_INIT VERSION KUBERNETES
+# usage: system.sh ROOT DEBIAN KAIROS_INIT VERSION KUBERNETES TRUSTED_BOOT
 # ROOT is an empty directory and DEBIAN an archive. The directory KUBERNETES has the binaries in
-# bin/ and their systemd units in units/.
-root=$1 debian=$2 init=$3 version=$4 kubernetes=$5
+# bin/ and their systemd units in units/. TRUSTED_BOOT is true or false.
+root=$1 debian=$2 init=$3 version=$4 kubernetes=$5 trusted_boot=$6
 
 tar --extract --xattrs --xattrs-include='*' --file "$debian" --directory "$root"
 cp --dereference "$kubernetes"/bin/* "$root/usr/bin/"
@@ -16,6 +16,7 @@ ln -s /usr/lib/cni "$root/opt/cni/bin"
 printf '[Service]\nType=oneshot\nExecStart=true\n[Install]\nWantedBy=multi-user.target\n' \
     > "$root/usr/lib/systemd/system/fail2ban.service"
 # Few drivers and a quick compression, because the boot takes long without KVM.
+mkdir -p "$root/etc/dracut.conf.d"
 cat > "$root/etc/dracut.conf.d/99-small.conf" << 'EOF'
 compress="lz4"
 i18n_install_all="no"
@@ -29,7 +30,8 @@ mount -t sysfs sys "$root/sys"
 mount --rbind /dev "$root/dev"
 inside() { chroot "$root" env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 # The Debian has the packages already.
-inside /kairos-init --version "$version" --skip-step installPackages,installKernel,initrd,cleanup
+inside /kairos-init --version "$version" --trusted "$trusted_boot" \
+    --skip-step installPackages,installKernel,initrd,cleanup
 for unit in "$kubernetes"/units/*; do
     inside systemctl enable "${unit##*/}"
 done
@@ -45,7 +47,8 @@ kernel=$(ls "$root/lib/modules")
 )
 inside depmod "$kernel"
 rm -f "$root"/boot/initrd*
-inside dracut --quiet --force /boot/initrd "$kernel"
+# With Trusted Boot, the whole system is the initrd.
+$trusted_boot || inside dracut --quiet --force /boot/initrd "$kernel"
 # Kairos would generate an RSA key at the first boot, which takes minutes without KVM.
 inside ssh-keygen -A
 umount -R "$root/dev" "$root/sys" "$root/proc"

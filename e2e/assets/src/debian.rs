@@ -31,7 +31,7 @@ pub fn faketime() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the path of a package's file, in the version of a release. `path` has no leading slash.
-pub(super) fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf> {
+pub fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf> {
     if let Some(found) = find_cached(Path::new(&format!("debian/{release}/{package}/{path}")))? {
         // It can be a link to another directory of the package.
         return Ok(found.canonicalize()?);

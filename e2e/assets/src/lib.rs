@@ -47,7 +47,7 @@ use anyhow::{Context, bail};
 pub use apt::apt_install;
 pub use cache::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, cache_directory};
 pub use conda::conda_binary;
-pub use debian::{debian_binary, faketime};
+pub use debian::{debian_binary, faketime, file as debian_file};
 pub use host::is_root;
 pub use k3s::{K3S_VARIABLE, K3s};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};

@@ -60,23 +60,30 @@ const OPTIONS: [&str; 4] = [
 /// the first time. Nodes use it read-only, as the lower part of an overlay.
 pub fn directory(cache: &Path) -> anyhow::Result<PathBuf> {
     let what = "building the root file system of nodes";
-    cached(cache, &NODE_PACKAGES, "directory", what)
+    cached(cache, RELEASE, &NODE_PACKAGES, "directory", what)
 }
 
 /// Returns an archive of a Debian with these packages, which takes about a minute to build the
 /// first time. Needs root and mmdebstrap.
 pub fn with_packages(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
-    cached(
-        cache,
-        packages,
-        "tar",
-        "building an image of Debian packages",
-    )
+    of_release(cache, RELEASE, packages)
 }
 
-fn cached(cache: &Path, packages: &[&str], format: &str, what: &str) -> anyhow::Result<PathBuf> {
+/// Like [`with_packages`], for another release of Debian.
+pub fn of_release(cache: &Path, release: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
+    let what = "building an image of Debian packages";
+    cached(cache, release, packages, "tar", what)
+}
+
+fn cached(
+    cache: &Path,
+    release: &str,
+    packages: &[&str],
+    format: &str,
+    what: &str,
+) -> anyhow::Result<PathBuf> {
     let packages = packages.join(",");
-    let recipe = format!("{RELEASE} {format} {packages} {}", OPTIONS.join(" "));
+    let recipe = format!("{release} {format} {packages} {}", OPTIONS.join(" "));
     let key = format!("{:x}", Sha256::digest(recipe));
     let built = cache.join(format!("debian-{format}-{}", &key[..16]));
     if built.exists() {
@@ -89,13 +96,15 @@ fn cached(cache: &Path, packages: &[&str], format: &str, what: &str) -> anyhow::
         return Ok(built);
     }
     let building = built.with_extension("building");
-    crate::progress::with_progress(what, BUILD_SECONDS, || build(&building, format, &packages))?;
+    crate::progress::with_progress(what, BUILD_SECONDS, || {
+        build(&building, release, format, &packages)
+    })?;
     fs::rename(building, &built)
         .with_context(|| format!("failed to put {} in place", built.display()))?;
     Ok(built)
 }
 
-fn build(target: &Path, format: &str, packages: &str) -> anyhow::Result<()> {
+fn build(target: &Path, release: &str, format: &str, packages: &str) -> anyhow::Result<()> {
     if target.is_dir() {
         // Left by a build that was killed.
         fs::remove_dir_all(target)
@@ -110,7 +119,7 @@ fn build(target: &Path, format: &str, packages: &str) -> anyhow::Result<()> {
         .args(OPTIONS)
         .arg(format!("--format={format}"))
         .arg(format!("--include={packages}"))
-        .arg(RELEASE)
+        .arg(release)
         .arg(target)
         .stdin(Stdio::null())
         .output()

@@ -1,5 +1,5 @@
-//! A virtual machine that boots Kairos: firmware, GRUB, kernel and systemd are real. It runs either
-//! a plain kubelet that joins the test cluster, or k3s as a cluster of its own.
+//! A virtual machine that boots Kairos: firmware, boot loader, kernel and systemd are real. It runs
+//! either a plain kubelet that joins the test cluster, or k3s as a cluster of its own.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,12 +23,13 @@ use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LI
 use super::node::has_condition_ready;
 use super::spec::NodeSpec;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
+use super::trusted_boot::{self, Signing, TrustedBoot};
 use crate::assets::{self, K3s, Tool, root_file_system};
 use crate::dumps::dump_directory;
 use crate::forwarder::forward;
 use crate::images::{self, Image, PAUSE};
 use crate::port::Port;
-use crate::supervisor::{Process, ProcessHandle};
+use crate::supervisor::{Process, ProcessHandle, Supervisor};
 use crate::wait;
 
 const SYSTEM: &str = include_str!("../../assets/machine/system.sh");
@@ -103,6 +104,8 @@ mount -o remount,ro /run/initramfs/cos-state
 const FIRMWARE: &str = "KAIROS_E2E_FIRMWARE";
 
 const RELEASE_FILE: &str = "etc/kairos-release";
+/// The file with the cloud config, in the directory of the machine.
+const CLOUD_CONFIG: &str = "cloud-config.yaml";
 
 /// Port of the API server of k3s.
 const API_SERVER_PORT: u16 = 6443;
@@ -117,6 +120,15 @@ const REQUEST: Duration = Duration::from_mins(1);
 /// Timeout for a boot until the node is Ready. Without hardware virtualization, the first one takes
 /// ten minutes on a busy machine.
 const BOOT: Duration = Duration::from_mins(30);
+
+/// How a machine boots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BootMode {
+    /// With GRUB, from a disk that a script has prepared.
+    Grub,
+    /// With Secure Boot and systemd-boot, from a disk that the installer of Kairos has encrypted.
+    TrustedBoot,
+}
 
 /// How a machine runs Kubernetes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,6 +174,8 @@ pub struct System {
     distribution: Distribution,
     root: PathBuf,
     scripts: PathBuf,
+    /// `None` with GRUB.
+    trusted_boot: Option<TrustedBoot>,
 }
 
 impl System {
@@ -171,11 +185,20 @@ impl System {
         directory: &Path,
         version: &str,
         distribution: Distribution,
+        mode: BootMode,
     ) -> anyhow::Result<Self> {
         let init = assets::kairos_binary("kairos-init")?
             .context("failed to make a Kairos system: supply kairos-init with --kairos-tools")?;
         assets::apt_install(&PACKAGES)?;
-        let debian = root_file_system::with_packages(&assets::cache_directory()?, SYSTEM_PACKAGES)?;
+        let cache = assets::cache_directory()?;
+        let debian = match mode {
+            BootMode::Grub => root_file_system::with_packages(&cache, SYSTEM_PACKAGES)?,
+            BootMode::TrustedBoot => {
+                assets::apt_install(trusted_boot::PACKAGES)?;
+                let release = trusted_boot::DEBIAN_RELEASE;
+                root_file_system::of_release(&cache, release, trusted_boot::SYSTEM_PACKAGES)?
+            }
+        };
         let scripts = directory.join("scripts");
         let root = directory.join(version);
         let write = || -> std::io::Result<()> {
@@ -189,12 +212,24 @@ impl System {
         distribution
             .stage(&kubernetes)
             .context("failed to collect the Kubernetes binaries of the machine")?;
-        let arguments = [root.clone(), debian, init, version.into(), kubernetes];
+        let is_trusted = mode == BootMode::TrustedBoot;
+        let trusted = is_trusted.to_string().into();
+        let arguments = [
+            root.clone(),
+            debian,
+            init,
+            version.into(),
+            kubernetes,
+            trusted,
+        ];
         run_script(&scripts.join("system.sh"), &arguments)?;
         let system = Self {
             distribution,
             root,
             scripts,
+            trusted_boot: is_trusted
+                .then(|| TrustedBoot::new(directory, version))
+                .transpose()?,
         };
         if let Distribution::K3s(k3s) = &system.distribution {
             let release = release_with_k3s(&system.file(RELEASE_FILE)?, &k3s.version);
@@ -212,6 +247,46 @@ impl System {
     pub fn file(&self, path: &str) -> anyhow::Result<String> {
         let path = self.root.join(path);
         fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
+    }
+
+    /// Returns an image layer with another release file, and with signed files that contain it
+    /// (blocking). Only for Trusted Boot.
+    pub fn signed_layer(&self, release: &str, signing: Signing) -> anyhow::Result<Image> {
+        let trusted_boot = self.trusted_boot.as_ref();
+        let trusted_boot = trusted_boot.context("the system is not for Trusted Boot")?;
+        let own = self.file(RELEASE_FILE)?;
+        fs::write(self.root.join(RELEASE_FILE), release)?;
+        let layer = trusted_boot.layer(signing);
+        fs::write(self.root.join(RELEASE_FILE), own)?;
+        layer?.file(RELEASE_FILE, 0o644, release.as_bytes())
+    }
+
+    /// Makes the disk, and returns the QEMU options with which the machine boots.
+    async fn install(
+        &self,
+        supervisor: &Supervisor,
+        mut config: Value,
+        disk: &Path,
+    ) -> anyhow::Result<String> {
+        if self.trusted_boot.is_some() {
+            config["install"] = json!({"device": "/dev/vda", "reboot": true});
+        }
+        let config_file = disk.with_file_name(CLOUD_CONFIG);
+        // JSON is valid YAML.
+        fs::write(&config_file, format!("#cloud-config\n{config}\n"))?;
+        let Some(trusted_boot) = &self.trusted_boot else {
+            let arguments = [self.root.clone(), config_file, disk.to_owned()];
+            block_in_place(|| run_script(&self.scripts.join("disk.sh"), &arguments))?;
+            return Ok(match std::env::var(FIRMWARE).as_deref() {
+                Ok("uefi") => "-m 3072 -bios /usr/share/ovmf/OVMF.fd".to_owned(),
+                _ => "-m 3072".to_owned(),
+            });
+        };
+        block_in_place(|| trusted_boot.prepare(CLOUD_CONFIG, disk))?;
+        let tpm = supervisor.spawn(&trusted_boot.tpm())?;
+        let is_ready = wait::within(REQUEST, async || trusted_boot.tpm_socket().exists()).await;
+        ensure!(is_ready, "swtpm has not started: {}", tpm.log_tail(10));
+        Ok(trusted_boot.qemu_options())
     }
 
     /// Returns the container image of the system, to which nodes are upgraded (blocking).
@@ -274,19 +349,18 @@ impl Machine {
             index,
             &public_key,
         )?;
-        let config_file = directory.join("cloud-config.yaml");
         let disk = directory.join("disk");
-        // JSON is valid YAML.
-        fs::write(&config_file, format!("#cloud-config\n{config}\n"))?;
-        let arguments = [system.root.clone(), config_file, disk.clone()];
-        block_in_place(|| run_script(&system.scripts.join("disk.sh"), &arguments))?;
+        let firmware = system
+            .install(control_plane.supervisor, config, &disk)
+            .await?;
 
         let network_namespace = control_plane.network_namespace.to_owned();
         let cable = network::connect_machine(&network_namespace)?;
         fs::create_dir_all(dump_directory(name))?;
         // Outside the cluster's directory, which is removed when the cluster stops.
         let console = dump_directory(name).join(format!("{log}.log"));
-        let process = Process::new(name, qemu(&disk, &console), directory.join("qemu.log"))
+        let command = qemu(&firmware, &disk, &console);
+        let process = Process::new(name, command, directory.join("qemu.log"))
             .network_namespace(&network_namespace);
         let process = control_plane.supervisor.spawn(&process)?;
 
@@ -314,7 +388,9 @@ impl Machine {
             machine.k3s_port = Some(port);
         }
         machine.wait_ready("").await?;
-        machine.run(AFTER_INSTALL).await?;
+        if system.trusted_boot.is_none() {
+            machine.run(AFTER_INSTALL).await?;
+        }
         Ok(machine)
     }
 
@@ -460,21 +536,18 @@ fn boot_id(node: &KubernetesNode) -> String {
 
 /// Returns the QEMU command line. It emulates an old CPU model, because emulating newer
 /// instructions costs more than they save.
-fn qemu(disk: &Path, console: &Path) -> Vec<String> {
+fn qemu(firmware: &str, disk: &Path, console: &Path) -> Vec<String> {
     let accelerator = if has_hardware_virtualization() {
         "-accel kvm -cpu host"
     } else {
         "-accel tcg,thread=multi,tb-size=1024 -cpu Nehalem"
     };
-    let firmware = match std::env::var(FIRMWARE).as_deref() {
-        Ok("uefi") => "-bios /usr/share/ovmf/OVMF.fd",
-        _ => "",
-    };
     let [card, link] = CARDS;
     format!(
-        "qemu-system-x86_64 {accelerator} {firmware} -smp 2 -m 3072 -display none \
+        "qemu-system-x86_64 {accelerator} {firmware} -smp 2 -display none \
          -machine graphics=off -no-user-config -nodefaults \
-         -serial file:{} -drive file={},if=virtio,format=raw,cache=unsafe,discard=unmap \
+         -serial file:{} -drive file={},if=none,id=disk,format=raw,cache=unsafe,discard=unmap \
+         -device virtio-blk-pci,drive=disk,bootindex=0 \
          -netdev tap,id=card,ifname=machine,script=no,downscript=no \
          -device virtio-net-pci,netdev=card,mac={card} \
          -netdev tap,id=link,ifname=machine-link,script=no,downscript=no \

@@ -11,6 +11,7 @@ mod network;
 mod node;
 mod spec;
 mod start;
+mod trusted_boot;
 
 use std::fs::File;
 use std::{env, io};
@@ -18,11 +19,12 @@ use std::{env, io};
 pub use assets::{Reason, supported};
 pub use authority::{Authority, Credentials};
 pub use history::{Boot, End};
-pub use machine::{Distribution, Machine, System};
+pub use machine::{BootMode, Distribution, Machine, System};
 pub use network::GATEWAY;
 pub use node::Node;
 pub use spec::{BootState, NodeSpec};
 pub use start::{ControlPlane, RealNodes};
+pub use trusted_boot::Signing;
 
 /// Takes an exclusive lock, held while the returned file is open. It serializes tests that attach a
 /// loop device to a `passive.img` with tests whose nodes must not see one, because loop devices are
