@@ -4,7 +4,7 @@
 //! version of Kairos, and distribution and version of Kubernetes, as in
 //! `v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1`.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
@@ -30,7 +30,8 @@ pub(crate) struct System {
 type Version = Vec<u64>;
 
 impl System {
-    /// Returns what the node runs. Fails if a label of the node-labeller is missing.
+    /// Returns what the node runs. Fails if a label of the node-labeller is missing, or if no
+    /// published image can upgrade it.
     pub(crate) fn new(node: &Node) -> anyhow::Result<Self> {
         let label = |name: &str| {
             let name = format!("kairos.io/{name}");
@@ -42,6 +43,11 @@ impl System {
                 )
             })
         };
+        ensure!(
+            !uses_trusted_boot(node),
+            "no published image is signed with your keys for Trusted Boot; build one as \
+             docs/trusted-boot.md describes"
+        );
         let distribution = label("software-version-prefix")?;
         let version = label("software-version")?;
         let kubernetes = parse_kubernetes_version(&version, &distribution).with_context(|| {
@@ -92,6 +98,13 @@ impl System {
             parse_kubernetes_version(version, &self.distribution)?,
         ))
     }
+}
+
+/// Reports whether the node-labeller has found a system for Trusted Boot on the node.
+pub(crate) fn uses_trusted_boot(node: &Node) -> bool {
+    node.labels()
+        .get("kairos.io/trusted-boot")
+        .is_some_and(|value| value == "true")
 }
 
 /// Parses a version such as `v4.7.0`.
@@ -197,6 +210,16 @@ pub(crate) mod tests {
         let fits = "24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3";
         let other = "26.04-standard-amd64-generic-v3.8.0-k3s-v1.33.7-k3s3";
         assert_newest(&node, &[fits, other], [Some(fits), None]);
+    }
+
+    #[test]
+    fn no_published_image_suits_a_node_with_trusted_boot() {
+        let mut node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
+        for (value, has_image) in [("false", true), ("true", false)] {
+            node.labels_mut()
+                .insert("kairos.io/trusted-boot".to_owned(), value.to_owned());
+            assert_eq!(System::new(&node).is_ok(), has_image);
+        }
     }
 
     #[test]
