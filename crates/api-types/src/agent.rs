@@ -169,8 +169,18 @@ pub enum UpgradeCode {
     /// Skipped: the node no longer runs the image, so its recovery system does not get it.
     NotRunning,
 
-    /// Rejected: the node uses Trusted Boot.
-    TrustedBoot,
+    /// Rejected: the node uses Trusted Boot, and the image has no signed files.
+    NoSignedFiles,
+    /// Rejected: the signed files have another version than the image around them.
+    StaleSignedFiles,
+    /// Rejected: the firmware would not start a UKI or the boot loader of the image.
+    BadSignature,
+    /// Rejected: the TPM would not unlock the disk for a UKI of the image.
+    OtherPcrKey,
+    /// Rejected: the EFI partition lacks the running system or systemd-boot.
+    UnknownSystem,
+    /// Rejected: the recovery system is to be upgraded, and the node uses Trusted Boot.
+    TrustedBootRecovery,
     /// Rejected: the image is built for Trusted Boot, and the node boots by GRUB.
     TrustedBootImage,
     /// Rejected: the image is for another CPU architecture.
@@ -183,7 +193,7 @@ pub enum UpgradeCode {
     NoAgent,
     /// Rejected: no cloud config of the node has an admin user.
     NoAdminUser,
-    /// Rejected: the kairos-agent of the image does not support `excludePaths`.
+    /// Rejected: the image is signed, or its kairos-agent does not support `excludePaths`.
     NoExclusion,
     /// Rejected: the image does not fit into a partition.
     NoSpace,
@@ -244,6 +254,8 @@ pub enum OverridableCheck {
 pub enum WatchdogBlocker {
     /// A control-plane node gets another minor version of Kubernetes.
     KubernetesChange,
+    /// The node uses Trusted Boot, and the watchdog knows only GRUB.
+    TrustedBoot,
     /// The node or the image has another init system.
     NoSystemd,
     /// GRUB has no configuration for the boot assessment.
@@ -265,6 +277,7 @@ impl WatchdogBlocker {
             Self::KubernetesChange => {
                 "its previous Kubernetes minor version may not read the datastore after the new one"
             }
+            Self::TrustedBoot => "with Trusted Boot, it falls back only if the image does not boot",
             Self::NoSystemd => "it does not run systemd",
             Self::OldKairos => "its version of Kairos can boot the previous image only once",
             Self::NoCurl => "the image has no curl",

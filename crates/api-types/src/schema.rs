@@ -190,9 +190,9 @@ pub(crate) fn kairos_image(_: &mut SchemaGenerator) -> Schema {
     let rules = &mut schema.ensure_object()["x-kubernetes-validations"];
     rules.as_array_mut().into_iter().for_each(|rules| {
         rules.push(json!({
-            "rule": "!self.matches('-(img|uki)(@.*)?$')",
-            "message": "images with -img at the end of their tag contain a disk, and those with \
-                -uki a system for Trusted Boot; name the image without this end",
+            "rule": "!self.matches('-img(@.*)?$')",
+            "message": "images with -img at the end of their tag contain a disk; name the image \
+                without this end",
         }));
     });
     schema

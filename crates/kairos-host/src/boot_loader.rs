@@ -2,17 +2,18 @@
 
 pub mod grub;
 mod interface;
+pub mod systemd_boot;
 
 use crate::boot::Boot;
 use crate::root::HostRoot;
 
 pub use interface::{BootLoader, ImageId, Slot};
 
-/// Returns the boot loader of a host. `None` with Trusted Boot, whose systemd-boot is not
-/// supported.
-pub fn detect<'a>(host: &'a HostRoot, boot: &Boot) -> Option<Box<dyn BootLoader + 'a>> {
+/// Returns the boot loader of a host.
+pub fn detect<'a>(host: &'a HostRoot, boot: &Boot) -> Box<dyn BootLoader + 'a> {
     if boot.is_trusted() {
-        return None;
+        Box::new(systemd_boot::SystemdBoot::new(host))
+    } else {
+        Box::new(grub::Grub::new(host))
     }
-    Some(Box::new(grub::Grub::new(host)))
 }

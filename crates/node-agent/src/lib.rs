@@ -14,6 +14,7 @@
 //! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
+//! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
 //! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
 //!
 //! Release files, the boot state and the boot loader are accessed through [`kairos_host`]. See
@@ -25,9 +26,11 @@ pub mod container;
 mod enter;
 pub mod image;
 mod log;
+mod pe;
 mod power;
 pub mod reboot;
 pub mod rollback;
+mod trusted_boot;
 pub mod upgrade;
 
 use std::process::ExitCode;

@@ -3,7 +3,7 @@
 //! The container holds only the node agent, because a broken network may be the reason for the
 //! rollback. Each step therefore chroots into the node's root and runs the node's own commands.
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use api_types::agent::{NodeRole, Step};
 use api_types::names::ENV_NODE_ROLE;
 use kairos_host::boot::{Boot, BootState};
@@ -13,6 +13,8 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
+use crate::pe::PeFile;
+use crate::trusted_boot::RunningSystem;
 
 /// The directories of the node in which commands are searched.
 const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
@@ -43,19 +45,27 @@ fn run_step(step: Step, container: &Container<'_>) -> anyhow::Result<Exit> {
     let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))?;
     let commands = container.commands.with_variable("PATH", path);
     let boot = Boot::read(&host)?;
-    let loader = boot_loader::detect(&host, &boot).context(
-        "a node with Trusted Boot cannot be rolled back by this command; to boot its previous \
-         image once, run kairos-agent bootentry --select fallback on the node",
-    )?;
+    let loader = boot_loader::detect(&host, &boot);
     match step {
         Step::Preflight => {
             can_boot_passive_image(&boot, &*loader)?;
+            let uki = boot
+                .is_trusted()
+                .then(|| passive_uki(&host, &boot))
+                .transpose()?;
             let role: NodeRole = container.variable(ENV_NODE_ROLE)?.parse()?;
             let has_datastore = DATASTORES
                 .iter()
                 .any(|path| host.exists(&format!("var/lib/{path}")));
             if role == NodeRole::ControlPlane || has_datastore {
-                keeps_kubernetes_minor(&host, &commands)?;
+                let passive = match uki {
+                    Some(uki) => uki.release().context(
+                        "failed to read the version of the previous image; choose the entry Kairos \
+                         (fallback) at its console",
+                    )?,
+                    None => passive_release(&host, &commands)?,
+                };
+                keeps_kubernetes_minor(&Release::read(&host)?, &passive)?;
             }
             Ok(Exit::SILENT)
         }
@@ -101,16 +111,32 @@ fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> anyhow::Resul
         passive.is_some() && passive != loader.image_id(Slot::Active),
         "there is no previous image, because the node was not upgraded since its installation"
     );
-    ensure!(
-        loader.can_fall_back(),
-        "this version of Kairos can boot the previous image only once; choose the entry Kairos \
-         (fallback) at its console, and upgrade the node from there"
-    );
-    Ok(())
+    if loader.can_fall_back() {
+        Ok(())
+    } else if boot.is_trusted() {
+        bail!("the previous image has failed to boot before; upgrade the node to a good image")
+    } else {
+        bail!(
+            "this version of Kairos can boot the previous image only once; choose the entry Kairos \
+             (fallback) at its console, and upgrade the node from there"
+        )
+    }
 }
 
-/// Fails if the passive image has an older minor version of Kubernetes than the running system.
-fn keeps_kubernetes_minor(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
+/// Returns the passive UKI if the node can boot it. After a rollback, it tries no other entry.
+fn passive_uki(host: &HostRoot, boot: &Boot) -> anyhow::Result<PeFile> {
+    let running = RunningSystem::find(host, boot.state).map_err(|error| {
+        anyhow!("{error:#}; choose the entry Kairos (fallback) at the console of the node")
+    })?;
+    let uki = running.layout.main_uki(Slot::Passive.as_ref());
+    let path = &uki.context("there is no previous image")?.path;
+    running.check_uki(path).map_err(|defect| {
+        anyhow!("the previous image would not boot: {defect}; upgrade the node to a good image")
+    })
+}
+
+/// Reads the release of passive.img.
+fn passive_release(host: &HostRoot, commands: &Commands) -> anyhow::Result<Release> {
     // Only this container sees the mount.
     let mount_point = host.join("tmp");
     let image = host.join(&grub::image_path(Slot::Passive));
@@ -122,8 +148,12 @@ fn keeps_kubernetes_minor(host: &HostRoot, commands: &Commands) -> anyhow::Resul
     }
     let passive = HostRoot::open(&mount_point).and_then(|root| Release::read(&root));
     commands.run("umount", &[&mount_point])?;
-    let current = Release::read(host)?.kubernetes_minor();
-    if let Some((previous, current)) = passive?.kubernetes_minor().zip(current) {
+    passive
+}
+
+/// Fails if the passive image has an older minor version of Kubernetes than the running system.
+fn keeps_kubernetes_minor(running: &Release, passive: &Release) -> anyhow::Result<()> {
+    if let Some((previous, current)) = passive.kubernetes_minor().zip(running.kubernetes_minor()) {
         ensure!(
             previous >= current,
             "the previous image has Kubernetes {previous} and this control-plane node {current}, \

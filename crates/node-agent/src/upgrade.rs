@@ -7,6 +7,8 @@
 //! | apply | privileged, after the drain | `apply`, `kairos_agent`, [`watchdog`] |
 //! | verify | sees the node read-only, after the reboot | `verify` |
 //!
+//! On a node with Trusted Boot, `signed_files` has further checks, and replaces `kairos_agent`.
+//!
 //! The files of the node are read as data, and never run.
 
 mod apply;
@@ -16,6 +18,7 @@ mod files;
 mod kairos_agent;
 mod preflight;
 mod probes;
+mod signed_files;
 mod space;
 mod target;
 mod verify;

@@ -36,8 +36,9 @@ const FALLBACK_FAILED_TOO: &str = "; by now it has booted its previous image too
 /// The remedy if the new system boots but its kubelet does not start, and there is no automatic
 /// fallback. Kairos itself falls back only if the system does not boot.
 const MANUAL_FALLBACK: &str = "; if the new system runs and does not join the cluster, choose \
-    the entry fallback at the console, or run by SSH: \
-    grub2-editenv /oem/grubenv set next_entry=fallback && reboot";
+    the entry fallback at the console, or run by SSH: ";
+const SELECT_FALLBACK_IN_GRUB: &str = "grub2-editenv /oem/grubenv set next_entry=fallback";
+const SELECT_FALLBACK_IN_SYSTEMD_BOOT: &str = "kairos-agent bootentry --select fallback";
 
 /// Reports whether the upgrade is finished. The Go operator wrote only a phase.
 pub(crate) fn is_terminal(status: &NodeOpUpgradeStatus) -> bool {
@@ -174,14 +175,20 @@ fn all_nodes(
         let has_rebooted = entry.state != Some(NodeState::NotRebooted);
         if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted {
             let report = entry.report.as_deref().unwrap_or_default();
-            let advice = match code_of::<WatchdogBlocker>(report) {
+            let blocker = code_of::<WatchdogBlocker>(report);
+            let select = match blocker {
+                Some(WatchdogBlocker::TrustedBoot) => SELECT_FALLBACK_IN_SYSTEMD_BOOT,
+                _ => SELECT_FALLBACK_IN_GRUB,
+            };
+            let manual = format!("{MANUAL_FALLBACK}{select} && reboot");
+            let advice = match blocker {
                 Some(blocker) => {
-                    format!("; it does not fall back by itself ({blocker}){MANUAL_FALLBACK}")
+                    format!("; it does not fall back by itself ({blocker}){manual}")
                 }
                 None if code_of(report) == Some(UpgradeCode::WatchdogArmed) => {
                     FALLBACK_FAILED_TOO.to_owned()
                 }
-                None => MANUAL_FALLBACK.to_owned(),
+                None => manual,
             };
             entry.message.get_or_insert_default().push_str(&advice);
         }

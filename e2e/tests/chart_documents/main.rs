@@ -52,6 +52,7 @@ const PAGES: &[&str] = &[
     "docs/osartifacts.md",
     "docs/templates.md",
     "docs/recipes.md",
+    "docs/trusted-boot.md",
     "docs/metrics.md",
     "docs/runbooks/controllers.md",
     "docs/runbooks/nodeop.md",
@@ -324,6 +325,7 @@ fn the_examples_in_the_pages_are_those_in_deploy() {
         ("docs/recipes.md", "build-and-push"),
         ("docs/recipes.md", "patch-releases"),
         ("docs/recipes.md", "verify-signatures"),
+        ("docs/trusted-boot.md", "trusted-boot"),
     ] {
         let path = chart::root().join(format!("deploy/examples/{example}.yaml"));
         let manifest = std::fs::read_to_string(path).unwrap();

@@ -60,6 +60,15 @@ esac
 echo "copied to ${3#docker://}"
 "#;
 
+/// Stands in for `auroraboot genkey --output DIRECTORY`: writes the files that it writes.
+const AURORABOOT: &str = r#"#!/bin/sh
+test "$1 $2" = "genkey --output" && mkdir "$3" && cd "$3" || exit 1
+for key in PK KEK db; do touch $key.auth $key.der $key.esl $key.key $key.pem; done
+touch tpm2-pcr-private.pem
+"#;
+/// Stands in for docker, because there is no engine: checks that there is a Dockerfile.
+const DOCKER: &str = "#!/bin/sh\ngrep -q '^FROM ' Dockerfile\n";
+
 /// Commands that would modify the machine that runs the test.
 const FORBIDDEN: [&str; 9] = [
     "grub2-editenv",
@@ -103,6 +112,8 @@ impl Shell {
             ("kubectl", KUBECTL),
             ("cargo", CARGO),
             ("skopeo", SKOPEO),
+            ("auroraboot", AURORABOOT),
+            ("docker", DOCKER),
             ("sudo", SUDO),
             ("ssh", SSH),
             ("scp", SSH),

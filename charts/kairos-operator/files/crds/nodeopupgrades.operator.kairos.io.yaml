@@ -210,8 +210,8 @@ spec:
            message: image must name the Kairos image to upgrade to, for example quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
            rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
           - 
-           message: images with -img at the end of their tag contain a disk, and those with -uki a system for Trusted Boot; name the image without this end
-           rule: "!self.matches('-(img|uki)(@.*)?$')"
+           message: images with -img at the end of their tag contain a disk; name the image without this end
+           rule: "!self.matches('-img(@.*)?$')"
         imagePullSecrets:
          description: Secrets in the NodeOpUpgrade's namespace for pulling the image.
          items:

@@ -1,11 +1,11 @@
 //! What every boot loader offers.
 
-use strum::Display;
+use strum::{AsRefStr, Display};
 
 use crate::commands::Commands;
 
 /// One of the system images of a host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum Slot {
     /// The image that an upgrade writes.

@@ -22,6 +22,7 @@ use crate::manifest::{DryRunFlags, manifest};
 use crate::object::ObjectKind;
 use crate::operation::Kind;
 use crate::rbac::Permissions;
+use crate::tags::uses_trusted_boot;
 use crate::terminal;
 use crate::watch::watch;
 
@@ -45,6 +46,9 @@ const CONSOLE_COMMANDS: [&str; 4] = [
     "mount -o remount,ro /run/initramfs/cos-state",
     "reboot",
 ];
+/// With Trusted Boot, these commands boot the previous image once. As in docs/rollback.md.
+const TRUSTED_BOOT_CONSOLE_COMMANDS: [&str; 2] =
+    ["kairos-agent bootentry --select fallback", "reboot"];
 
 /// Arguments of `rollback`.
 #[derive(Debug, clap::Args)]
@@ -141,29 +145,46 @@ pub(crate) async fn run(
                 untrusted::get_whole(&api, &name),
             )
             .await?;
-        terminal::print(&console_advice(&finished.status.unwrap_or_default()))?;
+        terminal::print(&console_advice(
+            &finished.status.unwrap_or_default(),
+            &known,
+        ))?;
     }
     Ok(exit_code)
 }
 
 /// Returns how to roll back by hand the nodes that could not get the image. Other failures have
 /// other remedies, and these commands could make them worse.
-fn console_advice(status: &NodeOpStatus) -> Vec<String> {
+fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
     let entries = status.node_statuses.iter();
     let without_image =
         entries.filter(|(_, entry)| entry.reason == Some(NodeReason::ImagePullFailed));
-    let names: Vec<&str> = without_image.map(|(name, _)| name.as_str()).collect();
-    if names.is_empty() {
-        return Vec::new();
+    let names = without_image.map(|(name, _)| name.as_str());
+    let (trusted, others): (Vec<&str>, Vec<&str>) = names.partition(|name| {
+        known
+            .iter()
+            .any(|node| node.name_any() == *name && uses_trusted_boot(node))
+    });
+    let mut lines = Vec::new();
+    for (names, goal, commands) in [
+        (others, "roll back by hand", &CONSOLE_COMMANDS[..]),
+        (
+            trusted,
+            "boot the previous image once",
+            &TRUSTED_BOOT_CONSOLE_COMMANDS,
+        ),
+    ] {
+        if !names.is_empty() {
+            lines.push(format!(
+                "{} cannot get the image of the node agent; to {goal}, run these commands there as \
+                 root, unless it is a control-plane node that would get an older Kubernetes minor \
+                 version:",
+                names.join(", ")
+            ));
+            lines.extend(commands.iter().map(|command| format!("  {command}")));
+        }
     }
-    let introduction = format!(
-        "{} cannot get the image of the node agent; to roll back by hand, run these commands \
-         there as root, unless it is a control-plane node that would get an older Kubernetes \
-         minor version:",
-        names.join(", ")
-    );
-    let commands = CONSOLE_COMMANDS.map(|command| format!("  {command}"));
-    [introduction].into_iter().chain(commands).collect()
+    lines
 }
 
 /// Returns the image of the node agent that the nodes are most likely to have. Upgrades count only
@@ -330,18 +351,25 @@ mod tests {
 
     #[test]
     fn only_a_node_without_the_image_gets_the_console_commands_of_the_docs() {
-        let advice = |reason: &str| {
-            let status = json!({"nodeStatuses": {"a": {"phase": "Failed", "reason": reason}}});
-            console_advice(&serde_json::from_value(status).unwrap())
-        };
-        assert_eq!(advice("PreflightFailed"), [""; 0]);
-        let lines = advice("ImagePullFailed");
-        assert!(lines[0].starts_with("a cannot get the image"), "{lines:?}");
-        let commands = lines[1..].join("\n").replace("  ", "# ");
-        assert!(
-            include_str!("../../../../docs/rollback.md").contains(&commands),
-            "{commands}"
-        );
+        for (trusted_boot, expected) in [("false", "grub2-editenv"), ("true", "bootentry")] {
+            let mut node = ready_node("a", "True");
+            let label = "kairos.io/trusted-boot".to_owned();
+            node.labels_mut().insert(label, trusted_boot.to_owned());
+            let known = [node];
+            let advice = |reason: &str| {
+                let status = json!({"nodeStatuses": {"a": {"phase": "Failed", "reason": reason}}});
+                console_advice(&serde_json::from_value(status).unwrap(), &known)
+            };
+            assert_eq!(advice("PreflightFailed"), [""; 0]);
+            let lines = advice("ImagePullFailed");
+            assert!(lines[0].starts_with("a cannot get the image"), "{lines:?}");
+            let commands = lines[1..].join("\n").replace("  ", "# ");
+            let docs = include_str!("../../../../docs/rollback.md");
+            assert!(
+                commands.contains(expected) && docs.contains(&commands),
+                "{commands}"
+            );
+        }
     }
 
     #[test]

@@ -1,13 +1,13 @@
-//! Writes the image to the node with the image's own kairos-agent. This step is safe to retry, even
-//! after a reboot.
+//! Writes the image to the node: with the image's own kairos-agent if the node boots by GRUB. This
+//! step is safe to retry, even after a reboot.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::ExitStatus;
 
-use anyhow::Context as _;
-use api_types::agent::UpgradeCode;
+use anyhow::{Context as _, anyhow};
+use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker};
 use kairos_host::boot::BootState;
 use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
@@ -16,6 +16,7 @@ use super::checks::CheckResult;
 use super::files::write_atomically;
 use super::kairos_agent::{self, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
+use super::signed_files::SignedFiles;
 use super::target::{Target, WRITTEN_RECORD};
 use super::{probes, space, watchdog};
 use crate::container::Exit;
@@ -39,6 +40,9 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     // Read before anything is written, so that a missing variable changes nothing.
     target.role()?;
+    if target.boot.is_trusted() {
+        return install_signed_files(target);
+    }
     // An earlier Pod of the Job may have got further than this one.
     let earlier_warning = || {
         let is_replaced = options.stage.writes_active() && has_replaced_active(target);
@@ -73,6 +77,32 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     target.container.kernel.sync();
     Ok(exit)
+}
+
+/// Checks the signed files again, because the node may have changed since the preflight.
+fn install_signed_files(target: &Target<'_>) -> anyhow::Result<Exit> {
+    anyhow::ensure!(
+        target.options.stage == UpgradeStage::Active,
+        "{}; the node has booted with Trusted Boot since the preflight",
+        UpgradeCode::TrustedBootRecovery
+    );
+    let files = match SignedFiles::check(target) {
+        Ok(files) => files,
+        Err(rejection) => {
+            let failure = failure(target, "signed files", Err(rejection));
+            return failure.context("the signed files were rejected");
+        }
+    };
+    files.install(target).map_err(|error| {
+        anyhow!("{error:#}; the running system is kept; check the disk of the node, and retry")
+    })?;
+    target.container.kernel.sync();
+    // Reported even if no watchdog was requested, because it selects the advice after a timeout.
+    let blocker = WatchdogBlocker::TrustedBoot;
+    Ok(Exit::success(format!(
+        "{blocker}; {}",
+        blocker.explanation()
+    )))
 }
 
 fn prerequisites(target: &Target<'_>) -> CheckResult {
@@ -183,7 +213,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
 
     let rollback_advice = target.rollback_advice();
     let loader = target.boot_loader();
-    let active_id = || loader.as_ref()?.image_id(Slot::Active);
+    let active_id = || loader.image_id(Slot::Active);
     let id_before = active_id();
     let status = installer.upgrade(Slot::Active)?;
     if !status.success() {
@@ -233,7 +263,7 @@ enum ActiveImage {
 /// that is unchanged.
 fn next_boot_warning(target: &Target<'_>, active: ActiveImage) -> Option<String> {
     let is_replaced = active == ActiveImage::Replaced;
-    let next_boot = target.boot_loader()?.next_boot().ok()?;
+    let next_boot = target.boot_loader().next_boot().ok()?;
     let runs_active = target.boot.state == BootState::Active;
     match next_boot {
         Slot::Active if is_replaced => Some(

@@ -55,6 +55,7 @@ type Function = fn(&Facts) -> CheckResult;
 /// The first rejection is reported, so the checks that nothing can override come first.
 pub(super) const CHECKS: &[Check<Function>] = &[
     ("boot loader", Scope::Always, boot_loader),
+    ("recovery system", Scope::Recovery, trusted_boot_recovery),
     ("architecture", Scope::Always, architecture),
     ("live media", Scope::Always, live_media),
     ("state partition", Scope::Active, state_partition),
@@ -71,7 +72,7 @@ pub(super) const CHECKS: &[Check<Function>] = &[
     ("Kubernetes version skew", Scope::Active, kubernetes_skew),
 ];
 
-pub(super) fn fatal(code: UpgradeCode, explanation: impl Into<String>) -> CheckResult {
+pub(super) fn fatal<T>(code: UpgradeCode, explanation: impl Into<String>) -> Result<T, Rejection> {
     Err(Rejection::Fatal(code, explanation.into()))
 }
 
@@ -89,20 +90,24 @@ fn difference<'a>(
 }
 
 fn boot_loader(facts: &Facts) -> CheckResult {
-    // kairos-agent would look for EFI files in the image, and write them to this container.
-    if facts.boot.is_trusted() {
-        return fatal(
-            UpgradeCode::TrustedBoot,
-            "a NodeOpUpgrade cannot upgrade a node with Trusted Boot; deselect it by its label \
-             kairos.io/trusted-boot, and run kairos-agent upgrade on the node itself",
-        );
-    }
     // Such an image has no initrd, so the node would be drained and rebooted only to fall back.
-    if facts.image.is_for_trusted_boot() {
+    if facts.image.is_for_trusted_boot() && !facts.boot.is_trusted() {
         return fatal(
             UpgradeCode::TrustedBootImage,
             "the image is built for Trusted Boot and the node boots by GRUB; use an image built \
              without Trusted Boot, whose tag does not end in -uki",
+        );
+    }
+    Ok(())
+}
+
+/// The recovery entries are the last resort of such a node, and no test has shown their upgrade.
+fn trusted_boot_recovery(facts: &Facts) -> CheckResult {
+    if facts.boot.is_trusted() {
+        return fatal(
+            UpgradeCode::TrustedBootRecovery,
+            "the recovery system of a node with Trusted Boot cannot be upgraded; set \
+             upgradeRecovery: false, or deselect the node by its label kairos.io/trusted-boot",
         );
     }
     Ok(())
@@ -332,9 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn the_node_must_boot_by_grub_from_a_disk() {
+    fn the_node_must_boot_from_a_disk_with_a_recovery_system_that_can_be_written() {
         for (state, command_line, partition, expected) in [
-            (BootState::Active, "rd.immucore.uki", "", "TrustedBoot"),
+            (
+                BootState::Active,
+                "rd.immucore.uki",
+                "",
+                "TrustedBootRecovery",
+            ),
             (BootState::LiveCd, "netboot", "", "LiveMedia"),
             (BootState::Active, "", "COS_STATE", "NoRecoveryPartition"),
             (BootState::Active, "kairos.ram", "", "LiveMedia"),

@@ -8,9 +8,8 @@ use kairos_host::boot::BootState;
 use kairos_host::version::KubernetesMinor;
 
 use super::checks::{CHECKS, CheckResult, Facts, Rejection, Scope};
-use super::probes::PROBES;
 use super::target::{Target, with_version};
-use super::watchdog;
+use super::{probes, watchdog};
 use crate::container::Exit;
 
 /// Explains [`UpgradeCode::NotRunning`].
@@ -30,7 +29,9 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
 
     let facts = facts(target)?;
     let checks = CHECKS.iter().filter(|(_, scope, _)| applies(*scope));
-    let probes = PROBES.iter().filter(|(_, scope, _)| applies(*scope));
+    let probes = probes::of(&target.boot)
+        .iter()
+        .filter(|(_, scope, _)| applies(*scope));
     let failure = checks
         .map(|(name, _, check)| (name, check(&facts)))
         .chain(probes.map(|(name, _, probe)| (name, probe(target))))

@@ -3,14 +3,33 @@
 
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::names::ENV_NODE_NAME;
+use kairos_host::boot::Boot;
 
 use super::checks::{Check, CheckResult, Scope, fatal, overridable};
+use super::signed_files::SignedFiles;
 use super::target::Target;
 use super::{kairos_agent, space};
 
 type Function = fn(&Target<'_>) -> CheckResult;
 
-pub(super) const PROBES: &[Check<Function>] = &[
+/// Returns the checks for the way in which the node boots.
+pub(super) fn of(boot: &Boot) -> &'static [Check<Function>] {
+    if boot.is_trusted() {
+        TRUSTED_BOOT
+    } else {
+        GRUB
+    }
+}
+
+const TRUSTED_BOOT: &[Check<Function>] = &[
+    ("signed files", Scope::Always, signed_files),
+    // Other images lack the release file and the commands that the upgrade needs.
+    ("kairos-agent", Scope::Always, agent),
+    ("admin user", Scope::Always, admin_user),
+    ("image disk", Scope::Always, space::image_disk),
+];
+
+const GRUB: &[Check<Function>] = &[
     ("kairos-agent", Scope::Always, agent),
     ("kairos-init version", Scope::Always, init_version),
     ("admin user", Scope::Always, admin_user),
@@ -27,6 +46,10 @@ pub(super) const PROBES: &[Check<Function>] = &[
         space::unmounted_recovery_partition,
     ),
 ];
+
+fn signed_files(target: &Target<'_>) -> CheckResult {
+    SignedFiles::check(target).map(drop)
+}
 
 pub(super) fn agent(target: &Target<'_>) -> CheckResult {
     if !kairos_agent::is_installed(target.commands) {

@@ -9,6 +9,7 @@ use api_types::names::{
     ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW, ENV_NODE_NAME, ENV_NODE_ROLE,
 };
 use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::systemd_boot::SystemdBoot;
 use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
 use kairos_host::commands::Commands;
 use kairos_host::digest;
@@ -17,6 +18,7 @@ use kairos_host::root::HostRoot;
 
 use super::args::UpgradeArgs;
 use crate::container::Container;
+use crate::trusted_boot;
 
 /// Records the last image that was written to the active slot. /run is empty after each boot.
 pub(super) const WRITTEN_RECORD: &str = "run/kairos-upgrade-written";
@@ -95,7 +97,7 @@ impl<'a> Target<'a> {
             .with_context(|| format!("{ENV_NODE_ROLE} has the unknown value {role}"))
     }
 
-    pub(super) fn boot_loader(&self) -> Option<Box<dyn BootLoader + '_>> {
+    pub(super) fn boot_loader(&self) -> Box<dyn BootLoader + '_> {
         boot_loader::detect(&self.node_root, &self.boot)
     }
 
@@ -152,14 +154,14 @@ impl<'a> Target<'a> {
             return Ok(false);
         }
         let is_in_active_slot = match self.written_record() {
+            _ if self.boot.is_trusted() => {
+                let layout = SystemdBoot::new(&self.node_root).layout()?;
+                trusted_boot::running_uki(&self.node_root, &layout, Slot::Active).is_some()
+            }
             Some(record) => record.starts_with(&self.image_name()),
             None => !self.was_moved_to_passive(),
         };
-        let next_boot = self
-            .boot_loader()
-            .map(|loader| loader.next_boot())
-            .transpose()?;
-        Ok(is_in_active_slot && next_boot.is_none_or(|slot| slot == Slot::Active))
+        Ok(is_in_active_slot && self.boot_loader().next_boot()? == Slot::Active)
     }
 
     /// Returns the first words of this image's record: its version, and its digest or else the

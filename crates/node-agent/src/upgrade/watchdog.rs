@@ -28,26 +28,23 @@ const MAX_LOG_CHARACTERS: usize = 200;
 pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
     let has = |binary| target.commands.find(binary).is_some();
     let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
-    Ok(
-        if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
-            Some(WatchdogBlocker::KubernetesChange)
-        } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
-            Some(WatchdogBlocker::NoSystemd)
-        } else if !target
-            .boot_loader()
-            .is_some_and(|loader| loader.can_fall_back())
-        {
-            Some(WatchdogBlocker::OldKairos)
-        } else if !has("curl") {
-            Some(WatchdogBlocker::NoCurl)
-        } else if !has("nsenter") {
-            Some(WatchdogBlocker::NoNsenter)
-        } else if !target.node_root.exists("oem") {
-            Some(WatchdogBlocker::OemReadOnly)
-        } else {
-            None
-        },
-    )
+    Ok(if target.boot.is_trusted() {
+        Some(WatchdogBlocker::TrustedBoot)
+    } else if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
+        Some(WatchdogBlocker::KubernetesChange)
+    } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
+        Some(WatchdogBlocker::NoSystemd)
+    } else if !target.boot_loader().can_fall_back() {
+        Some(WatchdogBlocker::OldKairos)
+    } else if !has("curl") {
+        Some(WatchdogBlocker::NoCurl)
+    } else if !has("nsenter") {
+        Some(WatchdogBlocker::NoNsenter)
+    } else if !target.node_root.exists("oem") {
+        Some(WatchdogBlocker::OemReadOnly)
+    } else {
+        None
+    })
 }
 
 /// Installs the watchdog with this timeout. Returns the blocker if it cannot be armed.

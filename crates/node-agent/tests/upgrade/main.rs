@@ -12,6 +12,7 @@ mod preflight;
 mod rollback;
 mod space;
 mod test_node;
+mod trusted_boot;
 mod verify;
 mod versions;
 mod watchdog;

@@ -226,9 +226,8 @@ fn live_media_fail_the_node() {
     );
 }
 
-/// The agent would write the new system to its own container, after the drain.
 #[test]
-fn trusted_boot_fails_the_node() {
+fn an_image_without_signed_files_fails_a_node_with_trusted_boot() {
     let node = TestNode::new();
     node.boots("rd.immucore.uki");
     node.write("host/run/cos/active_mode", "1");
@@ -236,8 +235,10 @@ fn trusted_boot_fails_the_node() {
         fails(
             &node,
             arguments,
-            "TrustedBoot; a NodeOpUpgrade cannot upgrade a node with Trusted Boot; deselect it by \
-             its label kairos.io/trusted-boot, and run kairos-agent upgrade on the node itself",
+            "NoSignedFiles; the node uses Trusted Boot and the image has no signed files in \
+             /trusted-boot; run auroraboot build-uki --output-type uki --output-dir DIR with the \
+             keys of the node, and build an image from this Dockerfile: FROM IMAGE, COPY DIR \
+             /trusted-boot",
         );
     }
 }

@@ -101,7 +101,7 @@ fn a_node_without_a_previous_image_that_it_can_boot_is_rejected() {
             "cos-img/filename=/cOS/recovery.img",
             "neither",
         ),
-        ("proc/cmdline", "rd.immucore.uki active.img", "Trusted Boot"),
+        ("proc/cmdline", "rd.immucore.uki active.img", "neither"),
         (&passive, &"a".repeat(2048), "there is no previous image"),
     ] {
         let node = Node::upgraded();

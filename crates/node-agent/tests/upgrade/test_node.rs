@@ -29,7 +29,7 @@ const MOUNT: &str = "#!/bin/sh\necho \"$@\" >> \"$FAKE/mounts\"\n";
 
 /// Must be held to write a script or to start a process. A process that another test starts would
 /// keep the script open for a moment, and Linux does not run a file that is open for writing.
-fn exclusive() -> MutexGuard<'static, ()> {
+pub(crate) fn exclusive() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -70,7 +70,8 @@ fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
         {phase: Failed, reason: RebootTimedOut, report: WatchdogArmed, message: x}, alpine: \
         {phase: Failed, reason: RebootTimedOut, report: NoSystemd, message: x}, up: {phase: \
         Failed, reason: RebootTimedOut, state: NotRebooted, report: WatchdogArmed, message: x}, b: \
-        {phase: Failed, reason: NodeNotReady, message: x}}";
+        {phase: Failed, reason: NodeNotReady, message: x}, signed: \
+        {phase: Failed, reason: RebootTimedOut, report: TrustedBoot, message: x}}";
     let reported = serde_saphyr::from_str(entries).unwrap();
     let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
     let status = mirror(&upgrade("image: i"), &node_op, &reported);
@@ -80,6 +81,7 @@ fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
     assert_eq!(message("b"), "x");
     assert_eq!(message("up"), "x");
     assert!(message("guarded").contains("the image is probably not the cause"));
+    assert!(message("signed").ends_with("SSH: kairos-agent bootentry --select fallback && reboot"));
     let alpine = message("alpine");
     assert!(
         alpine.contains("(NoSystemd)") && alpine.ends_with(command),

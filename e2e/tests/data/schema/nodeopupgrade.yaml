@@ -72,8 +72,10 @@
 - case: an image that contains a disk
   spec: {image: "quay.io/kairos/hadron:v0.5.1-core-arm64-rpi4-v4.3.0-img"}
   rejected: name the image without this end
-- case: an image for Trusted Boot with a digest
-  spec: {image: "kairos:v1-uki@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
+- case: an image for Trusted Boot
+  spec: {image: "kairos:v1-uki"}
+- case: an image that contains a disk, with a digest
+  spec: {image: "kairos:v1-img@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
   rejected: name the image without this end
 - case: a rejection that does not exist
   spec: {image: "kairos:v1", allow: [Downgrade]}

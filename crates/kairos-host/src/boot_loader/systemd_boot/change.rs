@@ -1,0 +1,127 @@
+//! One change of the EFI partition or of an EFI variable. Each is on the disk before the next one
+//! starts, and no file is ever visible under its name while it is incomplete.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use rustix::fs::{Advice, IFlags, fadvise, ioctl_setflags, syncfs};
+
+/// The name of a file while it is written. The next attempt overwrites one that was left.
+pub(super) const TEMPORARY_FILE: &str = "incomplete.tmp";
+const BUFFER_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// Creates or replaces a file with a copy, which is read back first.
+    Copy {
+        from: PathBuf,
+        to: PathBuf,
+    },
+    /// Creates or replaces a file.
+    Write {
+        path: PathBuf,
+        text: String,
+    },
+    Rename {
+        from: PathBuf,
+        to: PathBuf,
+    },
+    /// Removes a file, if it exists.
+    Remove(PathBuf),
+    RemoveVariable(PathBuf),
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Copy { from, to } => {
+                write!(formatter, "copy {} to {}", from.display(), to.display())
+            }
+            Self::Write { path, .. } => write!(formatter, "write {}", path.display()),
+            Self::Rename { from, to } => {
+                write!(formatter, "rename {} to {}", from.display(), to.display())
+            }
+            Self::Remove(path) | Self::RemoveVariable(path) => {
+                write!(formatter, "remove {}", path.display())
+            }
+        }
+    }
+}
+
+impl Change {
+    pub(super) fn apply(&self) -> anyhow::Result<()> {
+        let result = match self {
+            Self::Copy { from, to } => replace(to, |temporary| copy(from, temporary)),
+            Self::Write { path, text }
+                if fs::read(path).is_ok_and(|old| old == text.as_bytes()) =>
+            {
+                Ok(())
+            }
+            Self::Write { path, text } => replace(path, |temporary| fs::write(temporary, text)),
+            Self::Rename { from, to } => fs::rename(from, to).and_then(|()| sync(to)),
+            Self::Remove(path) => remove(path).and_then(|()| sync(path)),
+            Self::RemoveVariable(path) => {
+                // efivarfs makes most variables immutable. If this fails, so does the removal.
+                drop(File::open(path).map(|file| ioctl_setflags(file, IFlags::empty())));
+                remove(path)
+            }
+        };
+        result.with_context(|| format!("failed to {self}"))
+    }
+}
+
+fn replace(path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let temporary = path.with_file_name(TEMPORARY_FILE);
+    if let Err(error) = write(&temporary).and_then(|()| File::open(&temporary)?.sync_all()) {
+        // It may have filled the partition.
+        drop(fs::remove_file(&temporary));
+        return Err(error);
+    }
+    fs::rename(&temporary, path)?;
+    sync(path)
+}
+
+/// Copies a file, and compares what the disk then returns. A copy can become the only good system.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    // `fs::copy` also sets permissions, which FAT rejects.
+    let mut target = File::create(to)?;
+    io::copy(&mut File::open(from)?, &mut target)?;
+    target.flush()?;
+    target.sync_all()?;
+    fadvise(&target, 0, None, Advice::DontNeed)?;
+    let files = [File::open(from)?, File::open(to)?];
+    let mut buffers = [Vec::new(), Vec::new()];
+    loop {
+        for (file, buffer) in files.iter().zip(&mut buffers) {
+            buffer.clear();
+            file.take(BUFFER_BYTES).read_to_end(buffer)?;
+        }
+        let [original, copy] = &buffers;
+        if original != copy {
+            return Err(io::Error::other(
+                "the disk returns other data than was written",
+            ));
+        }
+        if original.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Writes the directory of `path` and the rest of its file system to the disk. On FAT, only `fsync`
+/// flushes the cache of the disk.
+fn sync(path: &Path) -> io::Result<()> {
+    let directory = File::open(path.parent().unwrap_or(path))?;
+    syncfs(&directory)?;
+    directory.sync_all()
+}

@@ -1,0 +1,148 @@
+//! Reads the EFI binaries of Trusted Boot: systemd-boot, and unified kernel images (UKIs). A UKI
+//! holds a whole system and can exceed 1 GiB, so no file is loaded into memory.
+//!
+//! - <https://learn.microsoft.com/windows/win32/debug/pe-format>
+//! - <https://uapi-group.org/specifications/specs/unified_kernel_image/>
+
+mod signature;
+
+use std::fs::File;
+use std::io::{BufReader, Read, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use kairos_host::release::{KAIROS_RELEASE, Release};
+use object::pe::IMAGE_DIRECTORY_ENTRY_SECURITY;
+use object::read::pe::PeFile64;
+use object::{LittleEndian as LE, ReadCache};
+use ruzstd::decoding::StreamingDecoder;
+
+pub(crate) use signature::{Signer, Verified};
+
+/// Maximum size of a part of a file that is loaded into memory. Real ones have some KiB.
+const MAX_LOADED_BYTES: u64 = 1 << 20;
+/// Offset of the checksum from the PE signature.
+const CHECKSUM_OFFSET: u64 = 88;
+/// Offset of the certificate table's directory entry from the PE signature, in a 64-bit file.
+const CERTIFICATE_ENTRY_OFFSET: u64 = 168;
+
+/// An open 64-bit PE file. All ranges are offsets in the file.
+#[derive(Debug)]
+pub(crate) struct PeFile {
+    file: File,
+    /// The CPU architecture, as `IMAGE_FILE_MACHINE_*`.
+    pub(crate) machine: u16,
+    /// systemd-boot has its major version here, and 0 before version 254.
+    pub(crate) major_version: u16,
+    /// The name and the content of each section, without padding.
+    sections: Vec<(Vec<u8>, Range<u64>)>,
+    /// What a signature covers, in the order in which a firmware hashes it.
+    signed: Vec<Range<u64>>,
+    /// The table with the signatures. Empty if the file is not signed.
+    certificate_table: Range<u64>,
+}
+
+impl PeFile {
+    /// Opens a file and parses its headers.
+    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
+        let file = File::open(path).context("it cannot be opened")?;
+        let length = file.metadata()?.len();
+        let cache = ReadCache::new(file.try_clone()?);
+        let pe = PeFile64::parse(&cache).context("it is not an EFI binary")?;
+        let range = |start: u32, size: u32| u64::from(start)..u64::from(start) + u64::from(size);
+        let headers = pe.nt_headers();
+        let table = pe.data_directory(IMAGE_DIRECTORY_ENTRY_SECURITY);
+        let (start, size) = table.map_or((0, 0), object::pe::ImageDataDirectory::address_range);
+        let certificate_table = range(start, size);
+
+        let mut sections = Vec::new();
+        let mut contents = Vec::new();
+        for section in pe.section_table().iter() {
+            let (start, size) = section.pe_file_range();
+            sections.push((section.raw_name().to_vec(), range(start, size)));
+            contents.push(range(start, section.size_of_raw_data.get(LE)));
+        }
+        contents.sort_by_key(|content| content.start);
+
+        // The hash leaves out what signing changes: the checksum, and the table with its entry.
+        let base = u64::from(pe.dos_header().nt_headers_offset());
+        let (checksum, entry) = (base + CHECKSUM_OFFSET, base + CERTIFICATE_ENTRY_OFFSET);
+        let header_size = u64::from(headers.optional_header.size_of_headers.get(LE));
+        let hashed = header_size + contents.iter().map(size_of_range).sum::<u64>();
+        let end = length.checked_sub(size_of_range(&certificate_table));
+        let end = end
+            .filter(|end| *end >= hashed)
+            .context("it is truncated")?;
+        let mut signed = vec![0..checksum, checksum + 4..entry, entry + 8..header_size];
+        signed.extend(contents);
+        signed.push(hashed..end);
+
+        Ok(Self {
+            file,
+            machine: headers.file_header.machine.get(LE),
+            major_version: headers.optional_header.major_image_version.get(LE),
+            sections,
+            signed,
+            certificate_table,
+        })
+    }
+
+    /// Returns the text of a small section, without NUL bytes.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        let content = self.load(self.section(name)?).ok()?;
+        Some(String::from_utf8_lossy(&content).replace('\0', ""))
+    }
+
+    /// Reads the release file of the system in a UKI. Returns `None` if there is none, or if the
+    /// initrd is not a cpio archive compressed with zstd, as AuroraBoot writes it. The file is near
+    /// the start of the archive. Call this only for a verified UKI: the archive decides how much memory
+    /// it takes.
+    pub(crate) fn release(&self) -> Option<Release> {
+        let initrd = self.reader(self.section(".initrd")?).ok()?;
+        let mut archive = StreamingDecoder::new(BufReader::new(initrd)).ok()?;
+        loop {
+            let mut file = cpio::NewcReader::new(&mut archive).ok()?;
+            if file.entry().is_trailer() {
+                return None;
+            }
+            if file.entry().name().trim_start_matches("./") == KAIROS_RELEASE {
+                let mut text = String::new();
+                (&mut file)
+                    .take(MAX_LOADED_BYTES)
+                    .read_to_string(&mut text)
+                    .ok()?;
+                return Some(Release::parse(&text)).filter(Release::is_kairos);
+            }
+            file.finish().ok()?;
+        }
+    }
+
+    /// Finds a section of the default profile. In a UKI with profiles, each `.profile` section
+    /// starts one, and the sections of a profile override those before the first.
+    fn section(&self, name: &str) -> Option<&Range<u64>> {
+        let parts = self.sections.split(|(found, _)| found == b".profile");
+        let sections = parts.take(2).flatten();
+        let (_, range) = sections
+            .filter(|(found, _)| found == name.as_bytes())
+            .last()?;
+        Some(range)
+    }
+
+    fn reader(&self, range: &Range<u64>) -> std::io::Result<impl Read> {
+        let mut file = &self.file;
+        file.seek(SeekFrom::Start(range.start))?;
+        Ok(file.take(size_of_range(range)))
+    }
+
+    fn load(&self, range: &Range<u64>) -> anyhow::Result<Vec<u8>> {
+        ensure!(size_of_range(range) <= MAX_LOADED_BYTES, "it is malformed");
+        let mut content = Vec::new();
+        self.reader(range)?.read_to_end(&mut content)?;
+        Ok(content)
+    }
+}
+
+fn size_of_range(range: &Range<u64>) -> u64 {
+    range.end.saturating_sub(range.start)
+}

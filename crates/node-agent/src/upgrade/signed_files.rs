@@ -1,0 +1,209 @@
+//! Checks and installs the signed files of an image on a node with Trusted Boot.
+//! docs/decisions/trusted-boot.md explains why kairos-agent does not install them.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use api_types::agent::UpgradeCode;
+use kairos_host::boot_loader::systemd_boot::{self, Layout, NewSystem, SystemdBoot, UNASSIGNED};
+use kairos_host::digest;
+use kairos_host::release::Release;
+use ring::digest::SHA256;
+
+use super::checks::{CheckResult, Rejection, fatal};
+use super::files::write_atomically;
+use super::target::Target;
+use crate::pe::PeFile;
+use crate::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem};
+
+/// The directory of an image with the output of `auroraboot build-uki`.
+const DIRECTORY: &str = "trusted-boot";
+/// The cloud config that writes the digest of the image when the node boots.
+const DIGEST_CONFIG: &str = "oem/94_image_digest.yaml";
+/// The section in which systemd-boot and systemd-stub state their name.
+const LOADER_INFO: &str = ".sdmagic";
+
+/// Signed files that have passed all checks.
+pub(super) struct SignedFiles {
+    running: RunningSystem,
+    new: NewSystem,
+    /// The PCR policy of the new system.
+    policy: String,
+}
+
+impl SignedFiles {
+    /// Checks that the node can boot the signed files of the image, and that they fit. Changes
+    /// nothing.
+    pub(super) fn check(target: &Target<'_>) -> Result<Self, Rejection> {
+        if !target.exclude_paths.is_empty() {
+            return fatal(
+                UpgradeCode::NoExclusion,
+                "the system in a Trusted Boot image is signed as a whole; remove excludePaths",
+            );
+        }
+        let files = Layout::read(&target.image_root.join(DIRECTORY)).unwrap_or_default();
+        let Some(main) = files.main_uki(UNASSIGNED) else {
+            return fatal(
+                UpgradeCode::NoSignedFiles,
+                "the node uses Trusted Boot and the image has no signed files in /trusted-boot; \
+                 run auroraboot build-uki --output-type uki --output-dir DIR with the keys of the \
+                 node, and build an image from this Dockerfile: FROM IMAGE, COPY DIR /trusted-boot",
+            );
+        };
+        let running =
+            RunningSystem::find(&target.node_root, target.boot.state).or_else(|error| {
+                fatal(
+                    UpgradeCode::UnknownSystem,
+                    format!("{error:#}; boot the entry Kairos or Kairos (fallback), and retry"),
+                )
+            })?;
+        let check = |path| {
+            running
+                .check_uki(path)
+                .map_err(|defect| rejection(path, &defect))
+        };
+        let uki = check(&main.path)?;
+        for other in files.ukis(UNASSIGNED).filter(|uki| *uki != main) {
+            check(&other.path)?;
+        }
+        has_version_of_image(&uki, &target.image)?;
+        let new = choose_loader(&running, files)?;
+        has_space(target, &running, &new)?;
+        Ok(Self {
+            running,
+            new,
+            policy: uki.text(POLICY).unwrap_or_default(),
+        })
+    }
+
+    /// Installs the files. This is safe to repeat, and to interrupt at any point.
+    pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<()> {
+        let config = digest_config([
+            (&self.policy, target.image_digest),
+            (&self.running.policy, target.node_digest.as_deref()),
+        ]);
+        write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
+            .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
+        SystemdBoot::new(&target.node_root).upgrade(target.commands, self.running.slot, &self.new)
+    }
+}
+
+fn rejection(path: &Path, defect: &Defect) -> Rejection {
+    let (code, remedy) = match defect {
+        Defect::Signature(_) => (UpgradeCode::BadSignature, "with the db.key and db.pem of"),
+        Defect::Architecture => (UpgradeCode::WrongArchitecture, "for the architecture of"),
+        Defect::PcrKey => (UpgradeCode::OtherPcrKey, "with the tpm2-pcr-private.pem of"),
+    };
+    let name = path.file_name().unwrap_or_default().display();
+    Rejection::Fatal(
+        code,
+        format!("{name} would not boot: {defect}; build the signed files again {remedy} the node"),
+    )
+}
+
+/// All other checks read the release file of the image, and the node gets the one in the UKI.
+fn has_version_of_image(uki: &PeFile, image: &Release) -> CheckResult {
+    let signed = uki.release().and_then(|release| release.full_version());
+    match signed.zip(image.full_version()) {
+        Some((signed, image)) if signed != image => fatal(
+            UpgradeCode::StaleSignedFiles,
+            format!(
+                "the image is {image} and its signed files are {signed}; build the signed files \
+                 from this image"
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Verifies the boot loader of the image, and decides whether it replaces the node's. A boot loader
+/// has no fallback, so only a systemd-boot replaces another one, and only with the same signers. An
+/// older one never does, because it may not understand the passive entry.
+fn choose_loader(running: &RunningSystem, files: Layout) -> Result<NewSystem, Rejection> {
+    let is_systemd_boot = |file: &PeFile| {
+        let info = file.text(LOADER_INFO);
+        info.is_some_and(|info| info.contains("LoaderInfo: systemd-boot "))
+    };
+    let installed = running
+        .layout
+        .loader()
+        .and_then(|path| PeFile::open(&path).ok());
+    let Some(installed) = installed.filter(is_systemd_boot) else {
+        return fatal(
+            UpgradeCode::UnknownSystem,
+            "the boot loader in /efi/EFI/BOOT is missing or is not systemd-boot; upgrade this node \
+             by hand",
+        );
+    };
+    let mut new = NewSystem {
+        loader: None,
+        loader_version: installed.major_version,
+        files,
+    };
+    let Some(path) = new.files.loader() else {
+        return Ok(new);
+    };
+    let checked = running.check_binary(&path);
+    let (file, verified) = checked.map_err(|defect| rejection(&path, &defect))?;
+    let is_successor = installed.verify().is_ok_and(|old| {
+        let mut signers = old.signers.iter();
+        old.hash != verified.hash && signers.all(|signer| verified.signers.contains(signer))
+    });
+    if is_successor && is_systemd_boot(&file) && file.major_version >= installed.major_version {
+        new.loader = Some(path);
+        new.loader_version = file.major_version;
+    }
+    Ok(new)
+}
+
+fn has_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) -> CheckResult {
+    let needed = systemd_boot::required_space(&running.layout, running.slot, &new.files) / 1024;
+    let partition = target.node_root.join(systemd_boot::PARTITION);
+    match target.container.kernel.file_system_size(&partition) {
+        Some(size) if size.free < needed => fatal(
+            UpgradeCode::NoSpace,
+            format!(
+                "the image needs {} MiB more than the system that it replaces, and the EFI \
+                 partition has {} MiB free; use a smaller image, or reinstall the node with a \
+                 larger partition",
+                needed.div_ceil(1024),
+                size.free / 1024
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// A signed system cannot contain the digest of its image. This cloud config recognizes each system
+/// by its PCR policy, and writes the file to /etc, which lasts for one boot. The first match wins.
+fn digest_config(systems: [(&str, Option<&str>); 2]) -> String {
+    let [new, running] = systems.map(|(policy, digest)| {
+        let hash = ring::digest::digest(&SHA256, policy.as_bytes());
+        let bytes: Vec<String> = hash
+            .as_ref()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let digest = digest.filter(|digest| digest::is_digest(digest));
+        format!(
+            "{}*) echo {} ;;",
+            bytes.concat(),
+            digest.unwrap_or_default()
+        )
+    });
+    format!(
+        r"#cloud-config
+name: Image digest of a Trusted Boot system
+stages:
+  initramfs:
+    - name: Write the digest of the running system
+      commands:
+        - |
+          case $(tr -d '\000' < /{RUNNING_POLICY} | sha256sum) in
+          {new}
+          {running}
+          esac > /{}
+",
+        digest::FILE
+    )
+}

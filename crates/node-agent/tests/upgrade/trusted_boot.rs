@@ -1,0 +1,493 @@
+//! Tests upgrades and rollbacks of a node with Trusted Boot. The EFI binaries were signed by sbsign;
+//! see `tests/data/trusted-boot/generate.sh`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use api_types::agent::rollback_command;
+
+use crate::test_node::{Outcome, TestNode, exclusive, read};
+
+const ACTIVE: &str = "host/efi/EFI/kairos/active.efi";
+const PASSIVE: &str = "host/efi/EFI/kairos/passive.efi";
+const LOADER: &str = "host/efi/EFI/BOOT/BOOTX64.EFI";
+const NEW: &str = "image/trusted-boot/EFI/kairos/norole.efi";
+const NEW_LOADER: &str = "image/trusted-boot/EFI/BOOT/BOOTX64.EFI";
+const POLICY: &str = "host/run/systemd/tpm2-pcr-signature.json";
+const PREFLIGHT: &[&str] = &["preflight", "active"];
+const APPLY: &[&str] = &["run", "recheck"];
+
+fn data(name: &str) -> Vec<u8> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/trusted-boot");
+    fs::read(directory.join(format!("{name}.efi"))).unwrap()
+}
+
+/// Returns the release file in the UKI of a version.
+fn release(version: &str) -> String {
+    let minor = if version == "v1" { 35 } else { 36 };
+    format!("KAIROS_VERSION={version}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.0\n")
+}
+
+struct Node(TestNode);
+
+impl Node {
+    /// Creates a node as the installer leaves it with v1, and an image with v2.
+    fn new() -> Self {
+        let node = Self(TestNode::new());
+        node.0.boots("rd.immucore.uki");
+        for (index, slot) in ["active", "passive", "recovery"].into_iter().enumerate() {
+            node.put(&format!("host/efi/EFI/kairos/{slot}.efi"), "v1");
+            let entry = format!("sort-key 000{}\nefi /EFI/kairos/{slot}.efi\n", index + 1);
+            node.0
+                .write(&format!("host/efi/loader/entries/{slot}+3.conf"), &entry);
+        }
+        node.put(LOADER, "loader-257");
+        node.offer("v2");
+        node.put(NEW_LOADER, "loader-257");
+        let entry = "title Kairos\nuki /EFI/kairos/norole.efi\n";
+        node.0
+            .write("image/trusted-boot/loader/entries/norole.conf", entry);
+        node.0.executable("host/bin/mount", "#!/bin/sh\n");
+        node.boot("active", "v1");
+        node
+    }
+
+    fn put(&self, path: &str, name: &str) {
+        self.0.write(path, "");
+        fs::write(self.0.path(path), data(name)).unwrap();
+    }
+
+    /// Gives the image this version, and its signed UKI.
+    fn offer(&self, version: &str) {
+        self.put(NEW, version);
+        self.0.write("image/etc/kairos-release", &release(version));
+    }
+
+    fn has(&self, path: &str, name: &str) -> bool {
+        fs::read(self.0.path(path)).unwrap() == data(name)
+    }
+
+    /// Replaces the first occurrence of some bytes in a file.
+    fn edit(&self, path: &str, old: &[u8], new: &[u8]) {
+        let mut content = fs::read(self.0.path(path)).unwrap();
+        let start = content
+            .windows(old.len())
+            .position(|found| found == old)
+            .unwrap();
+        content[start..start + new.len()].copy_from_slice(new);
+        fs::write(self.0.path(path), content).unwrap();
+    }
+
+    /// Starts a system from a slot.
+    fn boot(&self, slot: &str, version: &str) {
+        fs::remove_dir_all(self.0.path("host/run")).unwrap();
+        self.0.write(&format!("host/run/cos/{slot}_mode"), "1");
+        self.0.write(POLICY, &format!("policy of {version}\0"));
+        self.0.write("host/etc/kairos-release", &release(version));
+    }
+
+    fn rename_entry(&self, from: &str, to: &str) {
+        let [from, to] = [from, to].map(|name| format!("host/efi/loader/entries/{name}.conf"));
+        fs::rename(self.0.path(&from), self.0.path(&to)).unwrap();
+    }
+
+    /// Returns the files of the EFI partition with their contents.
+    fn partition(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let files = walkdir::WalkDir::new(self.0.path("host/efi")).into_iter();
+        let paths = files.map(|file| file.unwrap().into_path());
+        let files = paths.filter(|path| path.is_file());
+        files
+            .map(|path| (path.clone(), fs::read(path).unwrap()))
+            .collect()
+    }
+
+    fn entries(&self) -> String {
+        let paths = self.partition().into_keys();
+        let entries = paths.filter(|path| path.extension().unwrap() == "conf");
+        let names = entries.map(|path| path.file_stem().unwrap().display().to_string());
+        names.collect::<Vec<_>>().join(" ")
+    }
+
+    fn upgrade(&self) -> Outcome {
+        let outcome = self.0.run(APPLY);
+        assert_eq!(outcome.status, 0, "{outcome:?}");
+        outcome
+    }
+
+    /// Checks that the preflight and the Job both fail with this message, and change nothing.
+    fn rejects(&self, expected: &str) {
+        let before = self.partition();
+        for arguments in [PREFLIGHT, APPLY] {
+            let outcome = self.0.run(arguments);
+            assert_eq!(outcome.status, 1, "{expected}");
+            assert!(
+                outcome.termination.starts_with(expected),
+                "{}",
+                outcome.termination
+            );
+            assert_eq!(outcome.mounts, [""; 0]);
+        }
+        assert!(self.partition() == before, "{expected}");
+    }
+
+    fn roll_back(&self, step: &str) -> Outcome {
+        self.0.run_agent(&rollback_command(step.parse().unwrap()))
+    }
+
+    /// Runs the commands of the cloud config as a boot does, and returns the digest that they write.
+    fn digest_after_boot(&self) -> String {
+        let config = read(&self.0.path("host/oem/94_image_digest.yaml"));
+        let config: serde_json::Value = serde_saphyr::from_str(&config).unwrap();
+        let script = config["stages"]["initramfs"][0]["commands"][0]
+            .as_str()
+            .unwrap();
+        let script = script.replace("< /", "< ").replace("> /", "> ");
+        let _lock = exclusive();
+        let mut shell = Command::new("sh");
+        let status = shell
+            .args(["-ec", &script])
+            .current_dir(self.0.path("host"))
+            .status();
+        assert!(status.unwrap().success());
+        read(&self.0.path("host/etc/kairos-image-digest"))
+            .trim()
+            .to_owned()
+    }
+}
+
+#[test]
+fn the_signed_files_become_the_active_system_and_the_running_one_the_passive() {
+    let node = Node::new();
+    let preflight = node.0.run(PREFLIGHT);
+    assert_eq!((preflight.status, &*preflight.termination), (0, ""));
+    let outcome = node.upgrade();
+    assert!(node.has(ACTIVE, "v2") && node.has(PASSIVE, "v1"));
+    assert_eq!(node.entries(), "active+3 passive recovery+3");
+    assert_eq!(outcome.agent, [""; 0]);
+    let partition = node.0.path("host/efi");
+    let mounts = ["rw", "ro"].map(|mode| format!("-o remount,{mode} {}", partition.display()));
+    assert_eq!(outcome.mounts, mounts);
+
+    node.boot("active", "v2");
+    assert_eq!(node.0.run(&["verify"]).termination, "Upgraded v2-v1.36.0");
+    assert!(node.0.run(PREFLIGHT).termination.starts_with("UpToDate v2"));
+}
+
+#[test]
+fn a_file_that_the_firmware_would_not_start_is_rejected() {
+    let other_key = "it is not signed with the certificate of the running system (CN=Test DB); \
+                     build the signed files again with the db.key and db.pem of the node";
+    let extra = "image/trusted-boot/EFI/kairos/norole_debug.efi";
+    for (path, name, cause) in [
+        (NEW, "v2-other-key", other_key),
+        (NEW, "v2-unsigned", "it is not signed;"),
+        (extra, "v2-other-key", other_key),
+        (NEW_LOADER, "loader-other-key", other_key),
+    ] {
+        let node = Node::new();
+        node.put(path, name);
+        let file = path.rsplit('/').next().unwrap();
+        node.rejects(&format!("BadSignature; {file} would not boot: {cause}"));
+    }
+}
+
+#[test]
+fn a_signature_counts_only_for_the_content_that_was_signed() {
+    let rejection = |cause| format!("BadSignature; norole.efi would not boot: {cause}");
+    let node = Node::new();
+    node.edit(NEW, b"policy of v2", b"policy of v9");
+    node.rejects(&rejection("it was changed or damaged after it was signed"));
+
+    // The hash in the signature is adjusted as well.
+    node.put(NEW, "v2-other-pcr-key");
+    let [good, forged] = ["v2", "v2-other-pcr-key"].map(signed_hash);
+    let table = |file: &[u8]| file.len() - signatures(file).len();
+    let (mut content, donor) = (data("v2-other-pcr-key"), data("v2"));
+    content.truncate(table(&content));
+    content.extend(signatures(&donor));
+    fs::write(node.0.path(NEW), content).unwrap();
+    node.edit(NEW, &good, &forged);
+    node.rejects(&rejection("its signature is not a valid RSA signature"));
+
+    let mut content = data("v2");
+    let in_signature = content.len() - 20;
+    content[in_signature] ^= 1;
+    fs::write(node.0.path(NEW), content).unwrap();
+    node.rejects(&rejection("its signature is not a valid RSA signature"));
+
+    for length in (0..data("v2").len() - 8).step_by(256) {
+        fs::write(node.0.path(NEW), &data("v2")[..length]).unwrap();
+        node.rejects(&rejection(""));
+    }
+}
+
+/// Returns the certificate table of a UKI, which follows what the unsigned file has.
+fn signatures(file: &[u8]) -> &[u8] {
+    &file[data("v2-unsigned").len()..]
+}
+
+/// Returns the hash in the signature of a UKI: the first OCTET STRING of 32 bytes.
+fn signed_hash(name: &str) -> Vec<u8> {
+    let file = data(name);
+    let mut windows = signatures(&file).windows(34);
+    windows.find(|window| window[..2] == [4, 32]).unwrap()[2..].to_vec()
+}
+
+#[test]
+fn a_revoked_file_is_rejected() {
+    let node = Node::new();
+    let dbx = "host/sys/firmware/efi/efivars/dbx-d719b2cb-3d3a-4596-a3bc-dad00e67656f";
+    node.0.write(dbx, "");
+    fs::write(node.0.path(dbx), [vec![7; 48], signed_hash("v3")].concat()).unwrap();
+    assert_eq!(node.0.run(PREFLIGHT).status, 0);
+    node.offer("v3");
+    node.rejects("BadSignature; norole.efi would not boot: its hash is revoked");
+}
+
+#[test]
+fn a_file_needs_every_signature_that_the_running_system_has() {
+    let node = Node::new();
+    node.put(NEW, "v2-two-keys");
+    assert_eq!(node.0.run(PREFLIGHT).status, 0);
+    node.put(ACTIVE, "v1-two-keys");
+    node.0.remove(NEW_LOADER);
+    assert_eq!(node.0.run(PREFLIGHT).status, 0);
+    node.put(NEW, "v2-other-key");
+    node.rejects("BadSignature; ");
+}
+
+#[test]
+fn an_image_that_the_node_could_not_use_is_rejected_with_its_remedy() {
+    let node = Node::new();
+    for name in ["v2-other-pcr-key", "v2-no-policy"] {
+        node.put(NEW, name);
+        node.rejects("OtherPcrKey; norole.efi would not boot: it has no PCR policy signed with");
+    }
+
+    node.put(NEW, "v1");
+    node.rejects("StaleSignedFiles; the image is v2-v1.36.0 and its signed files are v1-v1.35.0");
+
+    node.put(NEW, "v2");
+    node.0
+        .fake_command("df", "#!/bin/sh\necho 100000 99000 1000");
+    node.rejects("NoSpace; the image needs 4 MiB more than the system that it replaces");
+
+    node.0.remove(NEW);
+    node.rejects("NoSignedFiles; the node uses Trusted Boot and the image has no signed files");
+    let message = node.0.run(PREFLIGHT).termination;
+    assert!(
+        message.ends_with("FROM IMAGE, COPY DIR /trusted-boot"),
+        "{message}"
+    );
+}
+
+#[test]
+fn the_recovery_system_and_excluded_paths_are_rejected() {
+    let node = Node::new();
+    let before = node.partition();
+    for step in ["preflight", "run"] {
+        for (arguments, expected) in [
+            (&["recovery"][..], "TrustedBootRecovery; "),
+            (&["before-recovery"], "TrustedBootRecovery; "),
+            (&["--", "/opt"], "NoExclusion; "),
+        ] {
+            let outcome = node.0.run(&[&[step], arguments].concat());
+            assert!(outcome.termination.starts_with(expected), "{outcome:?}");
+        }
+    }
+    assert!(node.partition() == before);
+}
+
+#[test]
+fn a_node_whose_running_system_is_not_intact_on_its_disk_is_rejected() {
+    let node = Node::new();
+    node.edit(ACTIVE, b"PCR key", b"damaged");
+    node.put(PASSIVE, "v3");
+    node.rejects("UnknownSystem; neither active.efi nor passive.efi in /efi/EFI/kairos");
+    // The intact copy is the one that is kept.
+    node.put(PASSIVE, "v1");
+    node.upgrade();
+    assert!(node.has(PASSIVE, "v1"));
+}
+
+#[test]
+fn a_node_that_runs_an_entry_with_another_command_line_is_rejected() {
+    let node = Node::new();
+    node.put("host/efi/EFI/kairos/active_serial.efi", "v3");
+    let entry = "efi /EFI/kairos/active_serial.efi\n";
+    node.0
+        .write("host/efi/loader/entries/active_serial.conf", entry);
+    node.0.write(POLICY, "policy of v3");
+    node.rejects("UnknownSystem; ");
+}
+
+#[test]
+fn a_node_without_systemd_boot_is_rejected() {
+    let node = Node::new();
+    node.put(LOADER, "stub-259");
+    node.rejects("UnknownSystem; the boot loader in /efi/EFI/BOOT is missing or is not");
+}
+
+#[test]
+fn a_repeated_job_and_an_upgrade_after_a_fallback_keep_the_running_system() {
+    let node = Node::new();
+    node.upgrade();
+    node.upgrade();
+    assert!(node.has(ACTIVE, "v2") && node.has(PASSIVE, "v1"));
+
+    node.rename_entry("active+3", "active+0-3");
+    node.boot("passive", "v1");
+    assert!(
+        node.0
+            .run(&["verify"])
+            .termination
+            .starts_with("FellBack v1")
+    );
+    node.offer("v3");
+    node.upgrade();
+    assert!(node.has(ACTIVE, "v3") && node.has(PASSIVE, "v1"));
+    assert_eq!(node.entries(), "active+3 passive recovery+3");
+}
+
+#[test]
+fn a_node_that_runs_the_image_is_up_to_date_only_if_it_boots_it_next() {
+    let node = Node::new();
+    node.upgrade();
+    node.offer("v1");
+    assert_eq!(node.0.run(PREFLIGHT).termination, "");
+    node.upgrade();
+    assert!(node.0.run(PREFLIGHT).termination.starts_with("UpToDate v1"));
+    node.rename_entry("active+3", "active+0-3");
+    assert_eq!(node.0.run(PREFLIGHT).termination, "");
+}
+
+#[test]
+fn a_job_that_fails_halfway_leaves_the_running_system_to_boot_and_can_be_retried() {
+    let node = Node::new();
+    // The boot loader cannot be written, which happens after both UKIs were.
+    node.put(NEW_LOADER, "loader-259");
+    fs::create_dir(node.0.path("host/efi/EFI/BOOT/incomplete.tmp")).unwrap();
+    let outcome = node.0.run(APPLY);
+    assert!(
+        outcome.termination.contains("the running system is kept"),
+        "{outcome:?}"
+    );
+    assert!(outcome.mounts[1].contains("remount,ro"));
+    assert_eq!(node.entries(), "passive recovery+3");
+    assert!(node.has(PASSIVE, "v1") && node.has(LOADER, "loader-257"));
+
+    fs::remove_dir(node.0.path("host/efi/EFI/BOOT/incomplete.tmp")).unwrap();
+    node.upgrade();
+    assert!(node.has(ACTIVE, "v2") && node.has(PASSIVE, "v1"));
+}
+
+#[test]
+fn the_boot_loader_is_never_downgraded_and_the_entry_suits_it() {
+    for (of_node, of_image, expected, key) in [
+        ("loader-257", "loader-256", "loader-257", "efi"),
+        ("loader-257", "loader-259", "loader-259", "uki"),
+        ("loader-259", "loader-257", "loader-259", "uki"),
+        // Only a systemd-boot with the signers of the installed one is known to start.
+        ("loader-257", "stub-259", "loader-257", "efi"),
+        ("loader-other-key", "loader-259", "loader-other-key", "uki"),
+    ] {
+        let node = Node::new();
+        node.put(LOADER, of_node);
+        node.put(NEW_LOADER, of_image);
+        node.upgrade();
+        assert!(node.has(LOADER, expected), "{of_node} {of_image}");
+        let entry = read(&node.0.path("host/efi/loader/entries/active+3.conf"));
+        assert!(
+            entry.contains(&format!("\n{key} /EFI/kairos/active.efi")),
+            "{entry}"
+        );
+    }
+    assert!(!Node::new().upgrade().output.contains("BOOTX64.EFI"));
+}
+
+#[test]
+fn the_digest_follows_its_system_through_a_fallback() {
+    let mut node = Node::new();
+    node.0
+        .variables
+        .push(("IMAGE_DIGEST", "sha256:2".to_owned()));
+    node.upgrade();
+    assert_eq!(node.digest_after_boot(), "");
+    node.boot("active", "v2");
+    assert_eq!(node.digest_after_boot(), "sha256:2");
+
+    node.offer("v3");
+    node.0
+        .variables
+        .push(("IMAGE_DIGEST", "sha256:3".to_owned()));
+    node.upgrade();
+    for (slot, version, digest) in [("active", "v3", "sha256:3"), ("passive", "v2", "sha256:2")] {
+        node.boot(slot, version);
+        assert_eq!(node.digest_after_boot(), digest);
+    }
+}
+
+#[test]
+fn the_preview_and_the_status_say_that_there_is_no_watchdog() {
+    let mut node = Node::new();
+    let cause = "with Trusted Boot, it falls back only if the image does not boot";
+    let outcome = node.0.run(&["run", "fallback-after=1800"]);
+    assert_eq!(outcome.termination, format!("TrustedBoot; {cause}"));
+    assert_eq!(node.0.run(&["run"]).termination, outcome.termination);
+    assert!(!node.0.path("host/oem/95_upgrade_watchdog.yaml").exists());
+    node.0
+        .variables
+        .push((api_types::names::ENV_PREVIEW, "yes".to_owned()));
+    assert!(node.0.run(PREFLIGHT).termination.ends_with(cause));
+}
+
+#[test]
+fn a_rollback_marks_the_active_entry_as_failed() {
+    let node = Node::new();
+    assert!(
+        node.roll_back("preflight")
+            .termination
+            .contains("there is no previous image")
+    );
+    node.upgrade();
+    node.boot("active", "v2");
+    assert_eq!(node.roll_back("preflight").status, 0);
+    assert_eq!(node.roll_back("apply").status, 0);
+    assert_eq!(node.entries(), "active+0-3 passive recovery+3");
+    assert_eq!(node.roll_back("verify").status, 1);
+    node.boot("passive", "v1");
+    assert_eq!(node.roll_back("verify").status, 0);
+    assert!(
+        node.roll_back("preflight")
+            .termination
+            .contains("previous image already")
+    );
+}
+
+#[test]
+fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
+    let node = Node::new();
+    node.upgrade();
+    node.boot("active", "v2");
+    node.0.write("host/var/lib/etcd/member/snap/db", "");
+    let message = node.roll_back("preflight").termination;
+    assert!(
+        message.contains("has Kubernetes 1.35 and this control-plane"),
+        "{message}"
+    );
+
+    node.put(PASSIVE, "v2-other-key");
+    let message = node.roll_back("preflight").termination;
+    assert!(message.starts_with("the previous image would not boot: it is not signed with"));
+
+    node.rename_entry("passive", "passive+0-3");
+    assert!(
+        node.roll_back("preflight")
+            .termination
+            .contains("has failed to boot before")
+    );
+    assert_eq!(node.roll_back("apply").status, 1);
+    assert_eq!(node.entries(), "active+3 passive+0-3 recovery+3");
+}
