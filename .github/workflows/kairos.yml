@@ -35,6 +35,7 @@ jobs:
         - {test: kairos-vm, firmware: bios, kubernetes: k3s}
         - {test: kairos-vm, firmware: uefi, kubernetes: k3s}
         - {test: kairos-vm-watchdog, firmware: bios, kubernetes: k3s}
+        - {test: kairos-vm-trusted-boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

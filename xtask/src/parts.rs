@@ -26,6 +26,8 @@ pub(crate) enum Part {
     KairosVm,
     /// Automatic fallback on such a machine, only on request: `e2e/tests/vm_watchdog.rs`.
     KairosVmWatchdog,
+    /// Upgrades of a machine with Trusted Boot, only on request: `e2e/tests/vm_trusted_boot.rs`.
+    KairosVmTrustedBoot,
 }
 
 /// The unit tests of all crates, which run like a test file.
@@ -98,10 +100,7 @@ impl Part {
 
     /// Reports whether the part starts kubelets, which not every machine allows.
     pub(crate) fn needs_real_nodes(self) -> bool {
-        matches!(
-            self,
-            Self::Nodes | Self::Artifact | Self::Kairos | Self::KairosVm | Self::KairosVmWatchdog
-        )
+        matches!(self, Self::Nodes | Self::Artifact | Self::Kairos) || self.has_machine()
     }
 
     /// Reports whether the operator reboots test nodes, for which its agent must be built.
@@ -111,7 +110,10 @@ impl Part {
 
     /// Reports whether the part starts a virtual machine, on which the operator is installed.
     pub(crate) fn has_machine(self) -> bool {
-        matches!(self, Self::KairosVm | Self::KairosVmWatchdog)
+        matches!(
+            self,
+            Self::KairosVm | Self::KairosVmWatchdog | Self::KairosVmTrustedBoot
+        )
     }
 
     /// Returns the part of a test file, or none if no part matches its name.
@@ -129,6 +131,7 @@ impl Part {
             ("chart_", Self::Chart),
             ("kairos_", Self::Kairos),
             ("vm_watchdog", Self::KairosVmWatchdog),
+            ("vm_trusted_boot", Self::KairosVmTrustedBoot),
             ("vm_", Self::KairosVm),
         ];
         prefixes

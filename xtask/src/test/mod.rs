@@ -67,6 +67,10 @@ pub(crate) struct Arguments {
     /// automatic fallback (root). Takes up to two hours, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm_watchdog: bool,
+    /// Only upgrades of a virtual machine with Trusted Boot (root). Takes up to an hour without
+    /// hardware virtualization, and never runs by default.
+    #[arg(long, requires = "kairos_tools")]
+    kairos_vm_trusted_boot: bool,
     /// Fail if a default part cannot run on this machine, instead of reporting it as not run.
     #[arg(long)]
     strict: bool,
@@ -99,6 +103,7 @@ impl Arguments {
             (self.kairos, Part::Kairos),
             (self.kairos_vm, Part::KairosVm),
             (self.kairos_vm_watchdog, Part::KairosVmWatchdog),
+            (self.kairos_vm_trusted_boot, Part::KairosVmTrustedBoot),
         ];
         let selected = switches.into_iter().filter(|(is_on, _)| *is_on);
         selected.map(|(_, part)| part).collect()
