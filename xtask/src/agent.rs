@@ -16,7 +16,10 @@ pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<ExitCode> {
 
 /// Builds the node agent into the directory of static binaries.
 pub(crate) fn build(workspace: &Workspace) -> anyhow::Result<()> {
-    assets::with_progress("building the node agent", 10, || {
-        image::static_binary(workspace, PACKAGE, BINARY)
-    })
+    assets::with_progress("building the node agent", 10, || build_silently(workspace))
+}
+
+/// Like [`build`], without a progress line.
+pub(crate) fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
+    image::static_binary(workspace, PACKAGE, BINARY)
 }

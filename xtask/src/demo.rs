@@ -6,7 +6,7 @@ use std::{
     fs,
     io::Write as _,
     path::PathBuf,
-    process::{Command, ExitCode, ExitStatus, Stdio},
+    process::{ChildStdin, Command, ExitCode, ExitStatus, Stdio},
     thread,
 };
 
@@ -19,17 +19,17 @@ use crate::{
     workspace::{PLUGIN, Workspace},
 };
 
-/// The demo, and the workspace binaries that it starts first.
-const BINARIES: [&str; 7] = [
+/// The demo, and the binaries of its first step. The others are compiled while the demo runs, so
+/// that its first result appears sooner.
+const FIRST_STEP: [&str; 4] = [
     "demo",
     "e2e-server",
-    PLUGIN,
-    "nodeop-controller",
-    "upgrade-controller",
     "node-labeller",
     "node-labeller-detect",
 ];
-/// The binaries of its last step, which are compiled while the demo shows the others.
+/// The binaries that show upgrades and commands, besides the node agent.
+const OPERATIONS: [&str; 3] = [PLUGIN, "nodeop-controller", "upgrade-controller"];
+/// The binaries of its last step.
 const LAST_STEP: [&str; 3] = [
     "artifact-controller",
     "artifact-worker",
@@ -93,7 +93,11 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 
 fn without_root(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     assets::check_requirements(&API_SERVER)?;
-    assets::concurrently(|| assets::get(&API_SERVER), || compile_demo(workspace))?;
+    let binaries = [&FIRST_STEP[..], &OPERATIONS].concat();
+    assets::concurrently(
+        || assets::get(&API_SERVER),
+        || compile(workspace, &binaries),
+    )?;
     run_to_end(workspace.binary("demo").arg("without-root"))
 }
 
@@ -108,10 +112,7 @@ fn with_real_nodes(
         assets::get(&tools)?;
         root.prepare(Preparation::NodeFileSystem)
     };
-    assets::concurrently(get, || {
-        compile_demo(workspace)?;
-        agent::build(workspace)
-    })?;
+    assets::concurrently(get, || compile(workspace, &FIRST_STEP))?;
     let mut environment = vec![workspace.binaries_variable()];
     environment.extend(
         arguments
@@ -124,6 +125,8 @@ fn with_real_nodes(
     }
     let mut demo = root.command(&workspace.binaries().join("demo"), &environment);
     if arguments.kairos_vm.is_some() {
+        compile(workspace, &OPERATIONS)?;
+        agent::build(workspace)?;
         return run_to_end(demo.arg("machine"));
     }
     demo.arg(if arguments.keep { "keep" } else { "all" });
@@ -136,14 +139,12 @@ fn with_real_nodes(
         .context("failed to start the demo")?;
     let output = child.stdout.take();
     let recorder = output.map(|output| thread::spawn(|| recording::record(output)));
-    // The demo starts its last step when it reads a line, and fails if the pipe closes first.
-    if let Some(mut pipe) = child.stdin.take()
-        && compile_last_step(workspace)?
-    {
-        // If the demo has exited, its exit code reports the failure.
-        writeln!(pipe, "compiled").ok();
-    }
+    let compiled = child
+        .stdin
+        .take()
+        .map(|pipe| compile_later_steps(workspace, pipe));
     let status = child.wait().context("failed to wait for the demo")?;
+    compiled.transpose()?;
     if let Some((path, recorder)) = arguments.record.as_ref().zip(recorder)
         && status.success()
     {
@@ -171,9 +172,22 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     }
 }
 
-/// Compiles at low priority, so that the running demo gets the CPU first. Returns true on success.
-fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
-    let cargo = workspace.build_binaries(LAST_STEP);
+/// Writes a line to the demo whenever the binaries of its next step are ready. The demo fails if the
+/// pipe closes first.
+fn compile_later_steps(workspace: &Workspace, mut pipe: ChildStdin) -> anyhow::Result<()> {
+    compile_in_background(workspace, &OPERATIONS)?;
+    agent::build_silently(workspace)?;
+    // If the demo has exited, its exit code reports the failure.
+    if writeln!(pipe, "compiled").is_ok() {
+        compile_in_background(workspace, &LAST_STEP)?;
+        writeln!(pipe, "compiled").ok();
+    }
+    Ok(())
+}
+
+/// Compiles at low priority, so that the running demo gets the CPU first.
+fn compile_in_background(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
+    let cargo = workspace.build_binaries(binaries.iter().copied());
     let mut nice = Command::new("nice");
     nice.arg(cargo.get_program())
         .args(cargo.get_args())
@@ -183,15 +197,19 @@ fn compile_last_step(workspace: &Workspace) -> anyhow::Result<bool> {
         nice.env_remove(name);
     }
     let status = nice.current_dir(&workspace.root).status();
-    Ok(status.context("failed to start nice")?.success())
+    has_compiled(status.context("failed to start nice")?)
 }
 
-fn compile_demo(workspace: &Workspace) -> anyhow::Result<()> {
-    let mut cargo = workspace.build_binaries(BINARIES);
+fn compile(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
+    let mut cargo = workspace.build_binaries(binaries.iter().copied());
     // One progress line instead of a line for each crate. Errors are still shown.
     let status = assets::with_progress("compiling the demo", 160, || cargo.arg("--quiet").status());
+    has_compiled(status.context("failed to start cargo")?)
+}
+
+fn has_compiled(status: ExitStatus) -> anyhow::Result<()> {
     ensure!(
-        status.context("failed to start cargo")?.success(),
+        status.success(),
         "failed to build the demo; see the compiler errors above"
     );
     Ok(())

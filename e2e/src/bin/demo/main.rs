@@ -18,12 +18,14 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Store, Upgrade};
 use e2e::machine::{self, Fixture};
 use e2e::nodes::{NodeSpec, RealNodes};
-use e2e::operator::{self, CONTROLLERS, Controller};
+use e2e::operator::{self, Controller};
 use tokio::process::Command;
 use tokio::task::{block_in_place, spawn_blocking};
 
-const INSTALLED: &str =
-    "kubectl -n kairos-operator wait deployment --all --for condition=Available --timeout 3m";
+const START_CONTROLLERS: &str = "kubectl -n kairos-operator scale deployment \
+    nodeop-controller upgrade-controller --replicas 1";
+const CONTROLLERS_RUN: &str = "kubectl -n kairos-operator rollout status deployment \
+    nodeop-controller upgrade-controller --timeout 3m";
 /// The boot state is the last label that a node receives.
 const LABELED: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/boot-state}'=active --timeout 3m";
@@ -182,23 +184,31 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
         let volume = VOLUME.replace("NUMBER", &number.to_string());
         cluster.apply_yaml(&volume).await?;
     }
-    let images = nodes.images().clone();
-    let last_step = spawn_blocking(move || prepare_last_step(&images));
 
     let kubectl = assets::tool(Tool::Kubectl)?;
     let shell = Shell::new(started_at, &cluster, vec![directory_of(&kubectl)])?;
     heading(
         "Install the operator and label the nodes",
-        "The controllers start as Pods, next to a database. The node labeller reads each node's \
-         Kairos release.",
+        "Each controller is a Deployment. The node labeller starts first, next to a database, and \
+         reads each node's Kairos release.",
     );
     shell
         .run("kubectl apply -k e2e/src/bin/demo > /dev/null", 5)
         .await?;
-    shell.run(INSTALLED, 10).await?;
-    shell.run(LABELED, 10).await?;
-    shell.run(DATABASE_RUNS, 1).await?;
+    shell.run(LABELED, 15).await?;
     shell.run(NODES, 1).await?;
+    shell.run(DATABASE_RUNS, 1).await?;
+
+    let shown = Progress::show("compiling the next controllers", 120);
+    block_in_place(wait_for_compiler)?;
+    drop(shown);
+    for controller in ["nodeop-controller", "upgrade-controller"] {
+        block_in_place(|| store_controller(nodes.images(), controller))?;
+    }
+    let images = nodes.images().clone();
+    let last_step = spawn_blocking(move || prepare_last_step(&images));
+    shell.run(START_CONTROLLERS, 1).await?;
+    shell.run(CONTROLLERS_RUN, 10).await?;
     show_upgrade(&shell).await?;
     heading(
         "Run a command on all nodes",
@@ -263,13 +273,9 @@ fn heading(title: &str, introduction: &str) {
     println!("\n== {title} ==\n{introduction}");
 }
 
-/// Serves the images of the controllers, and the Kairos images.
+/// Serves the image of the node labeller, and the Kairos images.
 fn store_images(nodes: &RealNodes) -> anyhow::Result<()> {
-    for controller in CONTROLLERS {
-        if controller != ARTIFACT_CONTROLLER {
-            store_controller(nodes.images(), controller)?;
-        }
-    }
+    store_controller(nodes.images(), "node-labeller")?;
     let kairos = images::kairos(
         nodes.busybox()?,
         &release("v4.1.2"),
@@ -302,13 +308,13 @@ fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until `cargo xtask demo` has compiled the binaries of the last step, which it reports with
+/// Waits until `cargo xtask demo` has compiled the binaries of the next step, which it reports with
 /// a line on stdin. The demo cannot compile them itself, because it may run under sudo.
 fn wait_for_compiler() -> anyhow::Result<()> {
     let length = stdin().read_line(&mut String::new())?;
     ensure!(
         length > 0,
-        "failed to compile the {ARTIFACT_CONTROLLER}; see the compiler errors above"
+        "failed to compile the next controllers; see the compiler errors above"
     );
     Ok(())
 }
@@ -342,7 +348,7 @@ impl Shell {
         cluster: &Cluster,
         mut directories: Vec<PathBuf>,
     ) -> anyhow::Result<Self> {
-        directories.push(directory_of(&operator::binary("kubectl-kairos")?));
+        directories.push(directory_of(&operator::binary("demo")?));
         directories.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
         Ok(Self {
             started_at,
