@@ -96,8 +96,8 @@ impl PeFile {
 
     /// Reads the release file of the system in a UKI. Returns `None` if there is none, or if the
     /// initrd is not a cpio archive compressed with zstd, as AuroraBoot writes it. The file is near
-    /// the start of the archive. Call this only for a verified UKI: the archive decides how much memory
-    /// it takes.
+    /// the start of the archive. Call this only for a verified UKI: the archive decides how much
+    /// memory it takes.
     pub(crate) fn release(&self) -> Option<Release> {
         let initrd = self.reader(self.section(".initrd")?).ok()?;
         let mut archive = StreamingDecoder::new(BufReader::new(initrd)).ok()?;
@@ -145,4 +145,26 @@ impl PeFile {
 
 fn size_of_range(range: &Range<u64>) -> u64 {
     range.end.saturating_sub(range.start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_profile_overrides_the_common_sections_and_later_profiles_do_not() {
+        let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/trusted-boot");
+        let mut file = PeFile::open(&data.join("v1.efi")).unwrap();
+        for (names, expected) in [
+            (".linux .pcrsig", Some(1)),
+            (".pcrsig .profile .cmdline .profile .pcrsig", Some(0)),
+            (".pcrsig .profile .pcrsig .profile .pcrsig", Some(2)),
+            (".linux .profile .cmdline .profile .pcrsig", None),
+        ] {
+            let sections = names.split(' ').zip(0..);
+            file.sections = sections.map(|(name, at)| (name.into(), at..at)).collect();
+            let found = file.section(".pcrsig").map(|range| range.start);
+            assert_eq!(found, expected, "{names}");
+        }
+    }
 }

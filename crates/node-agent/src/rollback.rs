@@ -131,7 +131,10 @@ fn passive_uki(host: &HostRoot, boot: &Boot) -> anyhow::Result<PeFile> {
     let uki = running.layout.main_uki(Slot::Passive.as_ref());
     let path = &uki.context("there is no previous image")?.path;
     running.check_uki(path).map_err(|defect| {
-        anyhow!("the previous image would not boot: {defect}; upgrade the node to a good image")
+        anyhow!(
+            "the previous image may not boot: {defect}; choose the entry Kairos (fallback) at the \
+             console, and if it boots, repeat the rollback"
+        )
     })
 }
 

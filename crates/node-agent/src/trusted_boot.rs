@@ -20,7 +20,7 @@ pub(crate) const RUNNING_POLICY: &str = "run/systemd/tpm2-pcr-signature.json";
 pub(crate) const POLICY: &str = ".pcrsig";
 /// The section of a UKI with the public key of that policy, to which the disk is bound.
 const POLICY_KEY: &str = ".pcrpkey";
-/// The EFI variable with the hashes that the firmware refuses to start.
+/// The EFI variable with the hashes that the firmware rejects.
 const REVOCATIONS: &str = "dbx-d719b2cb-3d3a-4596-a3bc-dad00e67656f";
 
 /// Why a node cannot boot a file. It is displayed as a clause about the file.

@@ -1,5 +1,5 @@
-//! Tests upgrades and rollbacks of a node with Trusted Boot. The EFI binaries were signed by sbsign;
-//! see `tests/data/trusted-boot/generate.sh`.
+//! Tests upgrades and rollbacks of a node with Trusted Boot. The EFI binaries were signed by
+//! sbsign; see `tests/data/trusted-boot/generate.sh`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -136,7 +136,7 @@ impl Node {
         self.0.run_agent(&rollback_command(step.parse().unwrap()))
     }
 
-    /// Runs the commands of the cloud config as a boot does, and returns the digest that they write.
+    /// Runs the commands of the cloud config as a boot does, and returns the resulting digest.
     fn digest_after_boot(&self) -> String {
         let config = read(&self.0.path("host/oem/94_image_digest.yaml"));
         let config: serde_json::Value = serde_saphyr::from_str(&config).unwrap();
@@ -480,7 +480,7 @@ fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
 
     node.put(PASSIVE, "v2-other-key");
     let message = node.roll_back("preflight").termination;
-    assert!(message.starts_with("the previous image would not boot: it is not signed with"));
+    assert!(message.starts_with("the previous image may not boot: it is not signed with"));
 
     node.rename_entry("passive", "passive+0-3");
     assert!(
