@@ -139,12 +139,16 @@ fn with_real_nodes(
         .context("failed to start the demo")?;
     let output = child.stdout.take();
     let recorder = output.map(|output| thread::spawn(|| recording::record(output)));
-    let compiled = child
-        .stdin
-        .take()
-        .map(|pipe| compile_later_steps(workspace, pipe));
-    let status = child.wait().context("failed to wait for the demo")?;
-    compiled.transpose()?;
+    let pipe = child.stdin.take().context("the demo has no input")?;
+    let status = thread::scope(|scope| {
+        let compiler = scope.spawn(|| compile_later_steps(workspace, pipe));
+        let status = child.wait().context("failed to wait for the demo")?;
+        if !status.success() && !compiler.is_finished() {
+            println!("the demo has failed; waiting for the compiler, which Ctrl-C stops");
+        }
+        let result = compiler.join().ok().context("failed to run the compiler")?;
+        result.map(|()| status)
+    })?;
     if let Some((path, recorder)) = arguments.record.as_ref().zip(recorder)
         && status.success()
     {
@@ -172,8 +176,8 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     }
 }
 
-/// Writes a line to the demo whenever the binaries of its next step are ready. The demo fails if the
-/// pipe closes first.
+/// Writes a line to the demo whenever the binaries of its next step are ready. The demo fails if
+/// the pipe closes first.
 fn compile_later_steps(workspace: &Workspace, mut pipe: ChildStdin) -> anyhow::Result<()> {
     compile_in_background(workspace, &OPERATIONS)?;
     agent::build_silently(workspace)?;
