@@ -419,3 +419,33 @@ fn the_readme_shows_only_output_that_the_demo_compares() {
         [false, false, true]
     );
 }
+
+/// If this fails, run `cargo xtask demo --record docs/demo.svg`.
+#[test]
+fn the_recording_has_the_commands_of_the_demo_and_the_output_in_the_readme() {
+    let svg = include_str!("../../../../docs/demo.svg");
+    let lines = svg.lines().filter_map(|line| {
+        let (_, text) = line.strip_suffix("</text>")?.split_once('>')?;
+        Some(text)
+    });
+    let recording = lines.collect::<Vec<_>>().join("\n");
+    let mut rest = &recording[..];
+    for command in [
+        LABELED,
+        NODES,
+        START_CONTROLLERS,
+        PREVIEW,
+        UPGRADE,
+        STATUS,
+        COMMAND,
+        BUILD,
+        DOWNLOAD,
+    ] {
+        let found = rest.find(&format!("$ {command}"));
+        assert!(found.is_some(), "the recording lacks {command}");
+        rest = &rest[found.unwrap()..];
+    }
+    for shown in readme::output_of(STATUS) {
+        assert!(readme::is_printed(shown, &recording), "{shown}");
+    }
+}
