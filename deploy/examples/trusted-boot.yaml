@@ -4,7 +4,7 @@ metadata: {name: edge, namespace: default}
 spec:
   image:
     buildOptions:
-      baseImage: ubuntu:24.04
+      baseImage: ubuntu:24.04  # the distribution that your nodes run
       version: v1.5.0
       trustedBoot: true
       kubernetesDistro: k3s

@@ -60,8 +60,13 @@ esac
 echo "copied to ${3#docker://}"
 "#;
 
-/// Stands in for `auroraboot genkey --output DIRECTORY`: writes the files that it writes.
+/// Stands in for auroraboot: `genkey --output DIRECTORY` writes the files that the real one writes,
+/// and `build-uki` checks that the keys in its arguments exist.
 const AURORABOOT: &str = r#"#!/bin/sh
+if [ "$1" = build-uki ]; then
+  for word; do case $word in keys*) test -e "$word" || exit 1 ;; esac; done
+  exit 0
+fi
 test "$1 $2" = "genkey --output" && mkdir "$3" && cd "$3" || exit 1
 for key in PK KEK db; do touch $key.auth $key.der $key.esl $key.key $key.pem; done
 touch tpm2-pcr-private.pem

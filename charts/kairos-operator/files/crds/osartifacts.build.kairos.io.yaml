@@ -533,7 +533,7 @@ spec:
            description: Build signed images for Trusted Boot.
            properties:
             container:
-             description: "Build a container image, for upgrades: NAME-uki.tar."
+             description: "Build a container image for kairos-agent upgrade, not for a NodeOpUpgrade: NAME-uki.tar."
              type: boolean
             efi:
              description: "Build a directory with the EFI files: NAME-uki."

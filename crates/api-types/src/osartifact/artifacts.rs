@@ -160,7 +160,7 @@ pub struct UkiSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub iso: bool,
 
-    /// Build a container image, for upgrades: NAME-uki.tar.
+    /// Build a container image for kairos-agent upgrade, not for a NodeOpUpgrade: NAME-uki.tar.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub container: bool,
 
