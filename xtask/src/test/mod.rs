@@ -67,7 +67,7 @@ pub(crate) struct Arguments {
     /// automatic fallback (root). Takes up to two hours, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm_watchdog: bool,
-    /// Only upgrades of a virtual machine with Trusted Boot (root). Takes up to an hour without
+    /// Only upgrades of a virtual machine with Trusted Boot (root). Takes about an hour without
     /// hardware virtualization, and never runs by default.
     #[arg(long, requires = "kairos_tools")]
     kairos_vm_trusted_boot: bool,
