@@ -10,12 +10,12 @@ cd "$directory"
 if [ ! -d tools ]; then
     mkdir tools
     tar --extract --file "$tools" --directory tools
-    mkdir tools/work
+    mkdir tools/machine
 fi
-mount --bind "$directory" tools/work
+mount --bind "$directory" tools/machine
 mount -t proc proc tools/proc
 mount --rbind /dev tools/dev
-tool() { chroot tools env -i --chdir /work PATH=/usr/sbin:/usr/bin "$@"; }
+tool() { chroot tools env -i --chdir /machine PATH=/usr/sbin:/usr/bin "$@"; }
 
 # Generates NAME.key, its public key NAME.pub and its certificate NAME.pem, unless they exist.
 key() {
@@ -35,7 +35,7 @@ sign() {
     mkdir -p "$root/oem" "$root/efi" "$root/usr/local/cloud-config"
     tool sh -ec "cd $root; find $files \
         -regex '\./\(boot\|dev\|proc\|run\|sys\|tmp\)' -prune -o -print |
-        sort | cpio --quiet --create --format newc | zstd -q -f -1 -o /work/initrd"
+        sort | cpio --quiet --create --format newc | zstd -q -f -1 -o /machine/initrd"
     # Without KVM, protection against other processes makes each system call slow.
     command_line="mitigations=off console=ttyS0 selinux=0 panic=5 systemd.show_status=1"
     # The multi-call binary of Kairos 4 does not start under the name init.
