@@ -70,6 +70,10 @@ fn run_step(step: Step, container: &Container<'_>) -> anyhow::Result<Exit> {
             Ok(Exit::SILENT)
         }
         Step::Apply => {
+            // The EFI partition may have changed during the drain.
+            if boot.is_trusted() {
+                passive_uki(&host, &boot)?;
+            }
             if let Err(error) = loader.fall_back(&commands) {
                 bail!(
                     "the boot entry could not be changed: {error:#}; choose the entry fallback at \

@@ -482,6 +482,10 @@ fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
     let message = node.roll_back("preflight").termination;
     assert!(message.starts_with("the previous image may not boot: it is not signed with"));
 
+    assert_eq!(node.roll_back("apply").termination, message);
+    assert_eq!(node.entries(), "active+3 passive recovery+3");
+
+    node.put(PASSIVE, "v1");
     node.rename_entry("passive", "passive+0-3");
     assert!(
         node.roll_back("preflight")
