@@ -8,7 +8,7 @@ work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 cd "$work"
 for key in db other; do
-    # The names are the same, as they are when somebody generates the keys again.
+    # Both certificates have the same subject, as regenerated keys do.
     openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=Test DB/' -keyout $key.key -out $key.pem
 done 2> /dev/null
 
