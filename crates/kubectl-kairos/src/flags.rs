@@ -4,6 +4,10 @@ use std::path::PathBuf;
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use serde_json::Value;
+
+use crate::output::terminal;
+
 /// The flags with which kubectl selects cluster and namespace.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
@@ -67,5 +71,27 @@ impl RolloutFlags {
         let text = self.concurrency.as_ref()?;
         let number = text.parse().map(IntOrString::Int);
         Some(number.unwrap_or_else(|_| IntOrString::String(text.clone())))
+    }
+}
+
+/// kubectl's dry-run flags.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DryRunFlags {
+    /// Print the object that would be created, without creating it.
+    #[arg(long, value_parser = ["client"])]
+    dry_run: Option<String>,
+    /// Output format of a dry run.
+    #[arg(short, long, value_parser = ["yaml"], requires = "dry_run")]
+    output: Option<String>,
+}
+
+impl DryRunFlags {
+    /// In a dry run, prints the manifest. Reports whether it is a dry run.
+    pub(crate) fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
+        if self.dry_run.is_some() {
+            let text = serde_saphyr::to_string(manifest)?;
+            terminal::print(&[text.trim_end().to_owned()])?;
+        }
+        Ok(self.dry_run.is_some())
     }
 }

@@ -3,18 +3,9 @@
 //! The plugin creates the same objects that users could write by hand and reports their status.
 //! The controllers do all the work, so interrupting the plugin does not affect an upgrade.
 //!
-//! `cli` parses the command line, and each module in `commands` implements one subcommand.
-//!
-//! | modules | purpose |
-//! | --- | --- |
-//! | `connection`, `find`, `follow`, `pod_logs` | API requests: timeouts, lookup, polling, logs |
-//! | `registry` | lists image tags |
-//! | `terminal`, `watch` | output: plain lines or the live view |
-//! | `object`, `operation`, `artifact`, `inventory`, `pace` | what statuses and Nodes mean |
-//! | `view`, `overview`, `progress`, `summary`, `preview`, `text` | turn objects into lines |
-//! | `manifest`, `selector`, `tags`, `rbac`, `explain` | build objects, names and remedies |
-//!
-//! The modules in the last three rows are pure: they have no client and no clock.
+//! `cli` parses the command line, and each module in `commands` implements one subcommand. The
+//! other directories are layers, and each one uses only those before it: `output`, `state`,
+//! `build`, `render`, `client`.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -24,34 +15,16 @@ use cli::{Cli, Command};
 use commands::completion;
 use commands::pause::Action;
 
-mod artifact;
+mod build;
 mod cli;
+mod client;
 mod commands;
-mod connection;
-mod explain;
-mod find;
 mod flags;
-mod follow;
-mod inventory;
-mod manifest;
-mod object;
-mod operation;
-mod overview;
-mod pace;
-mod pod_logs;
-mod preview;
-mod progress;
-mod rbac;
-mod registry;
-mod selector;
-mod summary;
-mod tags;
-mod terminal;
+mod output;
+mod render;
+mod state;
 #[cfg(test)]
 mod testing;
-mod text;
-mod view;
-mod watch;
 
 /// Parses the command line of this process and runs the subcommand. Errors go to stderr.
 pub async fn run() -> ExitCode {
@@ -71,7 +44,7 @@ pub async fn run() -> ExitCode {
             .downcast_ref::<std::io::Error>()
             .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe);
         if !is_broken_pipe {
-            terminal::note(&format!("error: {error:#}"));
+            output::terminal::note(&format!("error: {error:#}"));
         }
         ExitCode::FAILURE
     })

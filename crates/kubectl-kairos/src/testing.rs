@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use crate::artifact::Artifact;
-use crate::connection::Connection;
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
 use crate::flags::ConnectionFlags;
-use crate::object::{Object, ObjectKind};
-use crate::operation::{Kind, Operation};
-use crate::rbac::Permissions;
+use crate::state::artifact::Artifact;
+use crate::state::object::{Object, ObjectKind};
+use crate::state::operation::{Kind, Operation};
 
 /// Returns a time, in seconds after a fixed start.
 pub(crate) fn at(seconds: i64) -> Timestamp {

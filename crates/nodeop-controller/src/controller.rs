@@ -24,17 +24,17 @@ use operator_runtime::watch::resilient_watch;
 use tokio::sync::OnceCell;
 
 use crate::args::Args;
-use crate::cluster::{
+use crate::cluster::context::{Caches, Context, WatchedNodeOp};
+use crate::cluster::drain_memory_limit::DrainMemory;
+use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
+use crate::cluster::metrics::Metrics;
+use crate::health::HealthChecks;
+use crate::reconcile;
+use crate::state::observed::{
     boot_id, controller, job_result, label, progress, readiness_since, serves_control_plane,
     trim_job, trim_node, trim_pod,
 };
-use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::drain_memory::DrainMemory;
-use crate::health::HealthChecks;
-use crate::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::metrics::Metrics;
-use crate::reconcile;
-use crate::sweep::sweep_forever;
+use crate::teardown::sweep::sweep_forever;
 
 /// Maximum delay between two attempts to find the image of the node agent.
 const MAX_DELAY: Duration = Duration::from_secs(30);

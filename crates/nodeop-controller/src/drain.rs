@@ -27,12 +27,14 @@ use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
-use crate::cluster::{OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since};
-use crate::context::Context;
-use crate::drain_memory::{Reservation, Size};
-use crate::nodes::{claimed_by, cordoned_by};
-use crate::reconcile_context::ReconcileContext;
-use crate::text::first_few;
+use crate::cluster::claims::{claimed_by, cordoned_by};
+use crate::cluster::context::Context;
+use crate::cluster::drain_memory_limit::{Reservation, Size};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::state::observed::{
+    OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since,
+};
+use crate::state::text::first_few;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;

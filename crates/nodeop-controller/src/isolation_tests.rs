@@ -6,10 +6,10 @@ use api_types::names::{LABEL_NODE, LABEL_NODEOP};
 use api_types::nodeop::{CordonOwner, NodePhase, NodeReason, NodeStep, Phase};
 use serde_json::{Value, json};
 
-use crate::context::{Caches, Context};
-use crate::drain_memory::Size;
-use crate::nodes::Owner;
-use crate::other_operations::OtherOperations;
+use crate::cluster::claims::Owner;
+use crate::cluster::context::{Caches, Context};
+use crate::cluster::drain_memory_limit::Size;
+use crate::cluster::other_operations::OtherOperations;
 use crate::testing::{
     THROTTLED, World, context, cordon, node_op, node_path, parse, plain, requests,
 };

@@ -4,54 +4,31 @@
 //! [`controller::run`] watches NodeOps, Nodes, Jobs and Pods, and calls `reconcile`. One pass of a
 //! reconcile has four stages:
 //!
-//! 1. **Observe** the NodeOp live, and the rest from caches (`reconcile_context`).
-//! 2. **Act** on the step that the status records for each node (`node_steps`). The two actions
-//!    that cannot be undone come right after one live check (`preconditions`). Every wait is
-//!    bounded by one table (`timeouts`).
-//! 3. **Decide** which nodes are next (`selection`, `gates`).
-//! 4. **Update the status** (`status`), log and publish its changes (`audit`), and requeue
-//!    (`requeue`).
+//! 1. **Observe** the NodeOp live, and the rest from caches (`cluster`).
+//! 2. **Act** on the step that the status records for each node (`node::steps`). The two actions
+//!    that cannot be undone come right after one live check (`node::preconditions`). Every wait is
+//!    bounded by one table (`state::timeouts`).
+//! 3. **Decide** which nodes are next (`rollout`).
+//! 4. **Update the status** (`rollout::status`), log and publish its changes, and requeue.
 //!
-//! All state is in the status, in the annotations of Nodes (`nodes`) and in one Lease
-//! (`control_plane`), so the process may be killed at any time. `docs/guarantees.md` says what this
-//! guarantees, and ARCHITECTURE.md has the state diagram of a node.
+//! All state is in the status, in the annotations of Nodes and in one Lease, so the process may be
+//! killed at any time. `docs/guarantees.md` says what this guarantees, and ARCHITECTURE.md has the
+//! state diagram of a node.
+//!
+//! The directories are layers, and each one uses only those before it: `health`, `state`,
+//! `objects`, `cluster`, `drain`, `node`, `rollout`, `teardown`.
 
-mod admission;
 pub mod args;
-mod audit;
-mod blocker;
-mod cleanup;
 mod cluster;
-mod context;
-mod control_plane;
 pub mod controller;
-mod deletion;
 mod drain;
-mod drain_memory;
-mod entry;
-mod gates;
 pub mod health;
-mod image;
-mod memory;
-mod metrics;
-mod new_nodes;
-mod node_steps;
-mod nodes;
+mod node;
 pub mod objects;
-mod other_operations;
-mod preconditions;
-mod preview;
 mod reconcile;
-mod reconcile_context;
-mod requeue;
-mod selection;
-mod status;
-mod sweep;
-mod text;
-mod timeouts;
-mod unreadable;
-mod validate;
-mod windows;
+mod rollout;
+mod state;
+mod teardown;
 
 #[cfg(test)]
 mod isolation_tests;

@@ -32,9 +32,9 @@ use node_agent::boot::OTHER_BOOT;
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
 
-use crate::cluster::{IMAGE_CONTAINER, is_control_plane, kubelet_version, readiness};
-use crate::entry::has_preflight;
-use crate::image::{self, PullPolicy, Request};
+use crate::state::entry::has_preflight;
+use crate::state::image::{self, PullPolicy, Request};
+use crate::state::observed::{IMAGE_CONTAINER, is_control_plane, kubelet_version, readiness};
 
 /// Maximum characters of a label value.
 /// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#syntax-and-character-set>

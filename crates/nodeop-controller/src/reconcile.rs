@@ -20,21 +20,23 @@ use operator_runtime::stored::{self, Stored};
 use tokio::sync::{Mutex, OnceCell};
 use tracing::Instrument as _;
 
-use crate::admission::explain_error;
-use crate::blocker::Blocker;
-use crate::cleanup::{self, FailedPods};
-use crate::cluster::annotation;
-use crate::context::{Context, WatchedNodeOp};
-use crate::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
-use crate::node_steps::reconcile_node;
-use crate::nodes::{self, Owner};
+use crate::cluster::admission::explain_error;
+use crate::cluster::claims::{self, Owner};
+use crate::cluster::cleanup::{self, FailedPods};
+use crate::cluster::context::{Context, WatchedNodeOp};
+use crate::cluster::other_operations::OtherOperations;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::node::steps::reconcile_node;
 use crate::objects::role_of;
-use crate::other_operations::OtherOperations;
-use crate::reconcile_context::ReconcileContext;
-use crate::requeue::{Outcome, after_pass, requeue};
-use crate::selection::{self, Selection, View};
-use crate::timeouts::Observed;
-use crate::{audit, deletion, gates, image, new_nodes, preview, status, validate};
+use crate::rollout::selection::{self, Selection, View};
+use crate::rollout::{audit, gates, new_nodes, preview, status, validate};
+use crate::state::blocker::Blocker;
+use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
+use crate::state::image;
+use crate::state::observed::annotation;
+use crate::state::requeue::{Outcome, after_pass, requeue};
+use crate::state::timeouts::Observed;
+use crate::teardown::deletion;
 
 /// Number of nodes that are reconciled concurrently.
 const NODES_AT_ONCE: usize = 16;
@@ -328,8 +330,8 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
     for name in candidates {
         // A cache proves no absence, and without its entry a Node would get the command again.
         let entry = before.node_statuses.get(&name)?;
-        match nodes::read(context, &name).await {
-            Ok(Some(node)) if nodes::is_same(&node, entry) => {}
+        match claims::read(context, &name).await {
+            Ok(Some(node)) if claims::is_same(&node, entry) => {}
             Ok(_) => new_nodes::prune(after.get_or_insert_with(|| before.clone()), &name),
             Err(error) => tracing::warn!(node = name, %error, "failed to read a node; retrying"),
         }

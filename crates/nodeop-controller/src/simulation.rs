@@ -18,14 +18,14 @@ use operator_runtime::api::Requests;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cleanup::has_finalizer;
-use crate::cluster::is_control_plane;
-use crate::context::Context;
-use crate::entry::is_in_progress;
-use crate::nodes::{Owner, claimed_by};
+use crate::cluster::claims::{Owner, claimed_by};
+use crate::cluster::cleanup::has_finalizer;
+use crate::cluster::context::Context;
 use crate::reconcile::reconcile;
-use crate::status::is_terminal;
-use crate::sweep::sweep_forever;
+use crate::rollout::status::is_terminal;
+use crate::state::entry::is_in_progress;
+use crate::state::observed::is_control_plane;
+use crate::teardown::sweep::sweep_forever;
 use crate::testing::{
     Watches, answer, context, list, node, node_path, parse, requests, time_since,
 };

@@ -20,15 +20,15 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{trim_job, trim_node, trim_pod};
-use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::drain_memory::DrainMemory;
+use crate::cluster::context::{Caches, Context, WatchedNodeOp};
+use crate::cluster::drain_memory_limit::DrainMemory;
+use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
+use crate::cluster::metrics::Metrics;
 use crate::health::HealthChecks;
-use crate::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 use crate::reconcile::reconcile;
-use crate::sweep::sweep_forever;
+use crate::state::observed::{trim_job, trim_node, trim_pod};
+use crate::teardown::sweep::sweep_forever;
 
 /// Returns the settings of a controller without flags.
 pub(crate) fn settings() -> BuildSettings {

@@ -20,11 +20,11 @@ use tokio::time::timeout;
 
 use super::status::OVERVIEW_PERMISSIONS;
 use crate::cli::Cli;
-use crate::connection::Connection;
-use crate::find;
+use crate::client::connection::Connection;
+use crate::client::find;
 use crate::flags::ConnectionFlags;
-use crate::object::{Object, ObjectKind};
-use crate::terminal::print;
+use crate::output::terminal::print;
+use crate::state::object::{Object, ObjectKind};
 
 /// The first argument with which the script runs the plugin.
 pub(crate) const COMPLETE: &str = "__complete";

@@ -16,13 +16,13 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use tokio::process::Command;
 
-use crate::artifact::Artifact;
-use crate::connection::Connection;
-use crate::find;
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find;
 use crate::flags::ConnectionFlags;
-use crate::object::{Object, ObjectKind};
-use crate::rbac::Permissions;
-use crate::terminal::{note, print};
+use crate::output::terminal::{note, print};
+use crate::state::artifact::Artifact;
+use crate::state::object::{Object, ObjectKind};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

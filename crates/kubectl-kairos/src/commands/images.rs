@@ -8,14 +8,14 @@ use anyhow::ensure;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
-use crate::connection::Connection;
+use crate::build::rbac::Permissions;
+use crate::build::tags::System;
+use crate::client::connection::Connection;
+use crate::client::registry::Registry;
 use crate::flags::ConnectionFlags;
-use crate::rbac::Permissions;
-use crate::registry::Registry;
-use crate::summary::abbreviate_names;
-use crate::tags::System;
-use crate::terminal::{note, print};
-use crate::text::table;
+use crate::output::terminal::{note, print};
+use crate::output::text::table;
+use crate::render::summary::abbreviate_names;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -147,8 +147,8 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::tests::registry;
-    use crate::tags::tests::node;
+    use crate::build::tags::tests::node;
+    use crate::client::registry::tests::registry;
 
     #[tokio::test]
     async fn each_kind_of_node_gets_its_newest_images_and_the_others_are_named() {

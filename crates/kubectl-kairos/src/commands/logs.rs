@@ -7,15 +7,15 @@ use anyhow::{bail, ensure};
 use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 
-use crate::connection::Connection;
-use crate::find;
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find;
+use crate::client::follow::Poller;
+use crate::client::pod_logs::{self, Mode, Outcome, Source};
 use crate::flags::ConnectionFlags;
-use crate::follow::Poller;
-use crate::object::{Object, ObjectKind};
-use crate::pod_logs::{self, Mode, Outcome, Source};
-use crate::progress::artifact_changes;
-use crate::rbac::Permissions;
-use crate::terminal::note;
+use crate::output::terminal::note;
+use crate::render::progress::artifact_changes;
+use crate::state::object::{Object, ObjectKind};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::find;
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find;
 use crate::flags::ConnectionFlags;
-use crate::operation::{Kind, Operation};
-use crate::rbac::Permissions;
-use crate::terminal::print;
+use crate::output::terminal::print;
+use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of both commands.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -10,13 +10,13 @@ use api_types::nodeopupgrade::UpgradePhase;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::find;
+use crate::build::manifest::manifest;
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find;
 use crate::flags::ConnectionFlags;
-use crate::manifest::manifest;
-use crate::operation::{Kind, Operation};
-use crate::rbac::Permissions;
-use crate::terminal;
+use crate::output::terminal;
+use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

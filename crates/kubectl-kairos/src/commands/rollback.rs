@@ -15,16 +15,16 @@ use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::flags::ConnectionFlags;
-use crate::inventory::is_ready;
-use crate::manifest::{DryRunFlags, manifest};
-use crate::object::ObjectKind;
-use crate::operation::Kind;
-use crate::rbac::Permissions;
-use crate::tags::uses_trusted_boot;
-use crate::terminal;
-use crate::watch::watch;
+use crate::build::manifest::manifest;
+use crate::build::rbac::Permissions;
+use crate::build::tags::uses_trusted_boot;
+use crate::client::connection::Connection;
+use crate::client::watch::watch;
+use crate::flags::{ConnectionFlags, DryRunFlags};
+use crate::output::terminal;
+use crate::state::inventory::is_ready;
+use crate::state::object::ObjectKind;
+use crate::state::operation::Kind;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -8,17 +8,17 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
-use crate::flags::{ConnectionFlags, RolloutFlags};
-use crate::follow::Follower;
-use crate::manifest::{DryRunFlags, manifest};
-use crate::operation::Kind;
-use crate::pod_logs::{self, Mode};
-use crate::progress::Verbosity;
-use crate::rbac::Permissions;
-use crate::selector;
-use crate::summary::groups;
-use crate::terminal::note;
+use crate::build::manifest::manifest;
+use crate::build::rbac::Permissions;
+use crate::build::selector;
+use crate::client::connection::Connection;
+use crate::client::follow::Follower;
+use crate::client::pod_logs::{self, Mode};
+use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags};
+use crate::output::terminal::note;
+use crate::render::progress::Verbosity;
+use crate::render::summary::groups;
+use crate::state::operation::Kind;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

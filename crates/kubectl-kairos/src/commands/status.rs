@@ -4,18 +4,18 @@ use std::process::ExitCode;
 
 use k8s_openapi::jiff::Timestamp;
 
-use crate::connection::Connection;
-use crate::find::{self, Listing, Scope};
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find::{self, Listing};
+use crate::client::watch::{next_step, watch};
 use crate::flags::ConnectionFlags;
-use crate::inventory::Inventory;
-use crate::object::{Object, ObjectKind};
-use crate::overview;
-use crate::progress::missing_status;
-use crate::rbac::Permissions;
-use crate::terminal::{self, note, print};
-use crate::text::Wrap;
-use crate::view::{self, Viewport};
-use crate::watch::{next_step, watch};
+use crate::output::terminal::{self, note, print};
+use crate::output::text::Wrap;
+use crate::render::overview;
+use crate::render::progress::missing_status;
+use crate::render::view::{self, Viewport};
+use crate::state::inventory::Inventory;
+use crate::state::object::{Object, ObjectKind, Scope};
 
 /// RBAC permissions of the command with a name. Listing nodes is optional.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -12,19 +12,19 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::connection::Connection;
-use crate::flags::{ConnectionFlags, RolloutFlags};
-use crate::follow::Follower;
-use crate::manifest::{DryRunFlags, manifest};
-use crate::object::ObjectKind;
-use crate::operation::Kind;
-use crate::preview;
-use crate::progress::Verbosity;
-use crate::rbac::Permissions;
-use crate::selector;
-use crate::terminal;
-use crate::text::duration;
-use crate::watch::watch;
+use crate::build::manifest::manifest;
+use crate::build::rbac::Permissions;
+use crate::build::selector;
+use crate::client::connection::Connection;
+use crate::client::follow::Follower;
+use crate::client::watch::watch;
+use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags};
+use crate::output::terminal;
+use crate::output::text::duration;
+use crate::render::preview;
+use crate::render::progress::Verbosity;
+use crate::state::object::ObjectKind;
+use crate::state::operation::Kind;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

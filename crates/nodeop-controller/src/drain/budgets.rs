@@ -8,7 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::ResourceExt as _;
 
-use crate::cluster::phase;
+use crate::state::observed::phase;
 
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. All others
 /// belong to custom resources.

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{
     Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, Taint, Toleration,
 };
 
-use crate::cluster::name;
+use crate::state::observed::name;
 
 /// Prefixes of taints for the state of a node, and of taints that last only while it starts.
 const TEMPORARY_PREFIXES: [&str; 5] = [

@@ -10,10 +10,10 @@ use kube::{Api, Resource as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::artifact::Artifact;
-use crate::connection::Connection;
-use crate::terminal::note;
-use crate::text::one_line;
+use crate::client::connection::Connection;
+use crate::output::terminal::note;
+use crate::output::text::one_line;
+use crate::state::artifact::Artifact;
 
 pub(super) const CONTAINER: &str = "files";
 pub(super) const MOUNT_PATH: &str = "/artifacts";
@@ -57,7 +57,7 @@ pub(super) fn manifest(artifact: &Artifact, image: &str) -> anyhow::Result<Value
         },
         "volumeMounts": [{"name": volume.name, "mountPath": MOUNT_PATH, "readOnly": true}],
     });
-    Ok(crate::manifest::manifest::<Pod>(json!({
+    Ok(crate::build::manifest::manifest::<Pod>(json!({
         "metadata": {
             "generateName": DOWNLOAD_POD,
             "ownerReferences": typed.owner_ref(&()).map(|owner| [owner]),

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-use crate::text::one_line;
+use crate::output::text::one_line;
 
 /// Number of consecutive attempts without progress after which a download fails.
 const MAX_ATTEMPTS: usize = 5;

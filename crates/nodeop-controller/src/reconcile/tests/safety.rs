@@ -976,7 +976,7 @@ async fn a_finished_job_of_a_plain_command_causes_no_further_pass() {
     let before = world.status();
     let mut after = before.clone();
     let entry = after.node_statuses.get_mut("a").unwrap();
-    crate::entry::apply(entry, StepOutcome::Completed(String::new()), world.now());
+    crate::state::entry::apply(entry, StepOutcome::Completed(String::new()), world.now());
     let spec = crate::testing::node_op(&plain()).spec;
     assert!(after_pass(&spec, &before, &after, None, None, world.now()).is_some());
 }

@@ -6,8 +6,8 @@ use api_types::names::{ANNOTATION_CLAIMED_BY, FINALIZER_NODEOP};
 use tokio::time::sleep;
 
 use super::*;
-use crate::control_plane;
-use crate::drain_memory::{SMALL_RESERVATIONS, Size};
+use crate::cluster::drain_memory_limit::{SMALL_RESERVATIONS, Size};
+use crate::node::control_plane;
 use crate::testing::parse;
 
 const LOCK: &str =

@@ -1,0 +1,9 @@
+//! Builds manifests, selectors, image tags, RBAC rules and the remedies for API errors. Pure.
+//!
+//! May use `output::text`.
+
+pub(crate) mod explain;
+pub(crate) mod manifest;
+pub(crate) mod rbac;
+pub(crate) mod selector;
+pub(crate) mod tags;

@@ -1,0 +1,134 @@
+//! Adds a remedy to API errors. Pure.
+
+use std::error::Error;
+use std::fmt;
+use std::io;
+use std::iter::successors;
+
+use anyhow::anyhow;
+use kube::core::Status;
+use operator_runtime::client::ApiError;
+
+use crate::build::rbac::Permissions;
+
+/// A resource is forbidden or not installed, which says nothing about other resources.
+#[derive(Debug)]
+pub(crate) struct Inaccessible(String);
+
+impl fmt::Display for Inaccessible {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl Error for Inaccessible {}
+
+/// Returns the error followed by its remedy. `server` is the address of the API server.
+pub(crate) fn explain(
+    error: &ApiError,
+    permissions: &Permissions,
+    server: &str,
+    namespace: &str,
+) -> anyhow::Error {
+    let Some(status) = error.status() else {
+        return anyhow!(
+            "{error}; check that {server} is reachable, or choose another cluster with \
+             --context or --kubeconfig"
+        );
+    };
+    match status.code {
+        401 => {
+            anyhow!("{error}; log in again, or choose another user with --user or --context")
+        }
+        403 => Inaccessible(format!("{error}; {}", permissions.remedy(namespace))).into(),
+        404 if !is_missing_object(status) => Inaccessible(format!(
+            "{error}; install kairos-operator in this cluster first"
+        ))
+        .into(),
+        _ if status.is_already_exists() => {
+            anyhow!("{error}; choose another name with --name, or delete the object first")
+        }
+        _ => anyhow!("{error}"),
+    }
+}
+
+/// Reports whether an object is missing. If its CRD is missing, the response names no object.
+pub(crate) fn is_missing_object(status: &Status) -> bool {
+    let details = status.details.as_ref();
+    status.code == 404 && details.is_some_and(|details| !details.name.is_empty())
+}
+
+/// Reports whether the API server may have carried out a write despite this error.
+pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
+    if let Some(status) = error.status() {
+        return status.code >= 500;
+    }
+    let mut causes = successors(error.source(), |&cause| cause.source());
+    let was_never_sent = causes.any(|cause| {
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        kind == Some(io::ErrorKind::ConnectionRefused)
+    });
+    !was_never_sent
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use kube::core::response::StatusDetails;
+    use serde_json::json;
+
+    use super::*;
+    use crate::commands::images::PERMISSIONS;
+
+    fn explained(error: &ApiError) -> String {
+        explain(error, &PERMISSIONS, "https://cluster.example:6443", "team").to_string()
+    }
+
+    fn rejected(code: u16, reason: &str, message: &str, name: &str) -> ApiError {
+        let details: StatusDetails = serde_json::from_value(json!({"name": name})).unwrap();
+        ApiError::Failed {
+            what: "list nodes".to_owned(),
+            source: Box::new(kube::Error::Api(Box::new(Status {
+                code,
+                reason: reason.to_owned(),
+                message: message.to_owned(),
+                details: Some(details),
+                ..Status::default()
+            }))),
+        }
+    }
+
+    #[test]
+    fn a_timeout_names_the_server_and_the_flags_that_select_another() {
+        let error = ApiError::TimedOut {
+            what: "list nodes".to_owned(),
+            limit: Duration::from_secs(30),
+        };
+        insta::assert_snapshot!(explained(&error));
+        assert!(may_have_succeeded(&error));
+    }
+
+    #[test]
+    fn a_forbidden_error_includes_the_required_role() {
+        let message = "nodes is forbidden: User \"ann\" cannot list resource \"nodes\" in \
+                       API group \"\" at the cluster scope";
+        insta::assert_snapshot!(explained(&rejected(403, "Forbidden", message, "")));
+    }
+
+    #[test]
+    fn a_missing_crd_and_a_missing_object_have_different_remedies() {
+        let kind = explained(&rejected(404, "NotFound", "404 page not found", ""));
+        assert!(kind.contains("install kairos-operator"), "{kind}");
+        let object = explained(&rejected(404, "NotFound", "nodes \"a\" not found", "a"));
+        assert!(!object.contains("install"), "{object}");
+    }
+
+    #[test]
+    fn a_name_conflict_suggests_the_name_flag() {
+        let taken = explained(&rejected(409, "AlreadyExists", "a already exists", "a"));
+        assert!(taken.contains("--name"), "{taken}");
+        let changed = explained(&rejected(409, "Conflict", "a has been modified", "a"));
+        assert!(!changed.contains("--name"), "{changed}");
+    }
+}

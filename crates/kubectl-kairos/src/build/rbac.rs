@@ -1,0 +1,146 @@
+//! The RBAC permissions that each subcommand needs, rendered as a Role. Pure.
+
+use k8s_openapi::api::rbac::v1::{ClusterRole, Role};
+use serde_json::{Value, json};
+
+use crate::build::manifest::manifest;
+
+/// The RBAC permissions that a subcommand needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Permissions {
+    /// Name of the subcommand.
+    pub command: &'static str,
+    /// Resources, such as `nodeops.operator.kairos.io`, and the verbs on each.
+    pub rules: &'static [(&'static str, &'static str)],
+}
+
+impl Permissions {
+    /// Returns the remedy for a Forbidden error: a role that grants these permissions.
+    pub(crate) fn remedy(&self, namespace: &str) -> String {
+        let name = format!("kubectl-kairos-{}", self.command);
+        let rules: Vec<Value> = self.rules.iter().map(rule).collect();
+        // Nodes are cluster-scoped.
+        let role = if self.rules.iter().any(|(resource, _)| *resource == "nodes") {
+            manifest::<ClusterRole>(json!({"metadata": {"name": name}, "rules": rules}))
+        } else {
+            let metadata = json!({"name": name, "namespace": namespace});
+            manifest::<Role>(json!({"metadata": metadata, "rules": rules}))
+        };
+        let role = serde_saphyr::to_string(&role).unwrap_or_default();
+        format!(
+            "if you lack permissions, ask a cluster administrator to bind this role to you:\n\n{}",
+            role.trim_end()
+        )
+    }
+}
+
+fn rule(&(resource, verbs): &(&str, &str)) -> Value {
+    let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
+    let verbs: Vec<&str> = verbs.split(' ').collect();
+    json!({"apiGroups": [group], "resources": [resource], "verbs": verbs})
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::commands::{download, images, logs, pause, retry, rollback, run, status, upgrade};
+
+    /// The chart's ClusterRole for users.
+    const USER_ROLE: &str =
+        include_str!("../../../../charts/kairos-operator/templates/user-role.yaml");
+
+    #[test]
+    fn the_user_role_of_the_chart_covers_every_subcommand() {
+        let all = [
+            download::PERMISSIONS,
+            images::PERMISSIONS,
+            logs::PERMISSIONS,
+            pause::PERMISSIONS,
+            retry::PERMISSIONS,
+            status::OVERVIEW_PERMISSIONS,
+            rollback::PERMISSIONS,
+            run::PERMISSIONS,
+            status::PERMISSIONS,
+            upgrade::PERMISSIONS,
+            upgrade::PREVIEW_PERMISSIONS,
+        ];
+        let rules = all.iter().flat_map(|permissions| permissions.rules);
+        let needed: BTreeSet<String> = rules.flat_map(|found| expand(&rule(found))).collect();
+        let plain: Vec<&str> = USER_ROLE
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("{{"))
+            .collect();
+        let role: Value = serde_saphyr::from_str(&plain.join("\n")).unwrap();
+        let granted: BTreeSet<String> = role["rules"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .flat_map(expand)
+            .collect();
+        let missing: Vec<&String> = needed.difference(&granted).collect();
+        assert!(missing.is_empty(), "{missing:?}");
+        // A failed build advises `kubectl annotate`.
+        let annotate = expand(&rule(&("osartifacts.build.kairos.io", "patch")));
+        assert!(granted.contains(&annotate[0]));
+    }
+
+    /// Returns every pair of verb and resource of a rule.
+    fn expand(rule: &Value) -> Vec<String> {
+        let list = |key: &str| rule[key].as_array().unwrap().clone();
+        let resources = list("resources").into_iter();
+        let pairs = resources.flat_map(|resource| {
+            list("verbs")
+                .into_iter()
+                .map(move |verb| (verb, resource.clone()))
+        });
+        pairs
+            .map(|(verb, resource)| format!("{verb} {resource} of {}", rule["apiGroups"]))
+            .collect()
+    }
+
+    #[test]
+    fn a_role_names_the_group_of_each_resource() {
+        insta::assert_snapshot!(logs::PERMISSIONS.remedy("team"), @r#"
+        if you lack permissions, ask a cluster administrator to bind this role to you:
+
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: Role
+        metadata:
+          name: kubectl-kairos-logs
+          namespace: team
+        rules:
+        - apiGroups:
+          - operator.kairos.io
+          resources:
+          - nodeops
+          verbs:
+          - get
+        - apiGroups:
+          - operator.kairos.io
+          resources:
+          - nodeopupgrades
+          verbs:
+          - get
+        - apiGroups:
+          - build.kairos.io
+          resources:
+          - osartifacts
+          verbs:
+          - get
+        - apiGroups:
+          - ""
+          resources:
+          - pods
+          verbs:
+          - list
+        - apiGroups:
+          - ""
+          resources:
+          - pods/log
+          verbs:
+          - get
+        "#);
+    }
+}

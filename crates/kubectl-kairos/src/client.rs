@@ -1,0 +1,10 @@
+//! Requests to the API server and to registries: timeouts, lookup, polling, logs and watching.
+//!
+//! May use every directory except `commands`.
+
+pub(crate) mod connection;
+pub(crate) mod find;
+pub(crate) mod follow;
+pub(crate) mod pod_logs;
+pub(crate) mod registry;
+pub(crate) mod watch;

@@ -1,0 +1,311 @@
+//! The connection to the API server, configured the same way as kubectl.
+
+use std::fmt::Display;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use http::{HeaderValue, header};
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
+};
+use kube::config::{InferConfigError, KubeConfigOptions};
+use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
+use operator_runtime::client::{Clients, configuration, deadline};
+use operator_runtime::{shutdown, untrusted};
+use serde_json::Value;
+
+use crate::build::explain::{explain, is_missing_object, may_have_succeeded};
+use crate::build::rbac::Permissions;
+use crate::flags::ConnectionFlags;
+use crate::output::terminal::note;
+use crate::state::operation::Operation;
+
+/// Timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// User agent of the plugin. The API server also uses it as field manager of created objects.
+const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
+/// Field manager of patches. Flux reverts fields whose manager starts with `kubectl`.
+const PATCH_MANAGER: &str = "kairos-plugin";
+/// Exit code after SIGINT, by shell convention.
+const INTERRUPTED: u8 = 130;
+
+/// API clients, and the RBAC permissions of the subcommand that uses them.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    clients: Clients,
+    server: String,
+    namespace: String,
+    permissions: Permissions,
+    flags: ConnectionFlags,
+}
+
+impl Connection {
+    /// Reads the kubeconfig. Sends nothing.
+    pub(crate) async fn open(
+        flags: &ConnectionFlags,
+        permissions: Permissions,
+    ) -> anyhow::Result<Self> {
+        let options = KubeConfigOptions {
+            context: flags.context.clone(),
+            cluster: flags.cluster.clone(),
+            user: flags.user.clone(),
+        };
+        let loading = configuration(flags.kubeconfig.as_deref(), &options);
+        let config = loading.await.map_err(|error| {
+            // Outside of a Pod, only the kubeconfig error is relevant.
+            let kubeconfig_error = error
+                .downcast_ref::<InferConfigError>()
+                .and_then(std::error::Error::source);
+            let cause = kubeconfig_error.map_or_else(|| error.to_string(), ToString::to_string);
+            anyhow!("failed to find a cluster: {cause}; set --kubeconfig, --context or KUBECONFIG")
+        })?;
+        Self::new(config, flags, permissions)
+    }
+
+    /// Returns a connection with this configuration. Sends nothing.
+    pub(crate) fn new(
+        mut config: Config,
+        flags: &ConnectionFlags,
+        permissions: Permissions,
+    ) -> anyhow::Result<Self> {
+        let agent = HeaderValue::from_static(USER_AGENT);
+        config.headers.push((header::USER_AGENT, agent));
+        let namespace = flags.namespace.as_ref();
+        Ok(Self {
+            server: config.cluster_url.to_string(),
+            namespace: namespace.unwrap_or(&config.default_namespace).clone(),
+            clients: Clients::from_config(config)?,
+            permissions,
+            flags: flags.clone(),
+        })
+    }
+
+    /// Awaits an API call with a timeout. `what` completes "failed to …" in the error.
+    pub(crate) async fn call<T>(
+        &self,
+        what: impl Display,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> anyhow::Result<T> {
+        // Boxed to keep the callers' futures small.
+        deadline(REQUEST_TIMEOUT, what, Box::pin(call))
+            .await
+            .map_err(|error| explain(&error, &self.permissions, &self.server, &self.namespace))
+    }
+
+    /// Like [`Self::call`], but returns `None` if the object does not exist.
+    pub(crate) async fn call_if_exists<T>(
+        &self,
+        what: impl Display,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> anyhow::Result<Option<T>> {
+        let call = Box::pin(call);
+        let if_exists = async {
+            match call.await {
+                Err(Error::Api(status)) if is_missing_object(&status) => Ok(None),
+                found => found.map(Some),
+            }
+        };
+        self.call(what, if_exists).await
+    }
+
+    /// Returns the API for this kind in the namespace.
+    pub(crate) fn api<K>(&self) -> Api<K>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    {
+        Api::namespaced(self.clients.api.clone(), &self.namespace)
+    }
+
+    /// Returns an untyped API in the namespace. Our types would add fields that a manifest omits.
+    pub(crate) fn dynamic(&self, resource: &ApiResource) -> Api<DynamicObject> {
+        Api::namespaced_with(self.clients.api.clone(), &self.namespace, resource)
+    }
+
+    /// Returns all nodes of the cluster.
+    pub(crate) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
+        let api: Api<Node> = Api::all(self.client().clone());
+        let all = ListParams::default();
+        self.call("list nodes", untrusted::list(&api, &all)).await
+    }
+
+    /// Creates the object of a manifest in the namespace, and returns it. Sends the request once,
+    /// because a retry could create a duplicate.
+    pub(crate) async fn create<K: Resource<DynamicType = ()>>(
+        &self,
+        manifest: &Value,
+    ) -> anyhow::Result<DynamicObject> {
+        let client = &self.clients.without_retry;
+        let resource = ApiResource::erase::<K>(&());
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(client.clone(), &self.namespace, &resource);
+        let what = format!(
+            "create the {} in namespace {}",
+            resource.kind, self.namespace
+        );
+        let object = serde_json::from_value(manifest.clone())?;
+        let parameters = PostParams::default();
+        let call = Box::pin(api.create(&parameters, &object));
+        deadline(REQUEST_TIMEOUT, what, call)
+            .await
+            .map_err(|error| {
+                if may_have_succeeded(&error) {
+                    let list = self.command(&format!("kubectl get {}", resource.plural));
+                    anyhow!(
+                        "{error}; it may have been created anyway, so check {list} before you retry"
+                    )
+                } else {
+                    explain(&error, &self.permissions, &self.server, &self.namespace)
+                }
+            })
+    }
+
+    /// Applies a JSON merge patch to an operation.
+    pub(crate) async fn patch(&self, operation: &Operation, patch: &Value) -> anyhow::Result<()> {
+        let api = self.dynamic(&operation.kind.api_resource());
+        let parameters = PatchParams::apply(PATCH_MANAGER);
+        let patch = Patch::Merge(patch);
+        let call = api.patch(operation.name(), &parameters, &patch);
+        self.call(format!("patch {operation}"), call).await?;
+        Ok(())
+    }
+
+    /// Creates an object, runs `work`, and deletes the object afterwards, even after a signal.
+    pub(crate) async fn with_temporary<K: Resource<DynamicType = ()>>(
+        &self,
+        manifest: &Value,
+        work: impl AsyncFnOnce(&DynamicObject) -> anyhow::Result<ExitCode>,
+    ) -> anyhow::Result<ExitCode> {
+        // From here on, signals do not terminate the process before the object is deleted.
+        let interrupt = shutdown::from_signals()?;
+        let object = self.create::<K>(manifest).await?;
+        let result = tokio::select! {
+            // Ctrl-C also terminates child processes, which must not be reported as a failure.
+            biased;
+            () = interrupt.cancelled() => Ok(ExitCode::from(INTERRUPTED)),
+            result = work(&object) => result,
+        };
+        let deleted = self.delete_temporary::<K>(&object.name_any()).await;
+        // Only one error can be returned, and the user has to act on both.
+        if let (Err(_), Err(error)) = (&result, &deleted) {
+            note(&format!("warning: {error:#}"));
+        }
+        result.and_then(|code| deleted.map(|()| code))
+    }
+
+    /// Deletes an object. The error includes the command that deletes it by hand.
+    async fn delete_temporary<K: Resource<DynamicType = ()>>(
+        &self,
+        name: &str,
+    ) -> anyhow::Result<()> {
+        let api = self.dynamic(&ApiResource::erase::<K>(&()));
+        let parameters = DeleteParams::background();
+        let what = format!("delete {} {name}", K::kind(&()));
+        // Another client may have deleted it.
+        let deleted = self
+            .call_if_exists(what, api.delete(name, &parameters))
+            .await;
+        deleted.map(drop).map_err(|error| {
+            let object = format!("{}/{name}", K::kind(&()).to_lowercase());
+            let delete = self.command(&format!("kubectl delete {object}"));
+            anyhow!("{object} was left behind, so run {delete}: {error}")
+        })
+    }
+
+    /// Formats a command to suggest to the user. It includes the connection flags, without which it
+    /// could address an object of the same name elsewhere.
+    pub(crate) fn command(&self, command: &str) -> String {
+        let args = [vec![command.to_owned()], self.flags.to_args()].concat();
+        format!("`{}`", args.join(" "))
+    }
+
+    /// Returns the client for requests that are safe to retry.
+    pub(crate) fn client(&self) -> &Client {
+        &self.clients.api
+    }
+
+    /// Returns the namespace in which the command works.
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::commands::status::PERMISSIONS;
+
+    #[tokio::test]
+    async fn flags_select_a_context_and_override_its_cluster_and_namespace() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let kubeconfig = json!({
+            "current-context": "other",
+            "clusters": [
+                {"name": "a", "cluster": {"server": "http://a.example"}},
+                {"name": "b", "cluster": {"server": "http://b.example"}},
+            ],
+            "contexts": [{"name": "prod", "context": {"cluster": "a", "namespace": "team"}}],
+        });
+        std::fs::write(file.path(), kubeconfig.to_string()).unwrap();
+        let mut flags = ConnectionFlags {
+            kubeconfig: Some(file.path().to_owned()),
+            context: Some("prod".to_owned()),
+            ..ConnectionFlags::default()
+        };
+        let connection = Connection::open(&flags, PERMISSIONS).await.unwrap();
+        assert_eq!(connection.server, "http://a.example/");
+        assert_eq!(connection.namespace, "team");
+        flags.cluster = Some("b".to_owned());
+        flags.namespace = Some("edge".to_owned());
+        let connection = Connection::open(&flags, PERMISSIONS).await.unwrap();
+        assert_eq!(connection.server, "http://b.example/");
+        assert_eq!(connection.namespace, "edge");
+    }
+
+    #[tokio::test]
+    async fn a_suggested_command_includes_the_connection_flags() {
+        let flags = ConnectionFlags {
+            context: Some("prod".to_owned()),
+            namespace: Some("team".to_owned()),
+            ..ConnectionFlags::default()
+        };
+        let config = Config::new("http://127.0.0.1:1".parse().unwrap());
+        let connection = Connection::new(config, &flags, PERMISSIONS).unwrap();
+        assert_eq!(
+            connection.command("kubectl kairos status op"),
+            "`kubectl kairos status op --context prod --namespace team`"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_create_with_an_unknown_outcome_warns_against_running_the_command_twice() {
+        let manifest = json!({"metadata": {"generateName": "run-"}});
+        for (code, expected) in [(504, true), (500, true), (422, false)] {
+            let connection = crate::testing::connection(PERMISSIONS, code, "").await;
+            let error = connection.create::<api_types::NodeOp>(&manifest).await;
+            let error = error.unwrap_err().to_string();
+            assert_eq!(
+                error.contains("check `kubectl get nodeops`"),
+                expected,
+                "{error}"
+            );
+        }
+        let config = Config::new("http://127.0.0.1:1".parse().unwrap());
+        let closed = Connection::new(config, &ConnectionFlags::default(), PERMISSIONS).unwrap();
+        let error = closed.create::<api_types::NodeOp>(&manifest).await;
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("is reachable"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_failed_cleanup_names_the_command_that_deletes_the_object() {
+        let connection = crate::testing::connection(PERMISSIONS, 500, "").await;
+        let error = connection.delete_temporary::<api_types::NodeOp>("a").await;
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("`kubectl delete nodeop/a`"), "{error}");
+    }
+}

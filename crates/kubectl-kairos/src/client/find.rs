@@ -1,0 +1,220 @@
+//! Looks up operations and OSArtifacts by NAME or KIND/NAME.
+
+use anyhow::{Context as _, anyhow};
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use operator_runtime::untrusted;
+
+use crate::build::explain::Inaccessible;
+use crate::client::connection::Connection;
+use crate::state::inventory::Inventory;
+use crate::state::object::{Object, ObjectKind, Scope};
+use crate::state::operation::{Kind, Operation};
+
+/// Returns those of `kinds` that NAME or KIND/NAME may refer to, and the name. KIND may include its
+/// API group, as kubectl prints it.
+fn parse<'a>(text: &'a str, kinds: &[ObjectKind]) -> anyhow::Result<(Vec<ObjectKind>, &'a str)> {
+    let Some((prefix, name)) = text.split_once('/') else {
+        return Ok((kinds.to_vec(), text));
+    };
+    let resource = prefix.split('.').next().unwrap_or(prefix).to_lowercase();
+    let singular = resource.strip_suffix('s').unwrap_or(&resource);
+    let kind = kinds.iter().find(|kind| kind.resource() == singular);
+    let kind = kind.with_context(|| {
+        let forms = kinds.iter().map(|kind| format!("{}/NAME", kind.resource()));
+        let forms = forms.collect::<Vec<_>>().join(" or ");
+        format!("this command does not support \"{prefix}\"; use {forms}")
+    })?;
+    Ok((vec![*kind], name))
+}
+
+/// Returns the object with this kind and name, or `None` if it does not exist.
+pub(crate) async fn by_kind(
+    connection: &Connection,
+    kind: ObjectKind,
+    name: &str,
+) -> anyhow::Result<Option<Object>> {
+    let api = connection.dynamic(&kind.api_resource());
+    let what = format!("get {}/{name}", kind.resource());
+    let found = connection
+        .call_if_exists(what, untrusted::get_whole(&api, name))
+        .await?;
+    found.map(|object| Object::new(kind, object)).transpose()
+}
+
+/// Returns the first object of `kinds` that has this name. Skips kinds that the user may not read,
+/// or that are not installed.
+pub(crate) async fn object(
+    connection: &Connection,
+    text: &str,
+    kinds: &[ObjectKind],
+) -> anyhow::Result<Object> {
+    let (kinds, name) = parse(text, kinds)?;
+    anyhow::ensure!(!name.is_empty(), "the name must not be empty");
+    let mut searched = Vec::new();
+    let mut skipped = None;
+    for kind in kinds {
+        match by_kind(connection, kind, name).await {
+            Ok(Some(found)) => return Ok(found),
+            Ok(None) => searched.push(kind.resource()),
+            Err(error) if error.is::<Inaccessible>() => skipped = skipped.or(Some(error)),
+            Err(error) => return Err(error),
+        }
+    }
+    let not_found = format!(
+        "no {} named {name} in namespace {}; list them with {}",
+        searched.join(" or "),
+        connection.namespace(),
+        connection.command("kubectl kairos status --all-namespaces")
+    );
+    match skipped {
+        None => anyhow::bail!(not_found),
+        Some(error) if searched.is_empty() => Err(error),
+        Some(error) => anyhow::bail!("{not_found}\n{error}"),
+    }
+}
+
+/// Returns the NodeOpUpgrade or, failing that, the NodeOp with this name.
+pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
+    let found = object(connection, text, ObjectKind::OPERATIONS).await?;
+    found.into_operation()
+}
+
+/// The result of a list.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub objects: Vec<Object>,
+    /// An error for each object that cannot be parsed.
+    pub unreadable: Vec<anyhow::Error>,
+}
+
+/// Lists the objects of a kind. Each is parsed separately, so an unreadable one affects only
+/// itself.
+pub(crate) async fn list(
+    connection: &Connection,
+    kind: ObjectKind,
+    scope: Scope,
+) -> anyhow::Result<Listing> {
+    let resource = kind.api_resource();
+    let api = match scope {
+        Scope::Namespace => connection.dynamic(&resource),
+        Scope::Cluster => Api::all_with(connection.client().clone(), &resource),
+    };
+    let what = format!("list {}", resource.plural);
+    let all = ListParams::default();
+    let objects = connection.call(what, untrusted::list(&api, &all)).await?;
+    let mut listing = Listing::default();
+    for object in objects {
+        let parsed = match untrusted::unreadable_reason(&object) {
+            Some(reason) => {
+                let name = object.name_any();
+                Err(anyhow!(
+                    "failed to read {}/{name}: {reason}",
+                    kind.resource()
+                ))
+            }
+            None => Object::new(kind, object),
+        };
+        match parsed {
+            Ok(object) => listing.objects.push(object),
+            Err(error) => listing.unreadable.push(error),
+        }
+    }
+    Ok(listing)
+}
+
+/// Returns the nodes of the cluster, and the spec that selects those of the operation.
+pub(crate) async fn inventory(
+    connection: &Connection,
+    operation: &Operation,
+) -> anyhow::Result<Inventory> {
+    let nodes = connection.nodes().await?;
+    // After a retry or an edit, only the NodeOp of an upgrade says which nodes are left.
+    let node_op = match &operation.status.node_op_name {
+        Some(name) if operation.kind == Kind::Upgrade => {
+            let api = connection.dynamic(&Kind::NodeOp.api_resource());
+            connection
+                .call("get the NodeOp", untrusted::get_whole(&api, name))
+                .await
+                .ok()
+        }
+        _ => None,
+    };
+    let spec = node_op
+        .as_ref()
+        .map_or(&operation.spec, |found| &found.data["spec"]);
+    let nodes = nodes.into_iter().map(|node| (node.name_any(), node));
+    Ok(Inventory::new(nodes.collect(), spec))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::status::PERMISSIONS;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_missing_crd_is_not_reported_as_a_missing_operation() {
+        for (response, expected) in [
+            ("404 page not found", "install kairos-operator"),
+            (
+                r#"{"code": 404, "details": {"name": "a"}}"#,
+                "no nodeopupgrade or nodeop named a",
+            ),
+        ] {
+            let connection = testing::connection(PERMISSIONS, 404, response).await;
+            let error = operation(&connection, "a").await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_object_does_not_hide_the_others() {
+        let response = r#"{"metadata": {}, "items": [
+            {"metadata": {"name": "bad"}, "status": {"phase": 5}},
+            {"metadata": {"name": "good", "deletionTimestamp": "9999-12-31T23:59:59Z"},
+             "status": {"phase": "Ready"}}]}"#;
+        let connection = testing::connection(PERMISSIONS, 200, response).await;
+        let listed = list(&connection, ObjectKind::Artifact, Scope::Namespace).await;
+        let listed = listed.unwrap();
+        let ([bad], [good]) = (&listed.unreadable[..], &listed.objects[..]) else {
+            panic!("not two objects")
+        };
+        let error = bad.to_string();
+        assert!(error.contains("osartifact/bad"), "{error}");
+        assert_eq!(good.name(), "good");
+    }
+
+    #[test]
+    fn a_name_may_be_prefixed_with_its_kind() {
+        let all = ObjectKind::ALL;
+        assert_eq!(parse("a", all).unwrap(), (all.to_vec(), "a"));
+        for (text, kind) in [
+            ("nodeopupgrade.operator.kairos.io/a", all[0]),
+            ("nodeop/a", all[1]),
+            ("OSArtifacts/a", all[2]),
+        ] {
+            assert_eq!(parse(text, all).unwrap(), (vec![kind], "a"));
+        }
+        for text in ["pod/a", "osartifact/a"] {
+            let error = parse(text, ObjectKind::OPERATIONS).unwrap_err().to_string();
+            assert!(error.contains("nodeop/NAME"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_forbidden_or_missing_kind_is_skipped() {
+        for (code, is_found) in [(403, true), (404, true), (500, false)] {
+            let connection = testing::connection_to(PERMISSIONS, move |_, request| {
+                if request.contains("/osartifacts/") {
+                    ("200 OK".to_owned(), r#"{"metadata": {}}"#.to_owned())
+                } else {
+                    (format!("{code} -"), String::new())
+                }
+            })
+            .await;
+            let found = object(&connection, "a", ObjectKind::ALL).await;
+            assert_eq!(found.is_ok(), is_found, "{code}");
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! Prints the Pod logs of operations and builds, each line prefixed with its node or step.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use api_types::names::{CONTAINER_NAME, LABEL_NODEOP};
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, LogParams};
+use kube::{Api, ResourceExt as _};
+use operator_runtime::names::cut_with_hash;
+use operator_runtime::untrusted;
+use tokio::time::sleep;
+
+use crate::client::connection::Connection;
+use crate::client::find;
+use crate::output::terminal::{note, print};
+use crate::state::artifact::Artifact;
+use crate::state::object::{Object, ObjectKind};
+use crate::state::operation::{Kind, Operation};
+
+/// Maximum length of a label value.
+const MAX_LABEL_BYTES: usize = 63;
+/// Label that Kubernetes sets on the Pods of a Job.
+const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
+/// Longer lines are split.
+const MAX_LINE_BYTES: u64 = 1024 * 1024;
+/// How often a log is reopened without new output. The client drops a stream after two minutes of
+/// silence, which is common in builds, so this allows for two hours.
+const MAX_RECONNECTS: usize = 60;
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+
+/// The log of one container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source {
+    /// Name of the node or step.
+    pub label: String,
+    /// Precedes each line.
+    prefix: String,
+    pod: String,
+    /// Tells a builder Pod from its replacement, which has the same name.
+    pod_uid: Option<String>,
+    container: String,
+}
+
+/// Whether to wait for further output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Snapshot,
+    /// Stream until the container exits.
+    Follow,
+}
+
+/// What became of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Printed,
+    Empty,
+    /// The cause has been reported on stderr.
+    Unreadable,
+}
+
+/// Returns the logs of all containers that have started, oldest first.
+pub(crate) async fn sources(
+    connection: &Connection,
+    object: &Object,
+) -> anyhow::Result<Vec<Source>> {
+    match object {
+        Object::Operation(operation) => {
+            let mut sources = of_operation(connection, operation).await?;
+            sources.extend(of_recovery_stage(connection, operation).await?);
+            Ok(sources)
+        }
+        Object::Artifact(artifact) => Ok(of_artifact(artifact)),
+    }
+}
+
+/// Returns the logs of the commands that have started, oldest first.
+pub(crate) async fn of_operation(
+    connection: &Connection,
+    operation: &Operation,
+) -> anyhow::Result<Vec<Source>> {
+    let label = cut_with_hash(operation.name(), MAX_LABEL_BYTES);
+    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
+    let api: Api<Pod> = connection.api();
+    let pods = connection
+        .call("list Pods", untrusted::list(&api, &selector))
+        .await?;
+    let sources = logs(operation, &pods)
+        .into_iter()
+        .map(|(node, pod)| Source {
+            label: node.to_owned(),
+            prefix: node.to_owned(),
+            pod,
+            pod_uid: None,
+            container: CONTAINER_NAME.to_owned(),
+        });
+    Ok(sources.collect())
+}
+
+/// Returns the logs of the second NodeOp of an upgrade, which writes the recovery systems.
+async fn of_recovery_stage(
+    connection: &Connection,
+    upgrade: &Operation,
+) -> anyhow::Result<Vec<Source>> {
+    let recovery = upgrade.status.recovery.as_ref();
+    let Some(name) = recovery.and_then(|recovery| recovery.node_op_name.as_ref()) else {
+        return Ok(Vec::new());
+    };
+    let kind = ObjectKind::Operation(Kind::NodeOp);
+    let Some(node_op) = find::by_kind(connection, kind, name).await? else {
+        return Ok(Vec::new());
+    };
+    let mut sources = of_operation(connection, &node_op.into_operation()?).await?;
+    for source in &mut sources {
+        source.prefix.push_str(" (recovery)");
+    }
+    Ok(sources)
+}
+
+/// Returns the logs of the steps that have started. Each step is a container of the builder Pod.
+fn of_artifact(artifact: &Artifact) -> Vec<Source> {
+    let pod = artifact.phase().and(artifact.status.builder_pod.as_ref());
+    let steps = artifact.status.steps.iter();
+    let started = steps.filter(|step| step.started_at.is_some());
+    let sources = started.filter_map(|step| {
+        Some(Source {
+            label: step.name.clone(),
+            prefix: step.name.clone(),
+            pod: pod?.clone(),
+            pod_uid: artifact.status.builder_pod_uid.clone(),
+            container: step.name.clone(),
+        })
+    });
+    sources.collect()
+}
+
+/// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
+pub(crate) async fn print_log(
+    connection: &Connection,
+    source: &Source,
+    mode: Mode,
+) -> anyhow::Result<Outcome> {
+    let Source {
+        prefix,
+        pod,
+        container,
+        ..
+    } = source;
+    let api: Api<Pod> = connection.api();
+    let parameters = LogParams {
+        container: Some(container.clone()),
+        follow: mode == Mode::Follow,
+        ..LogParams::default()
+    };
+    let mut printed = 0_u64;
+    let mut reconnects = 0;
+    let error = loop {
+        let what = format!("read the log of Pod {pod}");
+        let stream = match connection
+            .call(what, api.log_stream(pod, &parameters))
+            .await
+        {
+            Ok(stream) => stream,
+            Err(error) => break error,
+        };
+        let mut stream = pin!(stream);
+        let mut read = 0;
+        let error = loop {
+            let mut line = Vec::new();
+            match (&mut stream)
+                .take(MAX_LINE_BYTES)
+                .read_until(b'\n', &mut line)
+                .await
+            {
+                Ok(0) if printed == 0 => return Ok(Outcome::Empty),
+                Ok(0) => return Ok(Outcome::Printed),
+                Ok(_) => read += 1,
+                Err(error) => break error,
+            }
+            // A reopened log starts from the beginning.
+            if read > printed {
+                let line = String::from_utf8_lossy(&line);
+                print(&[format!("{prefix}: {}", line.trim_end_matches(['\r', '\n']))])?;
+                printed = read;
+                reconnects = 0;
+            }
+        };
+        reconnects += 1;
+        if mode == Mode::Snapshot || reconnects > MAX_RECONNECTS {
+            break anyhow::Error::new(error)
+                .context(format!("failed to read the log of Pod {pod}"));
+        }
+        sleep(RECONNECT_DELAY).await;
+    };
+    note(&format!("{prefix}: {error:#}"));
+    Ok(Outcome::Unreadable)
+}
+
+/// Returns the node and Pod of each command that has started, the oldest first. A node has several
+/// if its command was retried. The status names the Job of each node, because an earlier operation
+/// of the same name may have left Pods.
+fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)> {
+    let nodes = operation.status.node_statuses.iter();
+    let jobs: BTreeMap<&str, &str> = nodes
+        .filter_map(|(name, node)| Some((node.job_name.as_deref()?, name.as_str())))
+        .collect();
+    let mut started: Vec<&Pod> = pods.iter().filter(|pod| has_started(pod)).collect();
+    started.sort_by_key(|pod| &pod.metadata.creation_timestamp);
+    let logs = started.into_iter().filter_map(|pod| {
+        let job = pod.labels().get(LABEL_JOB)?;
+        Some((*jobs.get(job.as_str())?, pod.name_any()))
+    });
+    logs.collect()
+}
+
+/// Reports whether the command of a Pod has started. Before that, there is no log.
+fn has_started(pod: &Pod) -> bool {
+    let status = pod.status.iter();
+    let mut containers = status.flat_map(|status| status.container_statuses.iter().flatten());
+    containers.any(|container| {
+        let state = container.state.as_ref();
+        container.name == CONTAINER_NAME && state.is_some_and(|state| state.waiting.is_none())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{artifact, at, node, operation};
+
+    fn pod(name: &str, job: &str, state: &str, second: u8) -> Pod {
+        serde_json::from_value(json!({
+            "metadata": {
+                "name": name, "labels": {LABEL_JOB: job},
+                "creationTimestamp": format!("2026-12-24T00:00:0{second}Z"),
+            },
+            "status": {"containerStatuses": [{
+                "name": "nodeop", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+                "state": {state: {}},
+            }]},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn the_logs_are_those_of_the_jobs_that_the_status_names() {
+        let mut worker = node("Completed", "");
+        worker.job_name = Some("op-1".to_owned());
+        let nodes = [
+            ("worker-1".to_owned(), worker),
+            ("worker-2".to_owned(), node("Preflight", "")),
+        ];
+        let pods = [
+            pod("second", "op-1", "running", 2),
+            pod("first", "op-1", "terminated", 1),
+            pod("new", "op-1", "waiting", 3),
+            pod("of-another-operation", "op-2", "terminated", 0),
+        ];
+        let expected = ["first", "second"].map(|pod| ("worker-1", pod.to_owned()));
+        assert_eq!(logs(&operation("Running", &nodes), &pods), expected);
+    }
+
+    #[test]
+    fn a_builder_pod_that_is_replaced_under_its_name_has_new_logs() {
+        let [first, second] = ["1", "2"].map(|uid| {
+            of_artifact(&artifact(&json!({
+                "phase": "Building", "builderPod": "my-abc", "builderPodUID": uid,
+                "steps": [{"name": "prepare", "startedAt": at(0).to_string()}],
+            })))
+        });
+        assert_ne!(first, second);
+    }
+}

@@ -1,0 +1,178 @@
+//! Watches an operation or a build until it finishes: as a live view on a terminal, and otherwise
+//! as a log with one timestamped line per change.
+
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use k8s_openapi::jiff::Timestamp;
+use tokio::time::timeout;
+
+use crate::client::connection::Connection;
+use crate::client::find;
+use crate::client::follow::{Poll, Poller};
+use crate::output::terminal::{self, LiveView, note, print};
+use crate::output::text::Severity;
+use crate::render::progress::{Verbosity, artifact_changes, changes, timestamped};
+use crate::render::summary::groups;
+use crate::render::view::{self, Footer, Screen, Viewport};
+use crate::state::inventory::Inventory;
+use crate::state::object::{Object, ObjectKind};
+
+/// Interval at which the live view is redrawn while a request is pending.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
+/// Shortest interval between two lists of the nodes.
+const MIN_INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
+/// Each node lengthens that interval by this much, which bounds the load on a large cluster.
+const INVENTORY_INTERVAL_PER_NODE: Duration = Duration::from_millis(100);
+
+/// Watches the object until it finishes. The exit code shows whether it succeeded.
+pub(crate) async fn watch(
+    connection: &Connection,
+    kind: ObjectKind,
+    name: &str,
+) -> anyhow::Result<ExitCode> {
+    let poller = Poller::new(connection, kind, name);
+    let hint = match kind {
+        ObjectKind::Operation(_) => {
+            let pause = connection.command(&format!("kubectl kairos pause {name}"));
+            vec![
+                "Ctrl-C only stops watching; to pause, run".to_owned(),
+                pause,
+            ]
+        }
+        ObjectKind::Artifact => vec!["Ctrl-C only stops watching".to_owned()],
+    };
+    let object = if let Some(live) = LiveView::open() {
+        draw(connection, poller, live, &hint).await?
+    } else {
+        log(poller, &hint.join(" ")).await?
+    };
+    if let Some(advice) = next_step(connection, &object) {
+        note(&advice);
+    }
+    Ok(object.exit_code())
+}
+
+/// Returns what to do after a failed operation. A build says so in its own message.
+pub(crate) fn next_step(connection: &Connection, object: &Object) -> Option<String> {
+    let Object::Operation(operation) = object else {
+        return None;
+    };
+    operation.advice(&connection.command(&format!("kubectl kairos retry {}", operation.name())))
+}
+
+/// Prints each change as a line, followed by a summary. Returns the finished object.
+async fn log(mut poller: Poller<'_>, hint: &str) -> anyhow::Result<Object> {
+    let mut last: Option<Object> = None;
+    loop {
+        let object = poller.next().await?;
+        if last.is_none() && !object.is_finished() {
+            note(hint);
+        }
+        let now = Timestamp::now();
+        let lines = match (&last, &object) {
+            (Some(Object::Operation(last)), Object::Operation(operation)) => {
+                changes(Some(last), operation, Verbosity::Steps, now)
+            }
+            (_, Object::Operation(operation)) => changes(None, operation, Verbosity::Steps, now),
+            (Some(Object::Artifact(last)), Object::Artifact(artifact)) => {
+                artifact_changes(Some(last), artifact)
+            }
+            (_, Object::Artifact(artifact)) => artifact_changes(None, artifact),
+        };
+        print(&timestamped(&lines, now))?;
+        if object.is_finished() {
+            print(&match &object {
+                Object::Operation(operation) => groups(operation),
+                Object::Artifact(artifact) => artifact.warnings().collect(),
+            })?;
+            return Ok(object);
+        }
+        poller.ensure_progress(&object)?;
+        last = Some(object);
+    }
+}
+
+/// Redraws the live view until the object finishes, and leaves its last state on the screen.
+async fn draw(
+    connection: &Connection,
+    mut poller: Poller<'_>,
+    live: LiveView,
+    hint: &[String],
+) -> anyhow::Result<Object> {
+    let mut object = poller.next().await?;
+    let mut inventory = Inventory::default();
+    let mut next_inventory = Instant::now();
+    let hint = Footer {
+        severity: Severity::Inactive,
+        parts: hint,
+    };
+    let outage = Footer {
+        severity: Severity::Warning,
+        parts: &["The API server is unavailable; retrying".to_owned()],
+    };
+    let mut footer = hint;
+    let result = loop {
+        let redraw = |inventory: &Inventory| {
+            // The user may resize the terminal at any time.
+            let screen = Screen {
+                width: terminal::width(),
+                height: terminal::height(),
+            };
+            live.draw(&view::frame(
+                &object,
+                inventory,
+                footer,
+                screen,
+                Timestamp::now(),
+            ));
+        };
+        if let Object::Operation(operation) = &object
+            && (operation.is_finished() || Instant::now() >= next_inventory)
+        {
+            let listing = find::inventory(connection, operation);
+            // The view works without the nodes, which not every user may list.
+            if let Ok(listed) = redrawing(listing, || redraw(&inventory)).await {
+                inventory = listed;
+            }
+            let nodes = u32::try_from(inventory.len()).unwrap_or(u32::MAX);
+            let interval = MIN_INVENTORY_INTERVAL.max(INVENTORY_INTERVAL_PER_NODE * nodes);
+            next_inventory = Instant::now() + interval;
+        }
+        let progress = poller.ensure_progress(&object);
+        if object.is_finished() || progress.is_err() {
+            break progress;
+        }
+        match redrawing(poller.poll(), || redraw(&inventory)).await {
+            Ok(Poll::Found(found)) => {
+                object = found;
+                footer = hint;
+            }
+            Ok(Poll::Unavailable(_)) => footer = outage,
+            Err(error) => break Err(error),
+        }
+    };
+    drop(live);
+    let viewport = Viewport::Final {
+        width: terminal::width(),
+    };
+    print(&view::render(
+        &object,
+        &inventory,
+        viewport,
+        Timestamp::now(),
+    ))?;
+    result.map(|()| object)
+}
+
+/// Awaits a request and calls `redraw` meanwhile, so that clocks keep running during an outage.
+async fn redrawing<T>(request: impl Future<Output = T>, redraw: impl Fn()) -> T {
+    let mut request = pin!(request);
+    loop {
+        redraw();
+        if let Ok(response) = timeout(REDRAW_INTERVAL, &mut request).await {
+            return response;
+        }
+    }
+}

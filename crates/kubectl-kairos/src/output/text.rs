@@ -1,0 +1,193 @@
+//! Formats text: colors, tables, durations. Pure. Strings always contain color codes;
+//! [`crate::output::terminal`] strips them if the output does not support colors.
+
+use std::fmt::Display;
+
+use console::{Alignment, Style, measure_text_width, pad_str, strip_ansi_codes, truncate_str};
+
+/// Severity of a state. Determines its color and rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// Something has failed.
+    Error,
+    /// Something may need attention.
+    Warning,
+    /// Something is in progress.
+    Active,
+    /// Something has not started, or is of secondary interest.
+    Inactive,
+    /// Something has succeeded.
+    Success,
+}
+
+impl Severity {
+    /// Returns the text in the color of the state.
+    pub(crate) fn paint(self, text: &str) -> String {
+        let style = match self {
+            Self::Error => Style::new().red(),
+            Self::Warning => Style::new().yellow(),
+            Self::Active => Style::new().cyan(),
+            Self::Inactive => Style::new().dim(),
+            Self::Success => Style::new().green(),
+        };
+        style.force_styling(true).apply_to(text).to_string()
+    }
+}
+
+/// Returns a message as one line without colors, because it may contain command output.
+pub(crate) fn one_line(message: &str) -> String {
+    strip_ansi_codes(message).replace(char::is_control, " ")
+}
+
+/// Text between two columns of a table.
+const GAP: &str = "   ";
+/// Text of an empty cell.
+const EMPTY_CELL: &str = "-";
+
+/// The last column of a table wraps in place if it is at least this wide.
+const MIN_WRAPPED_COLUMN: usize = 40;
+/// Indentation of a last cell that has moved below its row.
+const OVERFLOW_INDENT: usize = 2;
+
+/// Limits for wrapping text.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wrap {
+    /// Terminal cells per line.
+    pub width: usize,
+    /// Longer text is cut off with an ellipsis.
+    pub max_lines: Option<usize>,
+}
+
+impl Wrap {
+    /// Breaks text at spaces. A word that is longer than a line stays whole.
+    pub(crate) fn lines(self, text: &str) -> Vec<String> {
+        let mut lines: Vec<String> = Vec::new();
+        for word in text.split_whitespace() {
+            let is_last_line = self.max_lines.is_some_and(|max| lines.len() >= max);
+            let Some(line) = lines.last_mut() else {
+                lines.push(word.to_owned());
+                continue;
+            };
+            let longer = format!("{line} {word}");
+            if measure_text_width(&longer) <= self.width {
+                *line = longer;
+            } else if is_last_line {
+                *line = truncate_str(&longer, self.width, "…").into_owned();
+                break;
+            } else {
+                lines.push(word.to_owned());
+            }
+        }
+        lines
+    }
+}
+
+/// Returns a table with one line per row.
+pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Vec<String> {
+    wrapped_table(headings, rows, None)
+}
+
+/// Returns a table whose last column is wrapped, unless `wrap` is `None`. If that column is too
+/// narrow to be readable, a cell that does not fit moves below its row.
+pub(crate) fn wrapped_table(
+    headings: &[&str],
+    rows: impl IntoIterator<Item = Vec<String>>,
+    wrap: Option<Wrap>,
+) -> Vec<String> {
+    let mut table = vec![headings.iter().map(|&heading| heading.to_owned()).collect()];
+    table.extend(rows);
+    let mut widths = vec![0; headings.len().saturating_sub(1)];
+    for row in &mut table {
+        for cell in row.iter_mut().filter(|cell| cell.is_empty()) {
+            EMPTY_CELL.clone_into(cell);
+        }
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = measure_text_width(cell).max(*width);
+        }
+    }
+    let offset: usize = widths.iter().map(|width| width + GAP.len()).sum();
+    let mut lines = Vec::new();
+    for mut row in table {
+        let last = row.pop().unwrap_or_default();
+        let cells = row.iter().zip(&widths);
+        let cells = cells.map(|(cell, width)| pad_str(cell, *width, Alignment::Left, None) + GAP);
+        let start: String = cells.collect();
+        let Some(wrap) = wrap.filter(|wrap| offset + measure_text_width(&last) > wrap.width) else {
+            lines.push(start + &last);
+            continue;
+        };
+        let available = wrap.width.saturating_sub(offset);
+        let longest_word = last.split(' ').map(measure_text_width).max().unwrap_or(0);
+        let indent = if available >= MIN_WRAPPED_COLUMN.max(longest_word) {
+            offset
+        } else {
+            OVERFLOW_INDENT
+        };
+        let width = wrap.width.saturating_sub(indent);
+        let mut rest = Wrap { width, ..wrap }.lines(&last).into_iter();
+        let first = if indent == offset { rest.next() } else { None };
+        lines.push((start + &first.unwrap_or_default()).trim_end().to_owned());
+        lines.extend(rest.map(|line| " ".repeat(indent) + &line));
+    }
+    lines
+}
+
+/// Returns a count with its noun, such as "1 node" or "2 nodes".
+pub(crate) fn plural<T: Copy + Display + PartialEq + From<u8>>(count: T, noun: &str) -> String {
+    let suffix = if count == T::from(1) { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
+}
+
+/// Returns a duration like kubectl, in its two largest units.
+pub(crate) fn duration(seconds: i64) -> String {
+    let seconds = seconds.max(0);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3600 => format!("{minutes}m{}s", seconds % 60),
+        3600..86_400 => format!("{hours}h{}m", minutes % 60),
+        _ => format!("{days}d{}h", hours % 24),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_columns_of_a_table_are_aligned_although_cells_have_colors() {
+        let failed = Severity::Error.paint("Failed");
+        assert_eq!(failed, "\u{1b}[31mFailed\u{1b}[0m");
+        let rows = [["worker-1", &failed, "all is lost"], ["w", "Running", ""]]
+            .map(|row| row.map(str::to_owned).to_vec());
+        let lines = table(&["NAME", "STATUS", "MESSAGE"], rows).join("\n");
+        insta::assert_snapshot!(strip_ansi_codes(&lines), @r"
+        NAME       STATUS    MESSAGE
+        worker-1   Failed    all is lost
+        w          Running   -
+        ");
+    }
+
+    #[test]
+    fn a_word_that_is_wider_than_its_column_moves_below_the_row() {
+        let checksum = "a".repeat(64);
+        let wrap = Wrap {
+            width: 66,
+            max_lines: None,
+        };
+        let lines = wrapped_table(
+            &["FILE", "SHA256"],
+            [vec!["my.iso".to_owned(), checksum.clone()]],
+            Some(wrap),
+        );
+        assert_eq!(lines[1..], ["my.iso".to_owned(), format!("  {checksum}")]);
+    }
+
+    #[test]
+    fn durations_have_at_most_two_units() {
+        let texts = [5, 65, 3700, 90_000, -3].map(duration);
+        assert_eq!(texts, ["5s", "1m5s", "1h1m", "1d1h", "0s"]);
+    }
+}

@@ -1,0 +1,9 @@
+//! Turns operations, builds and Nodes into lines of text. Pure.
+//!
+//! May use `state`, `build` and `output::text`.
+
+pub(crate) mod overview;
+pub(crate) mod preview;
+pub(crate) mod progress;
+pub(crate) mod summary;
+pub(crate) mod view;

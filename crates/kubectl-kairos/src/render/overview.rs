@@ -1,0 +1,127 @@
+//! Renders `status` without a name: all operations and builds, and the node versions. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
+use crate::render::summary::abbreviate_names;
+use crate::state::inventory::{is_ready, kairos_version};
+use crate::state::object::{Object, Scope};
+use crate::state::operation::age;
+
+/// Returns one row per object. The NodeOp of an upgrade is represented by the upgrade.
+pub(crate) fn objects(
+    objects: &[Object],
+    scope: Scope,
+    wrap: Option<Wrap>,
+    now: Timestamp,
+) -> Vec<String> {
+    let rows = objects.iter().filter_map(|object| {
+        let (phase, progress, message) = match object {
+            Object::Operation(operation) if operation.parent_upgrade().is_some() => return None,
+            Object::Operation(operation) => {
+                let done = operation.counts().done;
+                (operation.phase_label(), done, operation.message())
+            }
+            Object::Artifact(artifact) => {
+                let step = artifact.status.step.clone();
+                let step = step.filter(|_| !artifact.is_finished()).unwrap_or_default();
+                (artifact.phase_label(), step, artifact.message())
+            }
+        };
+        let metadata = object.metadata();
+        let namespace = metadata
+            .namespace
+            .clone()
+            .filter(|_| scope == Scope::Cluster);
+        let age = age(metadata.creation_timestamp.as_ref(), now);
+        let cells = [object.to_string(), phase, progress, age, message.to_owned()];
+        Some(namespace.into_iter().chain(cells).collect())
+    });
+    let headings = ["NAMESPACE", "NAME", "PHASE", "PROGRESS", "AGE", "MESSAGE"];
+    wrapped_table(
+        &headings[usize::from(scope == Scope::Namespace)..],
+        rows,
+        wrap,
+    )
+}
+
+/// Returns one row per combination of Kairos version, Kubernetes version and node status.
+pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
+    let mut groups: BTreeMap<[String; 3], Vec<String>> = BTreeMap::new();
+    for node in nodes {
+        let kairos = kairos_version(node).unwrap_or_default().to_owned();
+        let info = node
+            .status
+            .as_ref()
+            .and_then(|status| status.node_info.as_ref());
+        let kubernetes = info.map(|info| one_line(&info.kubelet_version));
+        let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
+        let status = match (is_ready(node), is_cordoned) {
+            (true, false) => "Ready".to_owned(),
+            (true, true) => Severity::Warning.paint("Ready,SchedulingDisabled"),
+            (false, false) => Severity::Error.paint("NotReady"),
+            (false, true) => Severity::Error.paint("NotReady,SchedulingDisabled"),
+        };
+        let key = [kairos, kubernetes.unwrap_or_default(), status];
+        groups.entry(key).or_default().push(node.name_any());
+    }
+    let rows = groups.into_iter().map(|(key, names)| {
+        let nodes = [
+            names.len().to_string(),
+            abbreviate_names(&names, names.len()),
+        ];
+        key.into_iter().chain(nodes).collect()
+    });
+    wrapped_table(
+        &["KAIROS", "KUBERNETES", "STATUS", "COUNT", "NODES"],
+        rows,
+        wrap,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::names::LABEL_NODEOPUPGRADE;
+    use serde_json::json;
+
+    use super::*;
+    use crate::state::operation::Kind;
+    use crate::testing::{artifact, at, cluster_node, operation, plain};
+
+    #[test]
+    fn each_operation_and_build_has_one_row() {
+        let mut upgrade = operation("Running", &[]);
+        upgrade.kind = Kind::Upgrade;
+        upgrade.status.summary.get_or_insert_default().done = "1/3".to_owned();
+        let mut child = operation("Running", &[]);
+        child.metadata.labels = Some([(LABEL_NODEOPUPGRADE.to_owned(), "op".to_owned())].into());
+        let build = artifact(&json!({"phase": "Building", "step": "5/6 build-iso"}));
+        let all = [
+            Object::Operation(Box::new(upgrade)),
+            Object::Operation(Box::new(child)),
+            Object::Artifact(Box::new(build)),
+        ];
+        insta::assert_snapshot!(plain(&objects(&all, Scope::Cluster, None, at(65))), @r"
+        NAMESPACE   NAME               PHASE      PROGRESS        AGE    MESSAGE
+        team        nodeopupgrade/op   Running    1/3             1m5s   -
+        team        osartifact/my      Building   5/6 build-iso   1m5s   -
+        ");
+    }
+
+    #[test]
+    fn nodes_are_grouped_by_version_and_cordoned_ones_stand_out() {
+        let mut nodes = [("a", "v1"), ("b", "v2"), ("c", "v2"), ("d", "v2")]
+            .map(|(name, version)| cluster_node(name, version).1);
+        nodes[3].spec.get_or_insert_default().unschedulable = Some(true);
+        insta::assert_snapshot!(plain(&versions(&nodes, None)), @r"
+        KAIROS   KUBERNETES   STATUS                     COUNT   NODES
+        v1       -            Ready                      1       a
+        v2       -            Ready,SchedulingDisabled   1       d
+        v2       -            Ready                      2       b, c
+        ");
+    }
+}

@@ -1,0 +1,282 @@
+//! Turns changes of an operation or a build into log lines. Pure.
+
+use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::jiff::Timestamp;
+
+use crate::state::artifact::Artifact;
+use crate::state::object::Object;
+use crate::state::operation::{Operation, is_queued, node_message, node_state, node_warnings};
+
+/// Time that a controller may take to write the first status. Another replica may have to take over
+/// first.
+const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
+
+/// Which changes of an operation are logged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verbosity {
+    /// The phase, the totals and every step of each node.
+    Steps,
+    /// Only failures and waits, because the command has other output.
+    Problems,
+    Silent,
+}
+
+/// Returns a line for each change: of a node, of the totals, and of what the operation waits for.
+pub(crate) fn changes(
+    before: Option<&Operation>,
+    after: &Operation,
+    verbosity: Verbosity,
+    now: Timestamp,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    if verbosity == Verbosity::Silent {
+        return lines;
+    }
+    let only_problems = verbosity == Verbosity::Problems;
+    let nodes = after.status.node_statuses.iter();
+    for (name, node) in nodes.filter(|_| !after.is_superseded()) {
+        let previous = before.and_then(|before| before.status.node_statuses.get(name));
+        let current = describe(node);
+        let is_shown = if only_problems {
+            node.phase != NodePhase::Completed && node.reason.is_some() && !current.1.is_empty()
+        } else {
+            !is_queued(node)
+        };
+        if is_shown && previous.map(describe).as_ref() != Some(&current) {
+            lines.push(match current {
+                (word, "") => format!("{name}: {word}"),
+                (word, message) => format!("{name}: {word}: {message}"),
+            });
+        }
+        let known: Vec<&str> = previous.into_iter().flat_map(node_warnings).collect();
+        let new = node_warnings(node).filter(|warning| !known.contains(warning));
+        lines.extend(new.map(|warning| format!("{name}: warning: {warning}")));
+    }
+    if !only_problems
+        && before.is_some_and(|before| finished_nodes(before) != finished_nodes(after))
+    {
+        let totals = [after.totals(), after.progress(now)].concat();
+        lines.push(totals.join(", "));
+    }
+    if !only_problems && before.map(Operation::phase_label) != Some(after.phase_label()) {
+        let position = if after.is_finished() { lines.len() } else { 0 };
+        lines.insert(position, format!("{after}: {}", after.phase_label()));
+    }
+    let wait = after.wait_message();
+    // Before the first node starts, neither a node nor the output shows this.
+    let is_shown = !only_problems || after.status.node_statuses.is_empty();
+    if is_shown && before.and_then(Operation::wait_message) != wait {
+        lines.extend(wait.map(str::to_owned));
+    }
+    lines
+}
+
+/// Returns the state of a node in one word, and its message for a log.
+fn describe(node: &NodeStatus) -> (&'static str, &str) {
+    let (_, word) = node_state(node);
+    // Otherwise every evicted Pod would produce a line.
+    let drains = node.step == Some(NodeStep::Draining) && node.reason == Some(NodeReason::Draining);
+    let message = if drains { "" } else { node_message(node) };
+    (word, message)
+}
+
+/// Returns the number of nodes that are finished.
+fn finished_nodes(operation: &Operation) -> i64 {
+    let counts = operation.counts();
+    counts.completed + counts.failed
+}
+
+/// Returns a line if the phase, the step or the message of a build has changed.
+pub(crate) fn artifact_changes(before: Option<&Artifact>, after: &Artifact) -> Vec<String> {
+    let line = |artifact: &Artifact| match artifact.message() {
+        "" => artifact.headline(),
+        message => format!("{}: {message}", artifact.headline()),
+    };
+    let current = line(after);
+    let has_changed = before.map(line).as_ref() != Some(&current);
+    has_changed.then_some(current).into_iter().collect()
+}
+
+/// Prefixes each line with the time in RFC 3339 format, like `kubectl logs --timestamps`.
+pub(crate) fn timestamped(lines: &[String], now: Timestamp) -> Vec<String> {
+    lines
+        .iter()
+        .map(|line| format!("{now:.0} {line}"))
+        .collect()
+}
+
+/// Returns a message if no controller has reconciled the object after waiting for `seconds`.
+pub(crate) fn missing_status(object: &Object, seconds: u64) -> Option<String> {
+    let is_missing = !object.is_reconciled() && seconds >= MAX_SECONDS_WITHOUT_STATUS;
+    is_missing
+        .then(|| format!("{object} has no current status; check that its controller is running"))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::conditions::{reasons, types};
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use operator_runtime::conditions;
+
+    use super::*;
+    use crate::testing::{artifact, at, node, node_with_warning, operation, plain};
+
+    fn running_operation() -> Operation {
+        let mut nodes = vec![
+            ("control-1".to_owned(), node("Completed", "")),
+            (
+                "worker-1".to_owned(),
+                node("Draining", "1 Pod waits for PDB team/web"),
+            ),
+            (
+                "worker-2".to_owned(),
+                node("Failed", "command exited with 7"),
+            ),
+        ];
+        nodes.extend((3..20).map(|index| (format!("worker-{index}"), node("Waiting", ""))));
+        let mut operation = operation("Running", &nodes);
+        operation.status.start_time = Some(Time(at(0)));
+        operation
+    }
+
+    #[test]
+    fn a_log_shows_each_change_once() {
+        let before = running_operation();
+        let mut after = before.clone();
+        let nodes = &mut after.status.node_statuses;
+        nodes.insert("worker-1".to_owned(), node("Running", ""));
+        nodes.insert("worker-3".to_owned(), node("Failed", "all is lost"));
+        let name = types::PROGRESSING;
+        let reason = reasons::HEALTH_CHECK;
+        let known = &mut after.status.conditions;
+        conditions::set(known, name, false, reason, "Ceph is unhealthy", None, at(0));
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Steps, at(600)),
+            [
+                "worker-1: Running",
+                "worker-3: Failed: all is lost",
+                "Ceph is unhealthy"
+            ]
+        );
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Problems, at(600)),
+            ["worker-3: Failed: all is lost"]
+        );
+        assert!(changes(Some(&after), &after, Verbosity::Steps, at(600)).is_empty());
+    }
+
+    #[test]
+    fn the_log_of_a_command_says_why_no_node_has_started() {
+        let before = operation("Pending", &[]);
+        let mut after = before.clone();
+        let name = types::PROGRESSING;
+        let reason = reasons::RECONCILE_FAILED;
+        let known = &mut after.status.conditions;
+        conditions::set(known, name, false, reason, "forbidden", None, at(0));
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Problems, at(0)),
+            ["forbidden"]
+        );
+    }
+
+    #[test]
+    fn a_log_shows_the_remaining_time_when_a_node_is_done() {
+        let before = running_operation();
+        let mut after = before.clone();
+        let nodes = &mut after.status.node_statuses;
+        let mut done = node("Completed", "");
+        done.last_updated = Some(Time(at(240)));
+        nodes.insert("worker-1".to_owned(), done);
+        let counts = after.status.summary.get_or_insert_default();
+        counts.completed = 2;
+        counts.running = 0;
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Steps, at(240)),
+            [
+                "worker-1: Completed",
+                "2 of 20 nodes done, 1 failed, 4m0s, about 22m40s left, 1m20s per node"
+            ]
+        );
+    }
+
+    #[test]
+    fn skipped_nodes_took_no_time() {
+        let mut operation = running_operation();
+        let mut skipped = node("Completed", "");
+        skipped.reason = Some(NodeReason::Skipped);
+        let skipped = (3..13).map(|index| (format!("worker-{index}"), skipped.clone()));
+        operation.status.node_statuses.extend(skipped);
+        let counts = operation.status.summary.get_or_insert_default();
+        counts.completed = 11;
+        counts.skipped = 10;
+        counts.pending = 7;
+        assert_eq!(
+            operation.progress(at(60)),
+            ["1m0s", "about 4m0s left", "30s per node"]
+        );
+    }
+
+    #[test]
+    fn a_log_omits_routine_waits() {
+        let before = running_operation();
+        let mut after = before.clone();
+        after.status.message = Some("1 of 20 nodes completed".to_owned());
+        let mut drains = node("Draining", "2 Pods are left");
+        drains.reason = Some(NodeReason::Draining);
+        let nodes = &mut after.status.node_statuses;
+        nodes.insert("worker-1".to_owned(), drains);
+        nodes.insert("worker-3".to_owned(), node("Waiting", ""));
+        nodes.insert("worker-4".to_owned(), node("Preflight", ""));
+        assert_eq!(
+            changes(Some(&before), &after, Verbosity::Steps, at(600)),
+            ["worker-1: Draining", "worker-4: Preflight"]
+        );
+    }
+
+    #[test]
+    fn a_controller_that_writes_no_status_is_named() {
+        let object = |status| Object::Artifact(Box::new(artifact(&status)));
+        let pending = object(serde_json::json!({"phase": "Pending"}));
+        assert_eq!(missing_status(&pending, 60), None);
+        let mut operation = operation("Running", &[]);
+        operation.status.phase = None;
+        for new in [
+            Object::Operation(Box::new(operation)),
+            object(serde_json::json!({})),
+        ] {
+            assert_eq!(missing_status(&new, 59), None);
+            let message = missing_status(&new, 60).unwrap();
+            assert!(message.contains("its controller is running"), "{message}");
+        }
+    }
+
+    #[test]
+    fn each_step_of_a_build_is_logged_once_with_a_timestamp() {
+        let building = |step| artifact(&serde_json::json!({"phase": "Building", "step": step}));
+        let first = building("1/6 prepare");
+        let second = building("2/6 pull");
+        assert!(artifact_changes(Some(&first), &first).is_empty());
+        let lines = timestamped(&artifact_changes(Some(&first), &second), at(0));
+        assert_eq!(
+            plain(&lines),
+            "2027-01-15T08:00:00Z osartifact/my: Building, 2/6 pull"
+        );
+    }
+
+    #[test]
+    fn a_log_shows_each_warning_once_and_no_queued_node() {
+        let nodes = [
+            ("worker-1".to_owned(), node_with_warning()),
+            ("worker-2".to_owned(), node("Waiting", "")),
+        ];
+        let running = operation("Running", &nodes);
+        assert_eq!(
+            changes(None, &running, Verbosity::Steps, at(60))[1..],
+            [
+                "worker-1: Completed",
+                "worker-1: warning: the host was reset"
+            ]
+        );
+        assert!(changes(Some(&running), &running, Verbosity::Steps, at(60)).is_empty());
+    }
+}

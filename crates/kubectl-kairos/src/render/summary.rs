@@ -1,0 +1,140 @@
+//! Summarizes a finished operation, grouping nodes by result. Pure.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+
+use api_types::nodeop::NodePhase;
+
+use crate::output::text::{Severity, plural};
+use crate::state::operation::{Operation, node_message, node_state, node_warnings};
+
+/// Maximum number of node names in a line. The rest are counted.
+const MAX_NAMES: usize = 8;
+
+/// Returns one line per result of a finished operation, failures first: number of nodes, result,
+/// reason and names. Names every failed node, because `kubectl kairos run` deletes the NodeOp.
+/// A line for each warning follows.
+pub(crate) fn groups(operation: &Operation) -> Vec<String> {
+    let mut groups: BTreeMap<(Severity, &str, &str), Vec<&str>> = BTreeMap::new();
+    for (name, node) in &operation.status.node_statuses {
+        let (severity, word) = node_state(node);
+        let message = node_message(node);
+        groups
+            .entry((severity, word, message))
+            .or_default()
+            .push(name);
+    }
+    let lines = groups.iter().map(|((severity, word, message), names)| {
+        let nodes = plural(names.len(), "node");
+        let word = severity.paint(word);
+        let why = if message.is_empty() {
+            String::new()
+        } else {
+            format!(": {message}")
+        };
+        let shown = if *severity == Severity::Error {
+            names.join(", ")
+        } else {
+            abbreviate_names(names, names.len())
+        };
+        format!("{nodes} {word} ({shown}){why}")
+    });
+    let left = operation.unfinished_nodes();
+    let not_started = (left > 0).then(|| format!("{left} not started"));
+    lines
+        .chain(not_started)
+        .chain(recovery(operation))
+        .chain(warnings(operation))
+        .collect()
+}
+
+/// Returns a line about the recovery systems that were written after the active ones.
+fn recovery(operation: &Operation) -> Option<String> {
+    let mut nodes = operation.status.recovery.as_ref()?.nodes.clone();
+    nodes.retain(|_, node| node.phase == NodePhase::Completed && node.reason.is_none());
+    Some(format!(
+        "recovery system upgraded on {}",
+        plural(nodes.len(), "node")
+    ))
+}
+
+/// Returns one line per warning, with the nodes that have it.
+fn warnings(operation: &Operation) -> impl Iterator<Item = String> {
+    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, node) in &operation.status.node_statuses {
+        for warning in node_warnings(node) {
+            groups.entry(warning).or_default().push(name);
+        }
+    }
+    groups.into_iter().map(|(warning, names)| {
+        let names = abbreviate_names(&names, names.len());
+        format!("{} {names}: {warning}", Severity::Warning.paint("warning:"))
+    })
+}
+
+/// Joins the first few names, followed by how many of `total` are omitted.
+pub(crate) fn abbreviate_names<T: Borrow<str>>(names: &[T], total: usize) -> String {
+    let shown = names[..names.len().min(MAX_NAMES)].join(", ");
+    match total.checked_sub(MAX_NAMES) {
+        None | Some(0) => shown,
+        Some(more) => format!("{shown} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{node, node_with_warning, operation, plain};
+
+    #[test]
+    fn nodes_with_the_same_result_share_a_line_and_failures_come_first() {
+        let mut nodes: Vec<_> = (0..12)
+            .map(|index| (format!("worker-{index:02}"), node("Completed", "")))
+            .collect();
+        nodes[3].1 = node("Failed", "command exited with 7: all is lost");
+        nodes[5].1 = node("Failed", "command exited with 7: all is lost");
+        nodes[7].1 = node("Failed", "the node is not Ready");
+        let operation = operation("Failed", &nodes);
+        insta::assert_snapshot!(plain(&groups(&operation)));
+    }
+
+    #[test]
+    fn nodes_that_were_not_started_are_counted() {
+        let failed = [("worker-1".to_owned(), node("Failed", ""))];
+        let mut stopped = operation("Failed", &failed);
+        stopped.status.summary.get_or_insert_default().total = 3;
+        let lines = plain(&groups(&stopped));
+        let expected = "1 node Failed (worker-1)\n2 not started";
+        assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn recovery_systems_are_counted_even_if_their_nodes_were_skipped() {
+        let mut done = operation("Completed", &[]);
+        let nodes = serde_json::json!({"nodes": {
+            "a": {"phase": "Completed"}, "b": {"phase": "Completed", "reason": "Skipped"},
+        }});
+        done.status.recovery = serde_json::from_value(nodes).unwrap();
+        assert_eq!(groups(&done), ["recovery system upgraded on 1 node"]);
+    }
+
+    #[test]
+    fn every_failed_node_is_named() {
+        let nodes: Vec<_> = (0..200)
+            .map(|index| (format!("worker-{index}"), node("Failed", "")))
+            .collect();
+        let lines = groups(&operation("Failed", &nodes));
+        for (name, _) in &nodes {
+            assert!(lines[0].contains(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn warnings_follow_the_results() {
+        let nodes = ["a", "b"].map(|name| (name.to_owned(), node_with_warning()));
+        assert_eq!(
+            plain(&groups(&operation("Completed", &nodes))),
+            "2 nodes Completed (a, b)\nwarning: a, b: the host was reset"
+        );
+    }
+}

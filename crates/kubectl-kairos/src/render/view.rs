@@ -1,0 +1,703 @@
+//! Renders the status of one operation or build for a pipe, a terminal or the live view. Pure.
+
+use api_types::conditions::{reasons, types};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, VALUE_TRUE};
+use api_types::nodeop::{NodePhase, NodeStatus};
+use api_types::nodeopupgrade::UpgradePhase;
+use console::truncate_str;
+use indicatif::HumanBytes;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::conditions;
+
+use crate::output::text::{Severity, Wrap, duration, plural, table, wrapped_table};
+use crate::render::preview;
+use crate::state::artifact::Artifact;
+use crate::state::inventory::{Inventory, has_control_plane_label, is_ready, kairos_version};
+use crate::state::object::Object;
+use crate::state::operation::{Operation, age, is_queued, node_message, node_state, node_warnings};
+
+/// A watch collapses the table if the operation has more nodes than this.
+const MAX_EXPANDED_NODES: usize = 20;
+/// Lines that one message may take in the live view.
+const MAX_LIVE_MESSAGE_LINES: usize = 3;
+/// Lines around the footer of the live view: a blank one above, and the cursor below.
+const FOOTER_MARGIN: usize = 2;
+
+/// Where the status is shown. Sizes are in terminal cells.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Viewport {
+    /// A pipe or file: every node on one line, without a progress bar.
+    Pipe,
+    /// A terminal: every node, with wrapped messages.
+    Terminal { width: usize },
+    /// The live view above its footer. It must fit on the screen to be redrawn.
+    Live { width: usize, height: usize },
+    /// What a watch leaves on the screen: collapsed like the live view, but with every failure.
+    Final { width: usize },
+}
+
+impl Viewport {
+    /// Returns `None` if lines may have any length.
+    fn wrap(self) -> Option<Wrap> {
+        match self {
+            Self::Pipe => None,
+            Self::Terminal { width } | Self::Final { width } => Some(Wrap {
+                width,
+                max_lines: None,
+            }),
+            Self::Live { width, .. } => Some(Wrap {
+                width,
+                max_lines: Some(MAX_LIVE_MESSAGE_LINES),
+            }),
+        }
+    }
+
+    /// Reports whether a status of this many lines fits.
+    fn fits(self, lines: usize) -> bool {
+        match self {
+            Self::Live { height, .. } => lines <= height,
+            _ => true,
+        }
+    }
+
+    /// Wraps a message for the live view. Elsewhere the terminal wraps it, which keeps commands in
+    /// the message intact for copying.
+    fn paragraph(self, text: &str) -> Vec<String> {
+        match (self, self.wrap()) {
+            (Self::Live { .. }, Some(wrap)) => wrap.lines(text),
+            _ if text.is_empty() => Vec::new(),
+            _ => vec![text.to_owned()],
+        }
+    }
+}
+
+/// Returns the status of an object.
+pub(crate) fn render(
+    object: &Object,
+    inventory: &Inventory,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    match object {
+        Object::Operation(operation) => render_operation(operation, inventory, viewport, now),
+        Object::Artifact(artifact) => render_artifact(artifact, viewport, now),
+    }
+}
+
+/// The size of a terminal, in cells.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Screen {
+    pub width: usize,
+    pub height: usize,
+}
+
+/// The text below the live view.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Footer<'a> {
+    pub severity: Severity,
+    /// They share a line if they fit. Otherwise each starts its own, so a command stays together.
+    pub parts: &'a [String],
+}
+
+impl Footer<'_> {
+    /// Returns at least one line, and at most a quarter of the screen.
+    fn lines(self, screen: Screen) -> Vec<String> {
+        let wrap = Wrap {
+            width: screen.width,
+            max_lines: None,
+        };
+        let mut lines = wrap.lines(&self.parts.join(" "));
+        if lines.len() > 1 {
+            lines = self
+                .parts
+                .iter()
+                .flat_map(|part| wrap.lines(part))
+                .collect();
+        }
+        let shown = lines.iter().take((screen.height / 4).max(1));
+        shown.map(|line| self.severity.paint(line)).collect()
+    }
+}
+
+/// Returns one frame of the live view: the status and a footer, clipped to the screen.
+pub(crate) fn frame(
+    object: &Object,
+    inventory: &Inventory,
+    footer: Footer<'_>,
+    screen: Screen,
+    now: Timestamp,
+) -> Vec<String> {
+    let footer = footer.lines(screen);
+    let width = screen.width;
+    let height = screen.height.saturating_sub(footer.len() + FOOTER_MARGIN);
+    let mut lines = render(object, inventory, Viewport::Live { width, height }, now);
+    lines.truncate(height);
+    lines.push(String::new());
+    lines.extend(footer);
+    let clip = |line: &String| truncate_str(line, width, "…").into_owned();
+    lines.iter().map(clip).collect()
+}
+
+/// What a row shows when the table is collapsed, in the order in which rows are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Failed,
+    Active,
+    Preflight,
+    DoneWithWarnings,
+    Queued,
+    Done,
+}
+
+/// One node of an operation.
+struct Row<'a> {
+    name: &'a str,
+    node: Option<&'a Node>,
+    /// `None` if the node has not started.
+    status: Option<&'a NodeStatus>,
+}
+
+impl Row<'_> {
+    fn progress(&self) -> Progress {
+        let Some(status) = self.status else {
+            return Progress::Queued;
+        };
+        match status.phase {
+            NodePhase::Failed => Progress::Failed,
+            NodePhase::Running => Progress::Active,
+            NodePhase::Preflight if !is_queued(status) => Progress::Preflight,
+            NodePhase::Preflight | NodePhase::Pending => Progress::Queued,
+            NodePhase::Completed if status.warnings.is_empty() => Progress::Done,
+            NodePhase::Completed => Progress::DoneWithWarnings,
+        }
+    }
+
+    fn cells(&self, operation: &Operation, now: Timestamp) -> Vec<String> {
+        let version = self.node.and_then(kairos_version).unwrap_or_default();
+        let mut cells = vec![self.name.to_owned(), version.to_owned()];
+        cells.extend(match self.status {
+            Some(status) => {
+                let (severity, word) = node_state(status);
+                let since = status.since.as_ref().or(status.last_updated.as_ref());
+                let message = row_message(status, now);
+                let time = match age(since, now) {
+                    age if status.phase.is_terminal() && since.is_some() => format!("{age} ago"),
+                    age => age,
+                };
+                [severity.paint(word), time, message]
+            }
+            None => [
+                Severity::Inactive.paint("NotStarted"),
+                String::new(),
+                why_not_started(operation, self.node),
+            ],
+        });
+        cells
+    }
+}
+
+fn render_operation(
+    operation: &Operation,
+    inventory: &Inventory,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let recovery = operation.recovery_stage();
+    let mut lines = header(operation, recovery.as_ref(), viewport, now);
+    lines.extend(viewport.paragraph(&new_nodes(operation, inventory)));
+    let operation = recovery.as_ref().unwrap_or(operation);
+    if let Some(preview) = &operation.status.preview {
+        lines.push(String::new());
+        lines.extend(preview::lines(preview));
+    }
+    let started = operation.status.node_statuses.iter();
+    let started = started.map(|(name, status)| (name, inventory.node(name), Some(status)));
+    let not_started = inventory.not_started(operation).into_iter();
+    let mut rows: Vec<Row<'_>> = started
+        .chain(not_started.map(|(name, node)| (name, Some(node), None)))
+        .map(|(name, node, status)| Row { name, node, status })
+        .collect();
+    if rows.is_empty() {
+        return lines;
+    }
+    // Failures first. The other rows keep their place while the operation advances.
+    rows.sort_by_key(|row| {
+        let is_worker = !row.node.is_some_and(has_control_plane_label);
+        (row.progress() != Progress::Failed, is_worker, row.name)
+    });
+    lines.push(String::new());
+    let header_lines = lines.len();
+    let fits = |table_lines: usize| viewport.fits(header_lines + table_lines);
+    let is_watch = matches!(viewport, Viewport::Live { .. } | Viewport::Final { .. });
+    let table = |rows: &[Row<'_>], shown| node_table(operation, rows, shown, viewport, now);
+    if !is_watch || rows.len() <= MAX_EXPANDED_NODES {
+        let expanded = table(&rows, rows.len());
+        if fits(expanded.len()) {
+            lines.extend(expanded);
+            return lines;
+        }
+    }
+    rows.sort_by_key(Row::progress);
+    let important = rows.partition_point(|row| row.progress() < Progress::Queued);
+    let mut candidates = (0..=important)
+        .rev()
+        .filter(|&shown| fits(shown))
+        .map(|shown| table(&rows, shown));
+    lines.extend(
+        candidates
+            .find(|table| fits(table.len()))
+            .unwrap_or_default(),
+    );
+    lines
+}
+
+/// Returns the phase and totals, the progress bar, and what the operation is waiting for.
+fn header(
+    operation: &Operation,
+    recovery: Option<&Operation>,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let mut headline = vec![format!("{operation}: {}", operation.phase_label())];
+    headline.extend(recovery.map(|_| "recovery stage".to_owned()));
+    let stage = recovery.unwrap_or(operation);
+    headline.extend(stage.totals());
+    let unfinished = stage.unfinished_nodes();
+    if operation.is_finished() && unfinished > 0 {
+        headline.push(format!("{unfinished} not started"));
+    }
+    let times = match recovery {
+        // The pace of the active systems does not apply, because nothing is drained or rebooted.
+        Some(_) => Vec::from_iter(operation.elapsed(now)),
+        None => operation.progress(now),
+    };
+    let mut lines = if let Some(wrap) = viewport.wrap() {
+        let bar = progress_bar(stage, (wrap.width / 3).min(40));
+        let bar = format!("{bar}  {}", times.join(", "));
+        vec![headline.join(", "), bar.trim_end().to_owned()]
+    } else {
+        vec![[headline, times].concat().join(", ")]
+    };
+    // Otherwise the message only repeats the totals and the rows.
+    let progressing = conditions::find(&operation.status.conditions, types::PROGRESSING);
+    let is_routine = progressing
+        .is_some_and(|found| [reasons::RUNNING, reasons::DRAIN_BLOCKED].contains(&&*found.reason));
+    // The rows and the advice below them explain a failure.
+    if !is_routine && operation.status.phase != Some(UpgradePhase::Failed) {
+        lines.extend(viewport.paragraph(operation.message()));
+    }
+    lines
+}
+
+/// Says how many matching nodes the operation leaves out because they joined later, and why.
+fn new_nodes(operation: &Operation, inventory: &Inventory) -> String {
+    let excluded = operation.new_nodes_excluded();
+    let names = inventory.joined_later(operation);
+    let Some(first) = names.first() else {
+        let is_waiting = operation.is_finished() && operation.includes_new_nodes();
+        let included = is_waiting.then_some("matching nodes that join later will be included");
+        return excluded.or(included).unwrap_or_default().to_owned();
+    };
+    format!(
+        "{} joined later ({first}{}); {}",
+        plural(names.len(), "matching node"),
+        if names.len() > 1 { ", …" } else { "" },
+        excluded.unwrap_or("to include new nodes, set spec.includeNewNodes: true")
+    )
+}
+
+/// Returns a bar with the completed, failed and running nodes, followed by the percentage of nodes
+/// that are finished. Each segment has its own glyph, so the bar is readable without colors.
+fn progress_bar(operation: &Operation, width: usize) -> String {
+    let counts = operation.counts();
+    let scale = |nodes: i64, full: usize| {
+        let [nodes, total] = [nodes, counts.total].map(|count| usize::try_from(count).unwrap_or(0));
+        let scaled = nodes.min(total).saturating_mul(full).checked_div(total);
+        scaled.unwrap_or(0)
+    };
+    let finished = counts.completed.saturating_add(counts.failed);
+    let mut bar = String::new();
+    let mut filled = 0;
+    for (end, glyph, severity) in [
+        (scale(counts.completed, width), "█", Severity::Success),
+        (scale(finished, width), "▓", Severity::Error),
+        (
+            scale(finished.saturating_add(counts.running), width),
+            "▒",
+            Severity::Active,
+        ),
+        (width, "░", Severity::Inactive),
+    ] {
+        bar += &severity.paint(&glyph.repeat(end.saturating_sub(filled)));
+        filled = filled.max(end);
+    }
+    format!("{bar} {:3}%", scale(finished, 100))
+}
+
+/// Returns the table of the first `shown` rows, and a line that counts all other nodes.
+fn node_table(
+    operation: &Operation,
+    rows: &[Row<'_>],
+    shown: usize,
+    viewport: Viewport,
+    now: Timestamp,
+) -> Vec<String> {
+    let (shown, hidden) = rows.split_at(shown);
+    let mut lines = Vec::new();
+    if !shown.is_empty() {
+        let headings = ["NODE", "VERSION", "STEP", "TIME", "MESSAGE"];
+        let cells = shown.iter().map(|row| row.cells(operation, now));
+        lines = wrapped_table(&headings, cells, viewport.wrap());
+    }
+    let named = rows.iter().filter(|row| row.status.is_none()).count();
+    let unnamed = operation.nodes_without_entry().saturating_sub(named);
+    let count = |wanted| hidden.iter().filter(|row| row.progress() == wanted).count();
+    let counts = [
+        (count(Progress::Failed), "failed"),
+        (count(Progress::Active), "in progress"),
+        (count(Progress::Preflight), "in preflight"),
+        (count(Progress::DoneWithWarnings), "done with warnings"),
+        (count(Progress::Queued) + unnamed, "not started"),
+        (count(Progress::Done), "done"),
+    ];
+    let counts = counts.iter().filter(|(count, _)| *count > 0);
+    let counts: Vec<String> = counts
+        .map(|(count, state)| format!("{count} {state}"))
+        .collect();
+    if !counts.is_empty() {
+        let nodes = plural(hidden.len() + unnamed, "node");
+        let line = format!("{nodes} not shown: {}", counts.join(", "));
+        lines.push(Severity::Inactive.paint(&line));
+    }
+    lines
+}
+
+/// Returns the message of a node, followed by its warnings and the time until its wait times out.
+fn row_message(status: &NodeStatus, now: Timestamp) -> String {
+    let message = Some(node_message(status).to_owned()).filter(|message| !message.is_empty());
+    let warnings = node_warnings(status).map(|warning| format!("warning: {warning}"));
+    let message = message
+        .into_iter()
+        .chain(warnings)
+        .collect::<Vec<_>>()
+        .join("; ");
+    let Some(deadline) = status
+        .deadline
+        .as_ref()
+        .filter(|_| !status.phase.is_terminal())
+    else {
+        return message;
+    };
+    let left = duration(deadline.0.duration_since(now).as_secs());
+    format!("{message} (times out in {left})")
+}
+
+/// Returns what a node without a status entry is waiting for.
+fn why_not_started(operation: &Operation, node: Option<&Node>) -> String {
+    let annotation = node.and_then(|node| node.annotations().get(ANNOTATION_DO_NOT_DISRUPT));
+    if annotation.is_some_and(|value| value == VALUE_TRUE) {
+        return "annotated do-not-disrupt".to_owned();
+    }
+    if operation.is_finished() {
+        return String::new();
+    }
+    if !node.is_some_and(is_ready) {
+        return "the node is not Ready".to_owned();
+    }
+    // The header has the full message.
+    match conditions::find(&operation.status.conditions, types::PROGRESSING) {
+        Some(found) if found.status != "True" => format!("queued: {}", found.reason),
+        _ => "queued".to_owned(),
+    }
+}
+
+fn render_artifact(artifact: &Artifact, viewport: Viewport, now: Timestamp) -> Vec<String> {
+    let status = &artifact.status;
+    let mut lines = vec![artifact.headline()];
+    lines.extend(viewport.paragraph(artifact.message()));
+    lines.extend(
+        artifact
+            .warnings()
+            .flat_map(|warning| viewport.paragraph(&warning)),
+    );
+    let is_built = conditions::is_true(&status.conditions, types::BUILT);
+    if !status.steps.is_empty() {
+        let rows = status.steps.iter().enumerate().map(|(index, step)| {
+            let is_last = index + 1 == status.steps.len();
+            let (severity, state) = match step.finished_at {
+                _ if is_last && artifact.has_failed() && !is_built => (Severity::Error, "Failed"),
+                Some(_) => (Severity::Success, "Completed"),
+                None => (Severity::Active, "Running"),
+            };
+            let end = step.finished_at.as_ref().map(|finished| finished.0);
+            let end = end.or((!artifact.is_finished()).then_some(now));
+            let time = step.started_at.as_ref().zip(end);
+            let time = time.map(|(start, end)| duration(end.duration_since(start.0).as_secs()));
+            vec![
+                step.name.clone(),
+                severity.paint(state),
+                time.unwrap_or_default(),
+            ]
+        });
+        lines.push(String::new());
+        lines.extend(table(&["STEP", "STATE", "TIME"], rows));
+    }
+    // Until a build is complete, the files are those of the previous one.
+    if is_built && !status.artifacts.is_empty() {
+        let rows = status.artifacts.iter().map(|file| {
+            let size = HumanBytes(file.bytes.unsigned_abs()).to_string();
+            vec![file.file.clone(), size, file.sha256.clone()]
+        });
+        lines.push(String::new());
+        lines.extend(wrapped_table(
+            &["FILE", "SIZE", "SHA256"],
+            rows,
+            viewport.wrap(),
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::nodeopupgrade::NodeOpUpgradeStatus;
+    use console::measure_text_width;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{artifact, at, cluster_node, node, node_with_warning, operation, plain};
+
+    const BLOCKED: &str = "PodDisruptionBudget team/web allows no eviction of team/web-0, and has \
+                           not for five minutes; scale the Deployment up";
+
+    /// Returns an operation in which the first nodes are in these states, and its cluster.
+    fn cluster(phase: &str, states: &[(&str, &str)], total: usize) -> (Operation, Inventory) {
+        let name = |index: usize| format!("worker-{index}");
+        let entries = states.iter().enumerate();
+        let entries = entries.map(|(index, (state, message))| (name(index), node(state, message)));
+        let mut operation = operation(phase, &entries.collect::<Vec<_>>());
+        operation.status.start_time = Some(Time(at(0)));
+        let counts = operation.status.summary.get_or_insert_default();
+        counts.pending += i64::try_from(total - states.len()).unwrap();
+        counts.total = i64::try_from(total).unwrap();
+        let nodes = (0..total).map(|index| cluster_node(&name(index), "v4.1.2"));
+        (operation, Inventory::new(nodes.collect(), &json!({})))
+    }
+
+    fn running(total: usize) -> (Operation, Inventory) {
+        let failed = ("Failed", "command exited with 7");
+        cluster(
+            "Running",
+            &[("Completed", ""), ("Draining", BLOCKED), failed],
+            total,
+        )
+    }
+
+    fn show((operation, inventory): &(Operation, Inventory), viewport: Viewport) -> String {
+        plain(&render_operation(operation, inventory, viewport, at(70)))
+    }
+
+    #[test]
+    fn every_node_is_listed_with_its_version_and_failures_come_first() {
+        insta::assert_snapshot!(show(&running(5), Viewport::Pipe));
+    }
+
+    #[test]
+    fn messages_wrap_in_their_column_or_move_below_it_on_a_narrow_terminal() {
+        let [narrow, wide] = [80, 120].map(|width| show(&running(5), Viewport::Terminal { width }));
+        insta::assert_snapshot!(format!("{narrow}\n\n{wide}"));
+    }
+
+    #[test]
+    fn a_large_cluster_collapses_to_failed_nodes_and_those_in_progress() {
+        let width = 160;
+        let height = 500;
+        insta::assert_snapshot!(show(&running(300), Viewport::Live { width, height }));
+        let listed = show(&running(300), Viewport::Terminal { width });
+        assert!(listed.contains("worker-299"), "{listed}");
+    }
+
+    #[test]
+    fn a_frame_fits_any_terminal_and_the_final_one_has_every_failure() {
+        let states = [[("Failed", BLOCKED); 30], [("Draining", BLOCKED); 30]].concat();
+        let many = cluster("Running", &states, 100);
+        for (operation, inventory) in [&many, &running(5)] {
+            let object = Object::Operation(Box::new(operation.clone()));
+            for (width, height) in [(1, 3), (20, 8), (40, 12), (80, 24), (160, 50)] {
+                let screen = Screen { width, height };
+                let footer = Footer {
+                    severity: Severity::Inactive,
+                    parts: &[BLOCKED.to_owned()],
+                };
+                let lines = frame(&object, inventory, footer, screen, at(70));
+                assert!(lines.len() < height, "{}", plain(&lines));
+                assert!(lines.iter().all(|line| measure_text_width(line) <= width));
+                let counts_the_rest = plain(&lines).contains("nodes not shown");
+                assert!(counts_the_rest || width < 80 || inventory.len() == 5);
+            }
+        }
+        let last = show(&many, Viewport::Final { width: 80 });
+        assert_eq!(last.matches("Failed").count(), 30, "{last}");
+    }
+
+    #[test]
+    fn a_command_in_the_footer_is_not_clipped() {
+        let (operation, inventory) = running(5);
+        let object = Object::Operation(Box::new(operation));
+        let command = "`kubectl kairos pause to-v4.1.2 --context production --namespace upgrades`";
+        let parts = ["Ctrl-C only stops watching; to pause, run", command].map(str::to_owned);
+        let footer = Footer {
+            severity: Severity::Inactive,
+            parts: &parts,
+        };
+        for (width, separator) in [(80, "\n"), (160, " ")] {
+            let screen = Screen { width, height: 24 };
+            let shown = plain(&frame(&object, &inventory, footer, screen, at(70)));
+            assert!(shown.ends_with(&parts.join(separator)), "{shown}");
+        }
+    }
+
+    #[test]
+    fn without_permission_to_list_nodes_those_that_have_not_started_are_counted() {
+        let shown = show(&(running(5).0, Inventory::default()), Viewport::Pipe);
+        assert!(
+            shown.ends_with("2 nodes not shown: 2 not started"),
+            "{shown}"
+        );
+    }
+
+    #[test]
+    fn a_node_that_has_not_started_says_what_it_is_waiting_for() {
+        let (mut waiting, _) = cluster("Pending", &[], 1);
+        let (_, mut node) = cluster_node("worker-0", "v4.1.2");
+        assert_eq!(why_not_started(&waiting, Some(&node)), "queued");
+        let known = &mut waiting.status.conditions;
+        let reason = reasons::WINDOW_CLOSED;
+        conditions::set(known, types::PROGRESSING, false, reason, "", None, at(0));
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "queued: WindowClosed"
+        );
+        node.status = None;
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "the node is not Ready"
+        );
+        let annotations = node.annotations_mut();
+        annotations.insert(ANNOTATION_DO_NOT_DISRUPT.to_owned(), VALUE_TRUE.to_owned());
+        assert_eq!(
+            why_not_started(&waiting, Some(&node)),
+            "annotated do-not-disrupt"
+        );
+    }
+
+    #[test]
+    fn a_row_shows_the_warnings_of_a_node_and_when_its_wait_times_out() {
+        let mut status = node("Rebooting", "waiting for the node");
+        status.deadline = Some(Time(at(190)));
+        let warning = json!([{"reason": "RebootForced", "message": "the host was reset"}]);
+        status.warnings = serde_json::from_value(warning).unwrap();
+        assert_eq!(
+            row_message(&status, at(100)),
+            "waiting for the node; warning: the host was reset (times out in 1m30s)"
+        );
+    }
+
+    #[test]
+    fn a_failed_operation_shows_each_message_once() {
+        let mut failed = cluster("Failed", &[("Failed", "it did not boot")], 3);
+        failed.0.status.message = Some("worker-0: it did not boot".to_owned());
+        let shown = show(&failed, Viewport::Pipe);
+        let headline = "nodeop/op: Failed, 0 of 3 nodes done, 1 failed, 2 not started";
+        assert!(shown.starts_with(headline), "{shown}");
+        assert_eq!(shown.matches("it did not boot").count(), 1, "{shown}");
+        let advice = failed.0.advice("kubectl kairos retry op").unwrap();
+        assert!(advice.ends_with("did not succeed: kubectl kairos retry op"));
+
+        // Without a failed node, only the message says why.
+        failed.0.status.summary.get_or_insert_default().failed = 0;
+        failed.0.status.message = Some("the backup failed".to_owned());
+        assert_eq!(failed.0.advice("").unwrap(), "the backup failed");
+    }
+
+    #[test]
+    fn the_recovery_stage_has_its_own_progress() {
+        let mut upgrade = cluster("Running", &[("Completed", ""); 2], 2);
+        let recovery = |phase| {
+            let nodes = json!({"worker-0": {"phase": "Completed"}, "worker-1": {"phase": phase}});
+            serde_json::from_value(json!({"nodes": nodes})).unwrap()
+        };
+        let viewport = Viewport::Terminal { width: 60 };
+        upgrade.0.status.recovery = recovery("Running");
+        insta::assert_snapshot!(show(&upgrade, viewport), @r"
+        nodeop/op: Running, recovery stage, 1 of 2 nodes done
+        ██████████▒▒▒▒▒▒▒▒▒▒  50%  1m10s
+
+        NODE       VERSION   STEP        TIME   MESSAGE
+        worker-0   v4.1.2    Completed   -      -
+        worker-1   v4.1.2    Running     -      -
+        ");
+        upgrade.0.status.recovery = recovery("Completed");
+        assert!(show(&upgrade, viewport).contains("100%"));
+    }
+
+    #[test]
+    fn an_operation_without_a_status_names_no_number_of_nodes() {
+        let mut new = running(5);
+        new.0.status = NodeOpUpgradeStatus::default();
+        assert_eq!(
+            show(&new, Viewport::Pipe),
+            "nodeop/op: New, its nodes are not known yet"
+        );
+    }
+
+    #[test]
+    fn a_failed_build_leads_with_its_cause_and_marks_the_step() {
+        let [start, middle, end] = [0, 5, 70].map(|seconds| at(seconds).to_string());
+        let failed = artifact(&json!({
+            "phase": "Error", "step": "2/6 build-image", "message": "no such package: vim",
+            "steps": [
+                {"name": "prepare", "startedAt": start, "finishedAt": middle},
+                {"name": "build-image", "startedAt": middle, "finishedAt": end},
+            ],
+            "warnings": [{"reason": "DefaultPassword", "message": "the password is kairos"}],
+            "artifacts": [{"file": "of-the-previous-build.iso"}],
+        }));
+        insta::assert_snapshot!(plain(&render_artifact(&failed, Viewport::Pipe, at(99))), @r"
+        osartifact/my: Error
+        no such package: vim
+        warning: the password is kairos
+
+        STEP          STATE       TIME
+        prepare       Completed   5s
+        build-image   Failed      1m5s
+        ");
+    }
+
+    #[test]
+    fn a_collapsed_table_prefers_the_working_node_and_omits_queued_ones() {
+        let mut states = [[("Waiting", ""); 30], [("Preflight", ""); 30]].concat();
+        states.push(("Rebooting", ""));
+        let width = 160;
+        let height = 12;
+        let shown = show(
+            &cluster("Running", &states, 61),
+            Viewport::Live { width, height },
+        );
+        assert!(shown.contains("Rebooting"), "{shown}");
+        assert!(shown.ends_with(" in preflight, 30 not started"), "{shown}");
+    }
+
+    #[test]
+    fn a_collapsed_table_keeps_nodes_with_warnings() {
+        let mut done = cluster("Completed", &[("Completed", ""); 30], 30);
+        let nodes = &mut done.0.status.node_statuses;
+        nodes.insert("worker-7".to_owned(), node_with_warning());
+        let shown = show(&done, Viewport::Final { width: 160 });
+        assert!(shown.contains("warning: the host was reset"), "{shown}");
+        assert!(shown.ends_with("29 nodes not shown: 29 done"), "{shown}");
+    }
+}

@@ -1,0 +1,9 @@
+//! What the statuses of operations and builds, and the Nodes, mean. Pure.
+//!
+//! May use `output::text`.
+
+pub(crate) mod artifact;
+pub(crate) mod inventory;
+pub(crate) mod object;
+pub(crate) mod operation;
+pub(crate) mod pace;

@@ -1,0 +1,170 @@
+//! The status of an OSArtifact. Pure.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use api_types::conditions::{reasons, types};
+use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETRY};
+use api_types::osartifact::{ArtifactPhase, OSArtifactStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use operator_runtime::conditions;
+use serde_json::Value;
+
+use crate::output::text::Severity;
+
+/// An OSArtifact. The spec is untyped, so that the status of an invalid one can still be shown.
+#[derive(Clone, Debug)]
+pub(crate) struct Artifact {
+    pub metadata: ObjectMeta,
+    pub spec: Value,
+    pub status: OSArtifactStatus,
+}
+
+impl Artifact {
+    pub(crate) fn name(&self) -> &str {
+        self.metadata.name.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the phase, or `None` until the controller has seen the latest edit, retry or
+    /// rebuild.
+    pub(crate) fn phase(&self) -> Option<ArtifactPhase> {
+        self.status.phase.filter(|_| !self.is_superseded())
+    }
+
+    /// Reports whether the status still describes the previous build.
+    fn is_superseded(&self) -> bool {
+        let status = &self.status;
+        let is_new = |annotation: &str, handled: Option<&String>| {
+            let annotations = self.metadata.annotations.as_ref();
+            let value = annotations.and_then(|all| all.get(annotation));
+            value.is_some() && value != handled
+        };
+        let is_requested = is_new(ANNOTATION_RETRY, status.last_handled_retry.as_ref())
+            || is_new(ANNOTATION_REBUILD, status.rebuild.as_ref());
+        // The controller does not acknowledge annotations while the spec is invalid.
+        let mut conditions = status.conditions.iter();
+        let is_invalid = conditions.any(|condition| condition.reason == reasons::INVALID_SPEC);
+        let observed = status.observed_generation;
+        observed.is_some() && (observed < self.metadata.generation || is_requested && !is_invalid)
+    }
+
+    /// Returns the status message, or an empty string if it is outdated or only repeats the step.
+    pub(crate) fn message(&self) -> &str {
+        let message = self.status.message.as_deref();
+        message
+            .filter(|_| message != self.status.step.as_deref())
+            .filter(|_| !self.is_superseded())
+            .unwrap_or_default()
+    }
+
+    /// Reports whether the build has succeeded or failed.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.has_failed() || self.phase() == Some(ArtifactPhase::Ready)
+    }
+
+    /// Reports whether the build or an exporter has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.phase() == Some(ArtifactPhase::Error)
+    }
+
+    /// Returns the reason why the build is blocked until an administrator intervenes.
+    pub(crate) fn blocker(&self) -> Option<&str> {
+        let is_blocked = matches!(
+            self.reason(),
+            Some(reasons::POD_REJECTED | reasons::NAME_TAKEN)
+        );
+        (is_blocked && !self.is_finished()).then(|| self.message())
+    }
+
+    /// Reports whether the build has not started, or has waited unusually long between two steps.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.phase() == Some(ArtifactPhase::Pending) || self.reason() == Some(reasons::WAITING)
+    }
+
+    /// Returns the reason of the condition Ready, unless it is outdated.
+    fn reason(&self) -> Option<&str> {
+        let ready = conditions::find(&self.status.conditions, types::READY)?;
+        (!self.is_superseded()).then_some(&*ready.reason)
+    }
+
+    /// Returns 1 if the build has failed, otherwise 0.
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        ExitCode::from(u8::from(self.has_failed()))
+    }
+
+    /// Returns the phase as one colored word.
+    pub(crate) fn phase_label(&self) -> String {
+        let (severity, word) = match self.phase() {
+            None => (Severity::Warning, "New"),
+            Some(ArtifactPhase::Pending) => (Severity::Warning, "Pending"),
+            Some(ArtifactPhase::Building) => (Severity::Active, "Building"),
+            Some(ArtifactPhase::Exporting) => (Severity::Active, "Exporting"),
+            Some(ArtifactPhase::Ready) => (Severity::Success, "Ready"),
+            Some(ArtifactPhase::Error) => (Severity::Error, "Error"),
+        };
+        severity.paint(word)
+    }
+
+    /// Returns a line for each problem that does not fail the build, such as a default password.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let warnings = self.status.warnings.iter();
+        warnings.map(|warning| {
+            format!(
+                "{} {}",
+                Severity::Warning.paint("warning:"),
+                warning.message
+            )
+        })
+    }
+
+    /// Returns the phase, followed by the current step until the build is finished.
+    pub(crate) fn headline(&self) -> String {
+        let is_running = !self.is_finished() && !self.is_superseded();
+        match self.status.step.as_ref().filter(|_| is_running) {
+            Some(step) => format!("{self}: {}, {step}", self.phase_label()),
+            None => format!("{self}: {}", self.phase_label()),
+        }
+    }
+}
+
+impl fmt::Display for Artifact {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "osartifact/{}", self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{artifact, at};
+
+    #[test]
+    fn the_result_of_the_previous_build_does_not_count_after_an_edit() {
+        let mut edited = artifact(&json!({"phase": "Error", "observedGeneration": 1}));
+        assert!(edited.is_finished());
+        edited.metadata.generation = Some(2);
+        assert!(!edited.is_finished());
+    }
+
+    #[test]
+    fn the_result_of_the_previous_build_does_not_count_after_a_retry_or_a_rebuild() {
+        let invalid = json!([{
+            "type": "Ready", "status": "False", "reason": reasons::INVALID_SPEC, "message": "",
+            "lastTransitionTime": at(0).to_string(),
+        }]);
+        for (annotation, field, value, is_finished) in [
+            (ANNOTATION_RETRY, "lastHandledRetry", json!("1"), false),
+            (ANNOTATION_RETRY, "lastHandledRetry", json!("2"), true),
+            (ANNOTATION_REBUILD, "rebuild", json!("1"), false),
+            (ANNOTATION_REBUILD, "rebuild", json!("2"), true),
+            (ANNOTATION_RETRY, "conditions", invalid, true),
+        ] {
+            let status = json!({"phase": "Error", "observedGeneration": 1, field: value});
+            let mut failed = artifact(&status);
+            failed.metadata.annotations = Some([(annotation.to_owned(), "2".to_owned())].into());
+            assert_eq!(failed.is_finished(), is_finished, "{status}");
+        }
+    }
+}

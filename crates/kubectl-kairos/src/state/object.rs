@@ -1,0 +1,166 @@
+//! The objects that `status` and `logs` accept: operations and OSArtifacts. Pure.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use api_types::OSArtifact;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{ApiResource, DynamicObject};
+use serde_json::Value;
+
+use crate::output::text::one_line;
+use crate::state::artifact::Artifact;
+use crate::state::operation::{Kind, Operation};
+
+/// Kind of an [`Object`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ObjectKind {
+    Operation(Kind),
+    Artifact,
+}
+
+impl ObjectKind {
+    /// All kinds, in the order in which a name is looked up. An upgrade and its NodeOp share a
+    /// name, so the upgrade comes first.
+    pub(crate) const ALL: &[Self] = &[
+        Self::Operation(Kind::Upgrade),
+        Self::Operation(Kind::NodeOp),
+        Self::Artifact,
+    ];
+    /// NodeOpUpgrade and NodeOp.
+    pub(crate) const OPERATIONS: &[Self] = Self::ALL.split_at(2).0;
+
+    /// Returns the singular resource name for kubectl.
+    pub(crate) fn resource(self) -> &'static str {
+        match self {
+            Self::Operation(kind) => kind.resource(),
+            Self::Artifact => "osartifact",
+        }
+    }
+
+    /// Returns the resource for API requests.
+    pub(crate) fn api_resource(self) -> ApiResource {
+        match self {
+            Self::Operation(kind) => kind.api_resource(),
+            Self::Artifact => ApiResource::erase::<OSArtifact>(&()),
+        }
+    }
+}
+
+/// An operation or a build. Displays as `KIND/NAME`.
+#[derive(Clone, Debug)]
+pub(crate) enum Object {
+    Operation(Box<Operation>),
+    Artifact(Box<Artifact>),
+}
+
+impl Object {
+    /// Parses an object. Fails if its status does not match our types.
+    pub(crate) fn new(kind: ObjectKind, mut object: DynamicObject) -> anyhow::Result<Self> {
+        let name = object.metadata.name.clone().unwrap_or_default();
+        let failed = || format!("failed to read the status of {}/{name}", kind.resource());
+        let spec = object.data["spec"].take();
+        let mut status = object.data["status"].take();
+        if status.is_null() {
+            status = serde_json::json!({});
+        }
+        sanitize_strings(&mut status);
+        let metadata = object.metadata;
+        Ok(match kind {
+            ObjectKind::Operation(kind) => Self::Operation(Box::new(Operation {
+                kind,
+                metadata,
+                spec,
+                status: serde_json::from_value(status).with_context(failed)?,
+            })),
+            ObjectKind::Artifact => Self::Artifact(Box::new(Artifact {
+                metadata,
+                spec,
+                status: serde_json::from_value(status).with_context(failed)?,
+            })),
+        })
+    }
+
+    pub(crate) fn kind(&self) -> ObjectKind {
+        match self {
+            Self::Operation(operation) => ObjectKind::Operation(operation.kind),
+            Self::Artifact(_) => ObjectKind::Artifact,
+        }
+    }
+
+    pub(crate) fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Operation(operation) => &operation.metadata,
+            Self::Artifact(artifact) => &artifact.metadata,
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.metadata().name.as_deref().unwrap_or_default()
+    }
+
+    /// Reports whether the controller has written a status for the object.
+    pub(crate) fn is_reconciled(&self) -> bool {
+        match self {
+            Self::Operation(operation) => operation.phase().is_some(),
+            Self::Artifact(artifact) => artifact.phase().is_some(),
+        }
+    }
+
+    /// Reports whether the object has succeeded or failed.
+    pub(crate) fn is_finished(&self) -> bool {
+        match self {
+            Self::Operation(operation) => operation.is_finished(),
+            Self::Artifact(artifact) => artifact.is_finished(),
+        }
+    }
+
+    /// Returns why the object cannot finish until an administrator intervenes.
+    pub(crate) fn blocker(&self) -> Option<&str> {
+        match self {
+            Self::Operation(operation) => operation.blocker().filter(|_| !operation.is_finished()),
+            Self::Artifact(artifact) => artifact.blocker(),
+        }
+    }
+
+    /// Returns the exit code for a finished object: 0 if it succeeded, otherwise 1.
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Operation(operation) => operation.exit_code(),
+            Self::Artifact(artifact) => artifact.exit_code(),
+        }
+    }
+
+    /// Returns the operation. Fails for an OSArtifact.
+    pub(crate) fn into_operation(self) -> anyhow::Result<Operation> {
+        match self {
+            Self::Operation(operation) => Ok(*operation),
+            Self::Artifact(artifact) => anyhow::bail!("{artifact} is not an operation"),
+        }
+    }
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.kind().resource(), self.name())
+    }
+}
+
+/// Reduces each string to one line without escape codes, because messages may contain command
+/// output.
+fn sanitize_strings(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = one_line(text),
+        Value::Array(values) => values.iter_mut().for_each(sanitize_strings),
+        Value::Object(fields) => fields.values_mut().for_each(sanitize_strings),
+        _ => {}
+    }
+}
+
+/// The namespaces that a list covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Namespace,
+    Cluster,
+}

@@ -1,0 +1,541 @@
+//! NodeOps and NodeOpUpgrades, whose statuses have the same fields. Pure.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use api_types::conditions::{reasons, types};
+use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::nodeop::{NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep};
+use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::ApiResource;
+use operator_runtime::conditions;
+use serde_json::Value;
+
+use crate::output::text::{Severity, duration, plural};
+use crate::state::pace::Pace;
+
+/// Kind of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A NodeOpUpgrade.
+    Upgrade,
+    /// A NodeOp.
+    NodeOp,
+}
+
+impl Kind {
+    /// Returns the resource name for kubectl.
+    pub(crate) fn resource(self) -> &'static str {
+        match self {
+            Self::Upgrade => "nodeopupgrade",
+            Self::NodeOp => "nodeop",
+        }
+    }
+
+    /// Returns the resource for requests.
+    pub(crate) fn api_resource(self) -> ApiResource {
+        match self {
+            Self::Upgrade => ApiResource::erase::<NodeOpUpgrade>(&()),
+            Self::NodeOp => ApiResource::erase::<NodeOp>(&()),
+        }
+    }
+}
+
+/// A NodeOp or a NodeOpUpgrade.
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    /// Kind of the object.
+    pub kind: Kind,
+    /// Metadata of the object.
+    pub metadata: ObjectMeta,
+    /// Spec of the object.
+    pub spec: Value,
+    /// Status of the object. Without a phase, its controller has not reconciled it yet.
+    pub status: NodeOpUpgradeStatus,
+}
+
+/// Reasons that block an operation until an administrator intervenes.
+const BLOCKING_REASONS: [&str; 8] = [
+    reasons::NO_MATCHING_NODES,
+    reasons::BEFORE_FIRST_NODE_FAILED,
+    reasons::INVALID_SPEC,
+    reasons::UNSUPPORTED,
+    reasons::POD_REJECTED,
+    reasons::NODE_OP_REJECTED,
+    reasons::NODE_OP_NAME_TAKEN,
+    reasons::NODE_OP_CONTROLLER_MISSING,
+];
+
+impl Operation {
+    /// Returns the name of the object.
+    pub(crate) fn name(&self) -> &str {
+        self.metadata.name.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the phase, or `None` until the controller has written a status that still applies.
+    pub(crate) fn phase(&self) -> Option<UpgradePhase> {
+        self.status.phase.filter(|_| !self.is_superseded())
+    }
+
+    /// Reports whether the status has a result or a blocker that predates an edit or a retry. The
+    /// status of an operation in progress stays valid, and so does the result of a NodeOp.
+    pub(crate) fn is_superseded(&self) -> bool {
+        let observed = self.status.observed_generation;
+        let is_edited = observed.is_some() && observed < self.metadata.generation;
+        let annotations = self.metadata.annotations.as_ref();
+        let retry = annotations.and_then(|all| all.get(ANNOTATION_RETRY_NODES));
+        let accepted = self.status.accepted.as_ref();
+        let is_retried = retry.is_some() && accepted.is_some_and(|it| it.retry.as_ref() != retry);
+        match self.status.phase {
+            Some(UpgradePhase::Completed | UpgradePhase::Failed) => {
+                self.kind == Kind::Upgrade && (is_edited || is_retried)
+            }
+            _ => is_edited && self.reported_blocker().is_some(),
+        }
+    }
+
+    /// Returns the current state, as a human-readable sentence.
+    pub(crate) fn message(&self) -> &str {
+        let message = self.status.message.as_deref();
+        message
+            .filter(|_| !self.is_superseded())
+            .unwrap_or_default()
+    }
+
+    /// Returns the number of nodes in each state.
+    pub(crate) fn counts(&self) -> NodeCounts {
+        self.status.summary.clone().unwrap_or_default()
+    }
+
+    /// Returns how many selected nodes are not finished.
+    pub(crate) fn unfinished_nodes(&self) -> i64 {
+        let counts = self.counts();
+        counts.total - counts.completed - counts.failed
+    }
+
+    /// Returns how many selected nodes have no status entry, because they have not started.
+    pub(crate) fn nodes_without_entry(&self) -> usize {
+        let total = usize::try_from(self.counts().total).unwrap_or(0);
+        total.saturating_sub(self.status.node_statuses.len())
+    }
+
+    /// Returns why new nodes are not included although the spec asks for them.
+    pub(crate) fn new_nodes_excluded(&self) -> Option<&str> {
+        self.status.rollout.as_ref()?.new_nodes_excluded.as_deref()
+    }
+
+    /// Reports whether a matching node that joins now would get the operation.
+    pub(crate) fn includes_new_nodes(&self) -> bool {
+        self.spec["includeNewNodes"] == true && self.new_nodes_excluded().is_none()
+    }
+
+    /// Returns the name of the NodeOpUpgrade that created this NodeOp.
+    pub(crate) fn parent_upgrade(&self) -> Option<&String> {
+        let labels = self.metadata.labels.as_ref()?;
+        labels
+            .get(LABEL_NODEOPUPGRADE)
+            .filter(|_| self.kind == Kind::NodeOp)
+    }
+
+    /// Returns the upgrade with the entries and counts of its recovery systems, if only those
+    /// remain to be written.
+    pub(crate) fn recovery_stage(&self) -> Option<Self> {
+        let nodes = &self.status.recovery.as_ref()?.nodes;
+        let mut active = self.status.node_statuses.values();
+        if active.any(|node| node.phase != NodePhase::Completed)
+            || nodes
+                .values()
+                .all(|node| node.phase == NodePhase::Completed)
+        {
+            return None;
+        }
+        let mut stage = self.clone();
+        stage.status.node_statuses.clear();
+        let mut counts = NodeCounts::default();
+        for (name, node) in nodes {
+            counts.total += 1;
+            match node.phase {
+                NodePhase::Pending | NodePhase::Preflight => counts.pending += 1,
+                NodePhase::Running => counts.running += 1,
+                NodePhase::Completed => counts.completed += 1,
+                NodePhase::Failed => counts.failed += 1,
+            }
+            let active = self.status.node_statuses.get(name);
+            let entry = NodeStatus {
+                phase: node.phase,
+                reason: node.reason,
+                message: node.message.clone(),
+                last_updated: node.last_updated.clone(),
+                warnings: active
+                    .map(|active| active.warnings.clone())
+                    .unwrap_or_default(),
+                ..NodeStatus::default()
+            };
+            stage.status.node_statuses.insert(name.clone(), entry);
+        }
+        stage.status.summary = Some(counts);
+        Some(stage)
+    }
+
+    /// Returns the next step after a failure. `retry` is the command that retries the operation. If
+    /// no node has failed, only the message of the operation says what did.
+    pub(crate) fn advice(&self, retry: &str) -> Option<String> {
+        if self.phase() != Some(UpgradePhase::Failed) {
+            return None;
+        }
+        Some(match self.counts().failed {
+            0 => self.message().to_owned(),
+            // The status of an upgrade advises the annotation, which works without the plugin.
+            _ if self.kind == Kind::Upgrade || self.parent_upgrade().is_some() => format!(
+                "to retry the nodes that did not succeed, set the annotation \
+                 {ANNOTATION_RETRY_NODES} of the upgrade to a new value, or let the plugin do \
+                 that: {retry}"
+            ),
+            _ => format!("to retry the nodes that did not succeed: {retry}"),
+        })
+    }
+
+    /// Reports whether the operation is finished.
+    pub(crate) fn is_finished(&self) -> bool {
+        let phase = self.phase();
+        matches!(phase, Some(UpgradePhase::Completed | UpgradePhase::Failed))
+    }
+
+    /// Returns the exit code that shows whether the operation succeeded.
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        ExitCode::from(u8::from(self.phase() != Some(UpgradePhase::Completed)))
+    }
+
+    /// Returns the reason why the operation is blocked until an administrator intervenes. Nodes in
+    /// progress continue, for example after an invalid edit.
+    pub(crate) fn blocker(&self) -> Option<&str> {
+        self.reported_blocker().filter(|_| !self.is_superseded())
+    }
+
+    fn reported_blocker(&self) -> Option<&str> {
+        let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
+        let is_blocked =
+            progressing.status != "True" && BLOCKING_REASONS.contains(&&*progressing.reason);
+        is_blocked.then_some(&*progressing.message)
+    }
+
+    /// Returns what the operation waits for, unless it is progressing, finished or blocked.
+    pub(crate) fn wait_message(&self) -> Option<&str> {
+        let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
+        let is_waiting =
+            progressing.status != "True" && !self.is_finished() && !self.is_superseded();
+        (is_waiting && self.blocker().is_none()).then_some(&*progressing.message)
+    }
+
+    /// Returns how many nodes are done, and how many have failed.
+    pub(crate) fn totals(&self) -> Vec<String> {
+        let Some(counts) = &self.status.summary else {
+            return vec!["its nodes are not known yet".to_owned()];
+        };
+        let done = format!(
+            "{} of {} done",
+            counts.completed,
+            plural(counts.total, "node")
+        );
+        let failed = (counts.failed > 0).then(|| format!("{} failed", counts.failed));
+        [done].into_iter().chain(failed).collect()
+    }
+
+    /// Returns the time since the start of this attempt.
+    pub(crate) fn elapsed(&self, now: Timestamp) -> Option<String> {
+        let finished = self.status.completion_time.as_ref();
+        let started = self.status.start_time.as_ref()?;
+        Some(age(
+            Some(started),
+            finished.map_or(now, |finished| finished.0),
+        ))
+    }
+
+    /// Returns the elapsed time. Once a node has succeeded, also the estimated time left and the
+    /// time per node.
+    pub(crate) fn progress(&self, now: Timestamp) -> Vec<String> {
+        let mut parts = Vec::from_iter(self.elapsed(now));
+        let Some(pace) = Pace::of(&self.status, now) else {
+            return parts;
+        };
+        let counts = self.counts();
+        let remaining = pace.seconds_left(counts.pending + counts.running);
+        if remaining > 0 && !self.is_finished() && self.wait_message().is_none() {
+            parts.push(format!("about {} left", duration(remaining)));
+        }
+        parts.push(format!("{} per node", duration(pace.seconds_per_node())));
+        parts
+    }
+
+    /// Returns the phase in one word.
+    pub(crate) fn phase_label(&self) -> String {
+        let (severity, word) = match self.phase() {
+            None => (Severity::Warning, "New"),
+            Some(UpgradePhase::Failed) => (Severity::Error, "Failed"),
+            Some(UpgradePhase::Completed) => (Severity::Success, "Completed"),
+            Some(_) if self.spec["paused"] == true => (Severity::Warning, "Paused"),
+            Some(UpgradePhase::Initializing) => (Severity::Active, "Initializing"),
+            Some(UpgradePhase::Pending) => (Severity::Active, "Pending"),
+            Some(UpgradePhase::Running) => (Severity::Active, "Running"),
+        };
+        severity.paint(word)
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.kind.resource(), self.name())
+    }
+}
+
+/// Returns the state of a node in one word: its result, or else its step. A command that has failed
+/// and will be retried does not look like one that runs.
+pub(crate) fn node_state(node: &NodeStatus) -> (Severity, &'static str) {
+    let is_blocked = matches!(
+        node.reason,
+        Some(
+            NodeReason::DrainBlocked
+                | NodeReason::ImagePullFailed
+                | NodeReason::NodeNotReady
+                | NodeReason::ControlPlaneNotReady
+                | NodeReason::PodNotStarting
+        )
+    );
+    match (node.phase, node.step) {
+        (NodePhase::Failed, _) => (Severity::Error, "Failed"),
+        (NodePhase::Completed, _) if node.reason == Some(NodeReason::Skipped) => {
+            (Severity::Success, "Skipped")
+        }
+        (NodePhase::Completed, _) => (Severity::Success, "Completed"),
+        _ if node.reason == Some(NodeReason::Retrying) => (Severity::Warning, "Retrying"),
+        (_, Some(step)) if is_blocked => (Severity::Warning, step.name()),
+        (_, Some(step)) if is_queued(node) => (Severity::Inactive, step.name()),
+        (_, Some(step)) => (Severity::Active, step.name()),
+        (NodePhase::Pending, None) => (Severity::Active, "Pending"),
+        (NodePhase::Preflight, None) => (Severity::Active, "Preflight"),
+        (NodePhase::Running, None) => (Severity::Active, "Running"),
+    }
+}
+
+/// Reports whether a node is waiting for a slot. The step `Waiting` has the phase `Preflight`.
+pub(crate) fn is_queued(node: &NodeStatus) -> bool {
+    node.phase == NodePhase::Pending || node.step == Some(NodeStep::Waiting)
+}
+
+/// Returns the warnings of a node. One with the reason of the current wait is already its message.
+pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
+    let warnings = node.warnings.iter();
+    let others = warnings.filter(|warning| Some(warning.reason) != node.reason);
+    others.map(|warning| &*warning.message)
+}
+
+/// Returns the message of a node for a line that has [`node_state`] already. Many messages start
+/// with this word.
+pub(crate) fn node_message(node: &NodeStatus) -> &str {
+    let message = node.message.as_deref().unwrap_or_default();
+    let (_, word) = node_state(node);
+    let rest = message.strip_prefix(word);
+    rest.and_then(|rest| rest.strip_prefix(": "))
+        .unwrap_or(message)
+}
+
+/// Returns how long ago a time was.
+pub(crate) fn age(since: Option<&Time>, now: Timestamp) -> String {
+    since
+        .map(|since| duration(now.duration_since(since.0).as_secs()))
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::nodeopupgrade::AcceptedRequest;
+
+    use super::*;
+    use crate::testing::{at, node, operation};
+
+    #[test]
+    fn an_invalid_edit_blocks_an_operation_only_when_no_node_is_in_progress() {
+        let nodes = [("worker-1".to_owned(), node("Draining", ""))];
+        let mut edited = operation("Running", &nodes);
+        let name = types::PROGRESSING;
+        let reason = reasons::INVALID_SPEC;
+        for (is_progressing, expected) in [(true, None), (false, Some("why"))] {
+            let known = &mut edited.status.conditions;
+            conditions::set(known, name, is_progressing, reason, "why", None, at(0));
+            assert_eq!(edited.blocker(), expected);
+        }
+    }
+
+    #[test]
+    fn a_command_that_is_retried_does_not_look_like_one_that_runs() {
+        let mut retried = node("Running", "a Pod of the Job failed: exited with 3");
+        retried.reason = Some(NodeReason::Retrying);
+        let expected = (Severity::Warning, "Retrying");
+        assert_eq!(node_state(&retried), expected);
+    }
+
+    #[test]
+    fn the_output_of_a_failed_command_becomes_one_plain_line() {
+        let worker = node("Failed", "\u{1b}[31mall is\nlost\u{1b}[0m");
+        let failed = operation("Failed", &[("worker-1".to_owned(), worker)]);
+        let node = &failed.status.node_statuses["worker-1"];
+        assert_eq!(node.message.as_deref(), Some("all is lost"));
+    }
+
+    /// Returns an operation that started at 0, with one node that finished at 60 and three to go.
+    fn after_one_node(result: &str) -> Operation {
+        let mut running = operation("Running", &[("worker-1".to_owned(), node(result, ""))]);
+        running.status.start_time = Some(Time(at(0)));
+        let counts = running.status.summary.get_or_insert_default();
+        counts.total = 4;
+        counts.running = 1;
+        counts.pending = 2;
+        running
+    }
+
+    #[test]
+    fn the_estimate_counts_down_until_the_current_node_is_overdue() {
+        let running = after_one_node("Completed");
+        for (now, expected) in [(60, "3m0s"), (90, "2m30s"), (500, "2m0s")] {
+            let expected = [format!("about {expected} left"), "1m0s per node".to_owned()];
+            assert_eq!(running.progress(at(now))[1..], expected);
+        }
+    }
+
+    #[test]
+    fn there_is_no_estimate_before_a_node_has_succeeded_or_while_the_operation_waits() {
+        assert_eq!(after_one_node("Failed").progress(at(204)), ["3m24s"]);
+        let mut paused = after_one_node("Completed");
+        let known = &mut paused.status.conditions;
+        conditions::set(
+            known,
+            types::PROGRESSING,
+            false,
+            reasons::PAUSED,
+            "",
+            None,
+            at(0),
+        );
+        assert_eq!(paused.progress(at(204)), ["3m24s", "1m0s per node"]);
+    }
+
+    /// Returns an operation that started at 0, whose nodes have succeeded at these times, with two
+    /// to go. It has been progressing since `resumed`.
+    fn with_results(times: &[i64], resumed: i64) -> Operation {
+        let nodes = times.iter().enumerate().map(|(index, &time)| {
+            let mut done = node("Completed", "");
+            done.last_updated = Some(Time(at(time)));
+            (format!("worker-{index}"), done)
+        });
+        let mut running = operation("Running", &nodes.collect::<Vec<_>>());
+        running.status.start_time = Some(Time(at(0)));
+        running.status.summary.get_or_insert_default().pending = 2;
+        let known = &mut running.status.conditions;
+        conditions::set(
+            known,
+            types::PROGRESSING,
+            true,
+            reasons::RUNNING,
+            "",
+            None,
+            at(resumed),
+        );
+        running
+    }
+
+    const TWO_NODES_LEFT: [&str; 2] = ["about 10m0s left", "5m0s per node"];
+
+    #[test]
+    fn the_nodes_of_an_earlier_attempt_do_not_count_for_the_estimate() {
+        assert_eq!(with_results(&[-900, -600], 0).progress(at(10)), ["10s"]);
+        let retried = with_results(&[-900, -600, 300], 0);
+        assert_eq!(retried.progress(at(300))[1..], TWO_NODES_LEFT);
+    }
+
+    #[test]
+    fn the_time_in_which_an_operation_waits_does_not_count_for_the_estimate() {
+        for (case, times, resumed, now) in [
+            ("before the first node", &[9300][..], 9000, 9300),
+            ("just resumed", &[300], 9000, 9000),
+            ("a short pause", &[300, 900], 600, 900),
+            ("two closed windows", &[300, 9300, 9600], 20_000, 20_000),
+            ("paused before a reboot", &[300, 9300], 0, 9300),
+        ] {
+            let progress = with_results(times, resumed).progress(at(now));
+            assert_eq!(progress[1..], TWO_NODES_LEFT, "{case}");
+        }
+    }
+
+    #[test]
+    fn concurrent_nodes_share_their_time_also_after_status_compaction() {
+        let mut running = with_results(&[600, 600, 1199, 1200], 0);
+        assert_eq!(running.progress(at(1200))[1..], TWO_NODES_LEFT);
+        for node in running.status.node_statuses.values_mut() {
+            node.last_updated = None;
+        }
+        assert_eq!(running.progress(at(1200))[1..], TWO_NODES_LEFT);
+    }
+
+    #[test]
+    fn one_node_is_singular() {
+        let done = operation(
+            "Completed",
+            &[("worker-1".to_owned(), node("Completed", ""))],
+        );
+        assert_eq!(done.totals(), ["1 of 1 node done"]);
+    }
+
+    fn failed_upgrade() -> Operation {
+        let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
+        failed.kind = Kind::Upgrade;
+        failed.metadata.generation = Some(1);
+        failed.status.observed_generation = Some(1);
+        failed.status.accepted = Some(AcceptedRequest::default());
+        failed
+    }
+
+    #[test]
+    fn the_result_of_an_upgrade_does_not_count_until_an_edit_or_a_retry_is_seen() {
+        let mut upgrade = failed_upgrade();
+        assert!(upgrade.is_finished());
+        let retry = (ANNOTATION_RETRY_NODES.to_owned(), "1".to_owned());
+        upgrade.metadata.annotations = Some([retry].into());
+        assert_eq!((upgrade.phase(), upgrade.advice("")), (None, None));
+        upgrade.status.accepted.as_mut().unwrap().retry = Some("1".to_owned());
+        assert!(upgrade.is_finished());
+        upgrade.metadata.generation = Some(2);
+        assert!(!upgrade.is_finished());
+        // No edit restarts a NodeOp.
+        upgrade.kind = Kind::NodeOp;
+        assert!(upgrade.is_finished());
+    }
+
+    #[test]
+    fn a_blocker_does_not_count_until_an_edit_is_seen() {
+        let mut edited = operation("Running", &[]);
+        edited.metadata.generation = Some(2);
+        edited.status.observed_generation = Some(1);
+        assert_eq!(edited.phase(), Some(UpgradePhase::Running));
+        let known = &mut edited.status.conditions;
+        let reason = reasons::INVALID_SPEC;
+        conditions::set(
+            known,
+            types::PROGRESSING,
+            false,
+            reason,
+            "why",
+            Some(1),
+            at(0),
+        );
+        assert_eq!((edited.blocker(), edited.wait_message()), (None, None));
+    }
+
+    #[test]
+    fn the_advice_for_an_upgrade_names_the_command_and_the_annotation() {
+        let advice = failed_upgrade().advice("COMMAND").unwrap();
+        assert!(advice.contains(ANNOTATION_RETRY_NODES), "{advice}");
+        assert!(advice.ends_with("COMMAND"), "{advice}");
+    }
+}

@@ -1,0 +1,95 @@
+//! Finds out whether the API server admits the Pods of an operation, and explains rejections.
+
+use api_types::agent::NodeRole;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::PostParams;
+use kube::{Api, ResourceExt as _};
+use operator_runtime::api::{ApiError, Result};
+use operator_runtime::{pod_security, webhook};
+
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::objects::{self, RebootLimit};
+
+/// Returns why the API server would reject the command's Pod or the reboot Pod on this node.
+///
+/// A rejection in the Job controller would go unnoticed, and a rejected reboot Pod would be
+/// discovered only after the command has changed the node.
+pub(crate) async fn dry_run(ctx: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
+    let node_op = ctx.node_op;
+    let requests = &ctx.context.requests;
+    let settings = &ctx.context.settings;
+    // The role, the boot ID and the limit are only arguments, so they do not affect admission.
+    let job = objects::job(node_op, node, NodeRole::Worker, settings, None);
+    let mut pods = vec![objects::dry_run_pod(job)];
+    if node_op.spec.reboot_on_success {
+        let limit = RebootLimit {
+            not_after: ctx.now,
+            seconds: 1,
+        };
+        pods.push(objects::reboot_pod(
+            node_op, node, settings, "dry-run", limit,
+        ));
+    }
+    let namespace = node_op.namespace().unwrap_or_default();
+    let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), &namespace);
+    let params = PostParams {
+        dry_run: true,
+        ..requests.post_params()
+    };
+    let action = format!("dry-run a pod of nodeop {}", ctx.owner.display());
+    for pod in pods {
+        match requests.read(&action, api.create(&params, &pod)).await {
+            Ok(_) => {}
+            // Admission comes before the check for an existing name.
+            Err(error) if matches!(error.rejection(), Some((409, _))) => {}
+            Err(error) => return explain_rejection(ctx, "Pod", error).map(Some),
+        }
+    }
+    Ok(None)
+}
+
+/// Returns why the API server rejected an object of this kind, with the remedy.
+///
+/// # Errors
+///
+/// Returns `error` itself if it is not a rejection, such as a timeout.
+pub(crate) fn explain_rejection(
+    ctx: &ReconcileContext<'_>,
+    kind: &str,
+    error: ApiError,
+) -> Result<String> {
+    let Some((code, message)) = error.rejection() else {
+        return Err(error);
+    };
+    if let Some(advice) = webhook::explain(code, message) {
+        return Ok(advice);
+    }
+    let namespace = &ctx.owner.namespace;
+    match code {
+        // Its message lists every violated control, and all of them are intended.
+        _ if pod_security::is_rejection(code, message) => Ok(format!(
+            "PodSecurity admission rejects privileged Pods in namespace {namespace}; use another \
+             namespace, or run {}",
+            pod_security::allow_privileged_command(namespace)
+        )),
+        403 => Ok(format!(
+            "the API server rejects the {kind}: {message}; if this is about requests or limits, \
+             set spec.resources, spec.preflightResources or spec.rebootResources"
+        )),
+        400 | 422 => Ok(format!("the API server rejects the {kind}: {message}")),
+        _ => Err(error),
+    }
+}
+
+/// Returns the cause and the remedy if the API server has rejected a request.
+pub(crate) fn explain_error(error: &ApiError) -> Option<String> {
+    let (code, message) = error.rejection()?;
+    webhook::explain(code, message).or_else(|| {
+        matches!(code, 400 | 403 | 422).then(|| {
+            format!(
+                "{error}; check the controller's RBAC permissions and any admission policies; \
+                 retrying"
+            )
+        })
+    })
+}

@@ -1,0 +1,370 @@
+//! Claims and cordons of nodes.
+//!
+//! One patch of a Node, with its UID and resourceVersion, names the operation that may disrupt it
+//! and cordons it. Only a cordon that an operation has set is ever removed. The cordon that an
+//! earlier failure has left keeps naming that operation until another command has run on the node.
+
+use std::fmt;
+
+use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_OPERATION};
+use api_types::nodeop::{CordonOwner, NodeStatus};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::{Api, Resource, ResourceExt as _};
+use operator_runtime::api::{ApiError, Result, unless_changed};
+use operator_runtime::names::is_object_name;
+use operator_runtime::report::Report;
+use operator_runtime::untrusted;
+use serde_json::{Value, json};
+
+use crate::cluster::context::Context;
+use crate::objects::label_value;
+use crate::state::observed::{annotation, boot_id, controller, cordon_managers, is_cordoned};
+use crate::state::unreadable::Unreadable;
+
+/// Attempts to change a Node that another client changes at the same time.
+const MAX_ATTEMPTS: usize = 5;
+/// The field managers that our cordon can have. The API server merges the oldest of more than ten
+/// managers into the second one. Source: `capmanagers.go` in k8s.io/apimachinery.
+const OWN_MANAGERS: [&str; 2] = [env!("CARGO_PKG_NAME"), "ancient-changes"];
+
+/// A NodeOp that an annotation names, as `namespace/name@uid`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Owner {
+    /// Namespace of the NodeOp.
+    pub namespace: String,
+    /// Name of the NodeOp.
+    pub name: String,
+    /// UID of the NodeOp. A new NodeOp of the same name is another owner.
+    pub uid: String,
+}
+
+impl Owner {
+    /// Returns this NodeOp as an owner.
+    pub(crate) fn of(node_op: &impl Resource) -> Self {
+        Self {
+            namespace: node_op.namespace().unwrap_or_default(),
+            name: node_op.name_any(),
+            uid: node_op.uid().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the NodeOp that an object names as its controller. Anyone can write an owner
+    /// reference, so it proves nothing until it equals the `Owner` of an existing NodeOp.
+    pub(crate) fn named_by(object: &ObjectMeta) -> Option<Self> {
+        let reference = controller(object).filter(|reference| reference.kind == "NodeOp")?;
+        Some(Self {
+            namespace: object.namespace.clone()?,
+            name: reference.name.clone(),
+            uid: reference.uid.clone(),
+        })
+    }
+
+    /// Parses the value of an annotation. Returns `None` if a name is invalid: the kubelet of a
+    /// node can write annotations too, and the names become part of a request.
+    pub(crate) fn parse(value: &str) -> Option<Self> {
+        let (full_name, uid) = value.rsplit_once('@')?;
+        let (namespace, name) = full_name.split_once('/')?;
+        let is_valid = is_object_name(namespace) && is_object_name(name) && !uid.is_empty();
+        is_valid.then(|| Self {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+        })
+    }
+
+    /// Returns `namespace/name`, for messages.
+    pub(crate) fn display(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// Reports whether both have the same namespace and name, as a NodeOp and its replacement do.
+    pub(crate) fn has_same_name(&self, other: &Self) -> bool {
+        self.namespace == other.namespace && self.name == other.name
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}@{}", self.namespace, self.name, self.uid)
+    }
+}
+
+/// What happens to the cordon of a node that is released. An administrator's cordon always stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cordon {
+    /// The node works, or is needed: the cordon of any operation is removed.
+    RemoveAny,
+    /// The node is as it was: only this operation's cordon is removed.
+    RemoveOwn,
+    /// This operation has failed there: the cordon stays, and names it from now on.
+    TakeOver,
+    /// The cordon stays as it is.
+    Keep,
+}
+
+/// Whether a claim also cordons the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheduling {
+    /// The node is cordoned, unless it already is.
+    Cordon,
+    /// It stays as it is.
+    Unchanged,
+}
+
+/// Which operation has cordoned a node.
+#[derive(Clone, Copy)]
+enum Holder {
+    /// The node is schedulable, or an administrator has cordoned it.
+    None,
+    Own,
+    Other,
+}
+
+/// What happens to the operation's claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    Remove,
+    Keep,
+}
+
+/// A step of an operation that is published as an Event on the Node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeEvent {
+    /// The node was made unschedulable.
+    Cordoned,
+    /// Its Pods are being evicted.
+    Draining,
+    /// The reboot Pod was created.
+    Rebooting,
+    /// The node was made schedulable.
+    Uncordoned,
+}
+
+/// Returns the NodeOp that may disrupt the node.
+pub(crate) fn claimed_by(node: &Node) -> Option<Owner> {
+    Owner::parse(annotation(node, ANNOTATION_CLAIMED_BY)?)
+}
+
+/// Returns the NodeOp whose cordon the node has. `None` if the node is schedulable, or if another
+/// client has cordoned it.
+///
+/// The annotation survives `kubectl uncordon` and a later `kubectl cordon`. The field managers of
+/// `spec.unschedulable` reveal that, even if no reconcile saw the node in between.
+pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
+    let is_ours = cordon_managers(node).all(|manager| OWN_MANAGERS.contains(&manager));
+    let owner = Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?);
+    owner.filter(|_| is_cordoned(node) && is_ours)
+}
+
+/// Reports whether this is the Node with which the entry started, and not one that took its name.
+pub(crate) fn is_same(node: &Node, entry: &NodeStatus) -> bool {
+    entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
+}
+
+/// Returns the patch by which `owner` claims the node.
+fn claim_patch(node: &Node, owner: &Owner, scheduling: Scheduling) -> Value {
+    let mut patch = versioned(node);
+    patch["metadata"]["labels"] = json!({LABEL_OPERATION: label_value(&owner.name)});
+    let annotations = &mut patch["metadata"]["annotations"];
+    annotations[ANNOTATION_CLAIMED_BY] = json!(owner.to_string());
+    if scheduling == Scheduling::Cordon && !is_cordoned(node) {
+        annotations[ANNOTATION_CORDONED_BY] = json!(owner.to_string());
+        patch["spec"]["unschedulable"] = json!(true);
+    } else if cordoned_by(node).is_none() {
+        annotations[ANNOTATION_CORDONED_BY] = Value::Null;
+    }
+    patch
+}
+
+/// The change by which an operation releases a node.
+#[derive(Debug, PartialEq)]
+struct Release {
+    /// `None` if nothing has to change.
+    patch: Option<Value>,
+    /// The cordon that the node has afterwards.
+    cordon: Option<CordonOwner>,
+}
+
+fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Release {
+    let claimant = claimed_by(node);
+    let mut patch = versioned(node);
+    if claim == Claim::Remove && claimant.as_ref() == Some(owner) {
+        patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
+        patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
+    }
+    // An operation that has claimed the node relies on its cordon, whoever has set it.
+    let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
+    let cordon = if is_claimed_by_other {
+        Cordon::Keep
+    } else {
+        cordon
+    };
+    let holder = match cordoned_by(node) {
+        None => Holder::None,
+        Some(holder) if holder == *owner => Holder::Own,
+        Some(_) => Holder::Other,
+    };
+    let remaining = match (holder, cordon) {
+        (Holder::None, _) => {
+            if annotation(node, ANNOTATION_CORDONED_BY).is_some() {
+                patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
+            }
+            is_cordoned(node).then_some(CordonOwner::Administrator)
+        }
+        (Holder::Own | Holder::Other, Cordon::RemoveAny) | (Holder::Own, Cordon::RemoveOwn) => {
+            patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
+            patch["spec"]["unschedulable"] = Value::Null;
+            None
+        }
+        (Holder::Own, Cordon::TakeOver | Cordon::Keep) => Some(CordonOwner::Operation),
+        (Holder::Other, Cordon::TakeOver) => {
+            patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = json!(owner.to_string());
+            Some(CordonOwner::Operation)
+        }
+        (Holder::Other, Cordon::RemoveOwn | Cordon::Keep) => Some(CordonOwner::EarlierOperation),
+    };
+    let has_changes = patch["metadata"]["annotations"].is_object();
+    Release {
+        patch: has_changes.then_some(patch),
+        cordon: remaining,
+    }
+}
+
+/// Returns a patch that the API server rejects if the node has changed since it was read.
+fn versioned(node: &Node) -> Value {
+    let metadata = &node.metadata;
+    json!({"metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version}})
+}
+
+/// Reads a Node from the API server.
+pub(crate) async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
+    let api: Api<Node> = Api::all(context.requests.clients.api.clone());
+    let action = format!("get node {name}");
+    let request = untrusted::get(&api, name);
+    context.requests.read(&action, request).await
+}
+
+/// Reads the node's current boot ID from the API server.
+pub(crate) async fn read_boot_id(context: &Context, name: &str) -> Result<Option<String>> {
+    let node = read(context, name).await?;
+    Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
+}
+
+/// Claims a node for `owner`. Returns false if the node has changed since it was read.
+pub(crate) async fn claim(
+    context: &Context,
+    node: &Node,
+    owner: &Owner,
+    scheduling: Scheduling,
+) -> Result<bool> {
+    require_readable(node)?;
+    let patch = claim_patch(node, owner, scheduling);
+    let is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
+    if is_written && scheduling == Scheduling::Cordon && !is_cordoned(node) {
+        announce(context, node, owner, NodeEvent::Cordoned).await;
+    }
+    Ok(is_written)
+}
+
+/// Removes the claim of `owner` from a node, and handles its cordon. Returns the cordon that
+/// remains.
+pub(crate) async fn release(
+    context: &Context,
+    name: &str,
+    owner: &Owner,
+    cordon: Cordon,
+) -> Result<Option<CordonOwner>> {
+    update(context, name, owner, Claim::Remove, cordon).await
+}
+
+/// Removes the cordon of any operation from a node that `owner` keeps claimed.
+pub(crate) async fn uncordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+    let updated = update(context, name, owner, Claim::Keep, Cordon::RemoveAny);
+    updated.await.map(drop)
+}
+
+/// Removes the annotation about a cordon that an administrator has removed or replaced.
+pub(crate) async fn forget_cordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+    let updated = update(context, name, owner, Claim::Keep, Cordon::Keep);
+    updated.await.map(drop)
+}
+
+/// Reads the node first, because a cache may not show a new claim yet.
+async fn update(
+    context: &Context,
+    name: &str,
+    owner: &Owner,
+    claim: Claim,
+    cordon: Cordon,
+) -> Result<Option<CordonOwner>> {
+    let mut attempts = 1..MAX_ATTEMPTS;
+    loop {
+        let Some(node) = read(context, name).await? else {
+            return Ok(None);
+        };
+        require_readable(&node)?;
+        let release = plan_release(&node, owner, claim, cordon);
+        let Some(patch) = &release.patch else {
+            return Ok(release.cordon);
+        };
+        match write(context, &node, owner, patch).await {
+            Ok(()) => {
+                if is_cordoned(&node) && release.cordon.is_none() {
+                    announce(context, &node, owner, NodeEvent::Uncordoned).await;
+                }
+                return Ok(release.cordon);
+            }
+            Err(error) => {
+                let has_changed = matches!(error.rejection(), Some((404 | 409, _)));
+                if !has_changed || attempts.next().is_none() {
+                    return Err(error);
+                }
+            }
+        }
+    }
+}
+
+/// A placeholder has no `spec.unschedulable` and may lack the annotations, so a release would miss
+/// the claim, or forget whose cordon the node has.
+fn require_readable(node: &Node) -> Result<()> {
+    let Some(reason) = untrusted::unreadable_reason(node) else {
+        return Ok(());
+    };
+    let cause = format!("the Node cannot be read because {reason}; correct or delete it");
+    Err(ApiError::Failed {
+        what: format!("update node {}", node.name_any()),
+        source: Box::new(Unreadable(cause).into()),
+    })
+}
+
+async fn write(context: &Context, node: &Node, owner: &Owner, patch: &Value) -> Result<()> {
+    let name = node.name_any();
+    let action = format!("patch node {name} for nodeop {}", owner.display());
+    let requests = &context.requests;
+    let request = requests.patch_metadata::<Node>(None, &name, &action, patch);
+    request.await
+}
+
+/// Logs the step and publishes it as an Event on the Node, so that `kubectl describe node` shows
+/// which operation disrupted it.
+pub(crate) async fn announce(context: &Context, node: &Node, owner: &Owner, event: NodeEvent) {
+    let (reason, what) = match event {
+        NodeEvent::Cordoned => ("Cordoned", "cordoned"),
+        NodeEvent::Draining => ("Draining", "is draining"),
+        NodeEvent::Rebooting => ("Rebooting", "is rebooting"),
+        NodeEvent::Uncordoned => ("Uncordoned", "uncordoned"),
+    };
+    let nodeop = owner.display();
+    tracing::info!(node = node.name_any(), nodeop, "operation {what} the node");
+    let message = format!("NodeOp {nodeop} {what} the node");
+    let report = Report::<()> {
+        key: owner.uid.clone(),
+        ..Report::normal(reason, message)
+    };
+    let regarding = node.object_ref(&());
+    context.requests.publish(regarding, "Operate", report).await;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,260 @@
+use simulation::merge;
+
+use super::*;
+use crate::state::observed::trim_node;
+use crate::testing::{World, node_path, parse, plain};
+
+const OWN: &str = "shop/rollout@uid-2";
+const OTHER: &str = "shop/rollout@uid-1";
+
+fn node(cordoned_by: Option<&str>, claimed_by: Option<&str>, is_cordoned: bool) -> Node {
+    let mut node = json!({"metadata": {"name": "a", "uid": "u", "resourceVersion": "7"},
+        "spec": {"unschedulable": is_cordoned}});
+    let annotations =
+        json!({ANNOTATION_CORDONED_BY: cordoned_by, ANNOTATION_CLAIMED_BY: claimed_by});
+    merge(
+        &mut node,
+        &json!({"metadata": {"annotations": annotations}}),
+    );
+    parse(&node)
+}
+
+fn owner(text: &str) -> Owner {
+    Owner::parse(text).unwrap()
+}
+
+fn patched(node: &Node, patch: &Value) -> Node {
+    let mut node = json!(node);
+    merge(&mut node, patch);
+    parse(&node)
+}
+
+#[test]
+fn one_patch_claims_and_cordons_a_node_that_has_not_changed() {
+    let patch = claim_patch(&node(None, None, false), &owner(OWN), Scheduling::Cordon);
+    let annotations = json!({ANNOTATION_CLAIMED_BY: OWN, ANNOTATION_CORDONED_BY: OWN});
+    let metadata = json!({"uid": "u", "resourceVersion": "7",
+        "labels": {LABEL_OPERATION: "rollout"}, "annotations": annotations});
+    assert_eq!(
+        patch,
+        json!({"metadata": metadata, "spec": {"unschedulable": true}})
+    );
+}
+
+#[test]
+fn a_claim_leaves_an_existing_cordon_with_its_owner() {
+    for (before, cordon, cordoned_by, sets_cordon) in [
+        (node(Some(OTHER), None, true), true, Some(OTHER), false),
+        (node(Some(OTHER), None, true), false, Some(OTHER), false),
+        (node(None, None, true), true, None, false),
+        (node(Some(OTHER), None, false), false, None, false),
+        (node(Some(OTHER), None, false), true, Some(OWN), true),
+    ] {
+        let scheduling = if cordon {
+            Scheduling::Cordon
+        } else {
+            Scheduling::Unchanged
+        };
+        let patch = claim_patch(&before, &owner(OWN), scheduling);
+        let after = patched(&before, &patch);
+        let found = annotation(&after, ANNOTATION_CORDONED_BY);
+        assert_eq!(found, cordoned_by, "{before:?}");
+        assert_eq!(patch["spec"].is_object(), sets_cordon, "{before:?}");
+    }
+}
+
+#[test]
+fn only_the_claim_and_cordon_of_the_operation_are_removed() {
+    let release =
+        |node: &Node, cordon| plan_release(node, &owner(OWN), Claim::Remove, cordon).patch;
+    let ours = node(Some(OWN), Some(OWN), true);
+    let patch = release(&ours, Cordon::RemoveOwn).unwrap();
+    let annotations = json!({ANNOTATION_CLAIMED_BY: null, ANNOTATION_CORDONED_BY: null});
+    assert_eq!(patch["metadata"]["annotations"], annotations);
+    assert_eq!(patch["metadata"]["resourceVersion"], "7");
+    assert_eq!(patch["spec"], json!({"unschedulable": null}));
+    let kept = release(&ours, Cordon::Keep).unwrap();
+    assert_eq!(
+        kept["metadata"]["annotations"],
+        json!({ANNOTATION_CLAIMED_BY: null})
+    );
+    assert!(kept["spec"].is_null());
+    for others in [
+        node(Some(OTHER), Some(OTHER), true),
+        // Another operation relies on the cordon that this one has left.
+        node(Some(OWN), Some(OTHER), true),
+        node(None, None, true),
+        node(None, None, false),
+    ] {
+        assert_eq!(release(&others, Cordon::RemoveAny), None);
+    }
+}
+
+#[test]
+fn a_release_says_which_cordon_remains() {
+    use CordonOwner::{Administrator, EarlierOperation, Operation};
+    for (before, cordon, after, remaining) in [
+        (Some(OTHER), Cordon::RemoveAny, None, None),
+        (
+            Some(OTHER),
+            Cordon::RemoveOwn,
+            Some(OTHER),
+            Some(EarlierOperation),
+        ),
+        (Some(OTHER), Cordon::TakeOver, Some(OWN), Some(Operation)),
+        (Some(OWN), Cordon::TakeOver, Some(OWN), Some(Operation)),
+        (None, Cordon::RemoveAny, None, Some(Administrator)),
+        (None, Cordon::TakeOver, None, Some(Administrator)),
+    ] {
+        let node = node(before, Some(OWN), true);
+        let release = plan_release(&node, &owner(OWN), Claim::Remove, cordon);
+        assert_eq!(release.cordon, remaining, "{before:?} {cordon:?}");
+        let node = patched(&node, &release.patch.unwrap());
+        assert_eq!(cordoned_by(&node), after.map(owner));
+        assert_eq!(is_cordoned(&node), remaining.is_some());
+    }
+}
+
+#[test]
+fn a_cordon_is_ours_only_while_no_other_client_manages_the_field() {
+    let cordon = json!({"f:spec": {"f:unschedulable": {}}});
+    let labels = json!({"f:metadata": {"f:labels": {}}});
+    for (manager, fields, is_ours) in [
+        ("nodeop-controller", &cordon, true),
+        ("ancient-changes", &cordon, true),
+        ("kubectl", &labels, true),
+        ("kubectl", &cordon, false),
+    ] {
+        let managers = json!([{"manager": manager, "fieldsV1": fields}]);
+        let patch = json!({"metadata": {"managedFields": managers}});
+        let mut node = patched(&node(Some(OWN), None, true), &patch);
+        trim_node(&mut node);
+        assert_eq!(cordoned_by(&node).is_some(), is_ours, "{manager} {fields}");
+    }
+}
+
+#[test]
+fn an_annotation_that_names_no_node_op_names_nobody() {
+    let invalid = "shop/rollout rollout@uid shop/../x@uid shop/rollout@ a/b/c@uid";
+    for text in invalid.split(' ') {
+        assert_eq!(Owner::parse(text), None, "{text}");
+    }
+    assert_eq!(owner(OWN).to_string(), OWN);
+}
+
+#[test]
+fn a_replacement_has_the_same_namespace_and_name() {
+    for (other, is_same) in [
+        (OTHER, true),
+        ("shop/other@uid-1", false),
+        ("bank/rollout@uid-1", false),
+    ] {
+        assert_eq!(owner(OWN).has_same_name(&owner(other)), is_same, "{other}");
+    }
+}
+
+/// Returns a cluster with only this node.
+fn world_with(node: &Node) -> World {
+    let world = World::new(&plain(), &[]);
+    world.put(&node_path("a"), json!(node));
+    world
+}
+
+/// Returns the notes of all Events, sorted.
+fn notes(world: &World) -> Vec<String> {
+    let paths = world.paths("/events/");
+    let notes = paths.iter().map(|path| parse(&world.get(path)["note"]));
+    let mut notes: Vec<String> = notes.collect();
+    notes.sort();
+    notes
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_claim_that_cordons_the_node_is_announced() {
+    let cordoned = &["NodeOp shop/rollout cordoned the node"][..];
+    for (was_cordoned, cordon, expected) in [
+        (false, true, cordoned),
+        (false, false, &[]),
+        (true, true, &[]),
+    ] {
+        let node = node(None, None, was_cordoned);
+        let world = world_with(&node);
+        let scheduling = if cordon {
+            Scheduling::Cordon
+        } else {
+            Scheduling::Unchanged
+        };
+        let is_claimed = claim(world.context(), &node, &owner(OWN), scheduling).await;
+        assert!(is_claimed.unwrap());
+        assert_eq!(world.claim_and_cordon("a"), (true, was_cordoned || cordon));
+        assert_eq!(notes(&world), expected, "{was_cordoned} {cordon}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_changed_since_it_was_read_is_not_claimed() {
+    let stale = node(None, None, false);
+    let newer = json!({"metadata": {"resourceVersion": "8"}});
+    let world = world_with(&patched(&stale, &newer));
+    let is_claimed = claim(world.context(), &stale, &owner(OWN), Scheduling::Cordon).await;
+    assert!(!is_claimed.unwrap());
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    assert_eq!(notes(&world), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_release_that_uncordons_the_node_is_announced() {
+    let uncordoned = &["NodeOp shop/rollout uncordoned the node"][..];
+    for (was_cordoned, cordon, expected) in [
+        (true, Cordon::RemoveOwn, uncordoned),
+        (true, Cordon::Keep, &[]),
+        (false, Cordon::RemoveOwn, &[]),
+    ] {
+        let world = world_with(&node(Some(OWN), Some(OWN), was_cordoned));
+        let released = release(world.context(), "a", &owner(OWN), cordon).await;
+        released.unwrap();
+        assert_eq!(notes(&world), expected, "{was_cordoned} {cordon:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_operation_has_its_own_event_on_a_node() {
+    let node = node(None, None, false);
+    let world = world_with(&node);
+    for name in [OWN, OWN, OTHER] {
+        announce(world.context(), &node, &owner(name), NodeEvent::Draining).await;
+    }
+    assert_eq!(notes(&world).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_uncordon_keeps_the_claim() {
+    let world = world_with(&node(Some(OTHER), Some(OWN), true));
+    uncordon(world.context(), "a", &owner(OWN)).await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (true, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cordon_is_forgotten_only_if_it_is_gone() {
+    for (is_cordoned, expected) in [(false, None), (true, Some(OWN))] {
+        let world = world_with(&node(Some(OWN), Some(OWN), is_cordoned));
+        let forgotten = forget_cordon(world.context(), "a", &owner(OWN)).await;
+        forgotten.unwrap();
+        let node: Node = parse(&world.get(&node_path("a")));
+        assert_eq!(annotation(&node, ANNOTATION_CORDONED_BY), expected);
+        assert_eq!(world.claim_and_cordon("a"), (true, is_cordoned));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_is_repeated_only_if_the_node_has_changed_and_not_forever() {
+    for (code, attempts) in [(409, MAX_ATTEMPTS), (404, MAX_ATTEMPTS), (403, 1)] {
+        let world = world_with(&node(Some(OWN), Some(OWN), true));
+        world.reject("PATCH /api/v1/nodes/a", code);
+        let released = release(world.context(), "a", &owner(OWN), Cordon::RemoveOwn).await;
+        released.unwrap_err();
+        let requests = world.server.requests();
+        let patches = requests.iter().filter(|call| call.method == "PATCH");
+        assert_eq!(patches.count(), attempts, "{code}");
+    }
+}

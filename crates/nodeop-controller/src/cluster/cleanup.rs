@@ -1,0 +1,166 @@
+//! Deletes the Pods that an operation no longer needs, and manages its finalizer.
+
+use std::sync::Arc;
+
+use api_types::names::{
+    FINALIZER_GO_OPERATOR_NODEOP, FINALIZER_NODEOP, LABEL_NODE, LABEL_NODEOP, LABEL_REBOOT,
+};
+use api_types::nodeop::{NodeOp, NodePhase};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ListParams};
+use kube::core::NamespaceResourceScope;
+use kube::{Api, Resource, ResourceExt};
+use operator_runtime::api::{Result, unless_changed};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::untrusted::{self, Untrusted};
+use serde_json::{Value, json};
+
+use crate::cluster::claims::Owner;
+use crate::cluster::context::Context;
+use crate::objects::label_value;
+use crate::state::observed::{Progress, label, progress};
+
+/// Grace period of a reboot Pod. Once the host has accepted its request, it may force the reboot
+/// after five minutes, and it runs until then.
+const REBOOT_GRACE_SECONDS: u32 = 330;
+
+/// What happens to the failed Pods of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailedPods {
+    /// Failed checks stay for their logs.
+    Keep,
+    /// They are deleted like the others.
+    Delete,
+}
+
+impl FailedPods {
+    /// A reboot Pod never stays, because the kubelet restarts its container.
+    fn keeps(self, pod: &Pod) -> bool {
+        self == Self::Keep && !is_reboot_pod(pod) && matches!(progress(pod), Progress::Failed(_))
+    }
+}
+
+/// Reports whether this Pod of an operation reboots its node.
+pub(crate) fn is_reboot_pod(pod: &Pod) -> bool {
+    pod.labels().contains_key(LABEL_REBOOT)
+}
+
+/// Reports whether the NodeOp has this controller's finalizer. It has one while it may have claims.
+pub(crate) fn has_finalizer(node_op: &impl Resource) -> bool {
+    let mut finalizers = node_op.finalizers().iter();
+    finalizers.any(|name| name == FINALIZER_NODEOP)
+}
+
+/// Adds the finalizer, before the first claim. Returns false if the NodeOp has changed since it was
+/// read.
+pub(crate) async fn add_finalizer(context: &Context, node_op: &NodeOp) -> Result<bool> {
+    let mut names = node_op.finalizers().to_vec();
+    names.push(FINALIZER_NODEOP.to_owned());
+    write_finalizers(context, node_op, &names, None).await
+}
+
+/// Removes our finalizer and that of the Go operator. `spec` is merged into the spec by the same
+/// patch. Returns false if the NodeOp has changed since it was read.
+pub(crate) async fn remove_finalizers(
+    context: &Context,
+    node_op: &impl Resource,
+    spec: Option<Value>,
+) -> Result<bool> {
+    let ours = [FINALIZER_NODEOP, FINALIZER_GO_OPERATOR_NODEOP];
+    let mut names = node_op.finalizers().to_vec();
+    names.retain(|name| !ours.contains(&name.as_str()));
+    if names.len() == node_op.finalizers().len() {
+        return Ok(true);
+    }
+    write_finalizers(context, node_op, &names, spec).await
+}
+
+async fn write_finalizers(
+    context: &Context,
+    node_op: &impl Resource,
+    names: &[String],
+    spec: Option<Value>,
+) -> Result<bool> {
+    let owner = Owner::of(node_op);
+    let action = format!("change the finalizers of nodeop {}", owner.display());
+    let mut patch = json!({"metadata": {
+        "finalizers": names, "resourceVersion": node_op.resource_version(), "uid": owner.uid,
+    }});
+    if let Some(spec) = spec {
+        patch["spec"] = spec;
+    }
+    let requests = &context.requests;
+    let namespace = Some(owner.namespace.as_str());
+    let written = requests.patch_metadata::<NodeOp>(namespace, &owner.name, &action, &patch);
+    Ok(unless_changed(written.await)?.is_some())
+}
+
+/// Deletes the operation's own Pods on one node. Those of its Job belong to the Job.
+pub(crate) async fn delete_node_pods(
+    context: &Context,
+    node_op: &NodeOp,
+    node: &str,
+    failed: FailedPods,
+) -> Result<()> {
+    for pod in context.pods_of(node_op) {
+        if label(&*pod, LABEL_NODE) == Some(node) && !failed.keeps(&pod) {
+            delete_pod(context, &pod).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes one Pod of an operation, unless it is being deleted already.
+pub(crate) async fn delete_pod(context: &Context, pod: &Pod) -> Result<()> {
+    if pod.metadata.deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    let params = DeleteParams {
+        grace_period_seconds: is_reboot_pod(pod).then_some(REBOOT_GRACE_SECONDS),
+        ..DeleteParams::default()
+    };
+    let namespace = pod.namespace().unwrap_or_default();
+    let uid = pod.uid();
+    let requests = &context.requests;
+    requests
+        .delete::<Pod>(&namespace, &pod.name_any(), uid.as_deref(), params)
+        .await
+}
+
+/// Cleans up after a finished operation. It then has no finalizer, and can be deleted without a
+/// controller. Returns false if the NodeOp has changed since it was read.
+pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool> {
+    let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
+    // The cache may not show the last reboot Pod yet. Without a finalizer, this was done before.
+    let pods = if has_finalizer(node_op) {
+        let pods = list::<Pod>(context, &Owner::of(node_op)).await?;
+        pods.into_iter().map(Arc::new).collect()
+    } else {
+        context.pods_of(node_op)
+    };
+    for pod in pods {
+        let entry = entries.and_then(|entries| entries.get(label(&*pod, LABEL_NODE)?));
+        let failed = match entry.map(|entry| entry.phase) {
+            Some(NodePhase::Failed) => FailedPods::Keep,
+            _ => FailedPods::Delete,
+        };
+        if is_controlled_by(&*pod, node_op) && !failed.keeps(&pod) {
+            delete_pod(context, &pod).await?;
+        }
+    }
+    remove_finalizers(context, node_op, None).await
+}
+
+/// Lists the Jobs or Pods that name an operation in their label. A cache may not show the last of
+/// them.
+pub(crate) async fn list<K>(context: &Context, owner: &Owner) -> Result<Vec<K>>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Untrusted,
+{
+    let requests = &context.requests;
+    let api: Api<K> = Api::namespaced(requests.clients.api.clone(), &owner.namespace);
+    let selector = format!("{LABEL_NODEOP}={}", label_value(&owner.name));
+    let params = ListParams::default().labels(&selector);
+    let action = format!("list the {} of nodeop {}", K::plural(&()), owner.display());
+    requests.read(&action, untrusted::list(&api, &params)).await
+}

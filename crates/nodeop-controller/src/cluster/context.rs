@@ -1,0 +1,154 @@
+//! What all reconciles share.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_types::nodeop::NodeOp;
+use futures::{TryStreamExt as _, future};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
+use kube::api::ListParams;
+use kube::core::PartialObjectMeta;
+use kube::runtime::reflector::{ObjectRef, Store};
+use kube::{Api, Resource, ResourceExt as _};
+use operator_runtime::api::{Requests, Result};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::untrusted;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use crate::cluster::drain_memory_limit::DrainMemory;
+use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
+use crate::cluster::metrics::Metrics;
+use crate::health::HealthChecks;
+use crate::objects::BuildSettings;
+use crate::state::observed::is_control_plane;
+
+/// The namespace whose UID identifies the cluster. It exists as long as the cluster.
+const CLUSTER_NAMESPACE: &str = "kube-system";
+
+/// A NodeOp of which only the metadata was read.
+pub(crate) type WatchedNodeOp = PartialObjectMeta<NodeOp>;
+
+/// Caches of what the controller watches.
+pub(crate) struct Caches {
+    /// All Nodes.
+    pub nodes: Store<Node>,
+    /// The Jobs of all NodeOps.
+    pub jobs: Store<Job>,
+    /// The Pods of all NodeOps and their Jobs.
+    pub pods: Store<Pod>,
+    /// All NodeOps.
+    pub node_ops: Store<WatchedNodeOp>,
+}
+
+/// What all reconciles share. It lives as long as this process leads.
+pub(crate) struct Context {
+    /// Requests to the API server.
+    pub requests: Requests,
+    /// Caches of what the controller watches.
+    pub caches: Caches,
+    /// Flags for the objects that the controller creates.
+    pub settings: BuildSettings,
+    /// Seconds that a Pod may fail to start, for example because its image cannot be pulled.
+    pub pod_start_seconds: i64,
+    /// Node that this controller runs on, if known. It comes last in its group.
+    pub own_node: Option<String>,
+    /// Results of health checks.
+    pub health: HealthChecks,
+    /// When each operation needs its next reconcile.
+    pub pacing: Pacing,
+    /// Copies of plain commands, which save reading them again.
+    pub recent_reads: RecentReads,
+    /// Recent outages of the API server, which do not count against timeouts.
+    pub outages: Outages,
+    /// The heartbeats of control-plane nodes.
+    pub heartbeats: Heartbeats,
+    /// Memory for the Pods and PDBs that drains read.
+    pub drain_memory: DrainMemory,
+    /// The nodes whose evictions have to wait.
+    pub eviction_throttles: EvictionThrottles,
+    /// Metrics.
+    pub metrics: Metrics,
+    /// When this process became the leader. Earlier time does not count against timeouts.
+    pub leads_since: Instant,
+    /// The UID of the cluster, once it was needed.
+    pub cluster: OnceCell<String>,
+}
+
+impl Context {
+    /// Returns all Nodes by name.
+    pub(crate) fn nodes(&self) -> BTreeMap<String, Arc<Node>> {
+        let nodes = self.caches.nodes.state().into_iter();
+        nodes.map(|node| (node.name_any(), node)).collect()
+    }
+
+    /// Returns the Job of this name from the cache, if it belongs to the operation.
+    pub(crate) fn job(&self, node_op: &NodeOp, name: &str) -> Option<Arc<Job>> {
+        let namespace = node_op.namespace().unwrap_or_default();
+        let reference = ObjectRef::new(name).within(&namespace);
+        let job = self.caches.jobs.get(&reference);
+        job.filter(|job| is_controlled_by(&**job, node_op))
+    }
+
+    /// Returns the Pods of a Job or NodeOp from the cache, the newest first.
+    pub(crate) fn pods_of(&self, owner: &impl Resource<DynamicType = ()>) -> Vec<Arc<Pod>> {
+        let mut pods = self.caches.pods.state();
+        pods.retain(|pod| is_controlled_by(&**pod, owner));
+        pods.sort_by_key(|pod| (Reverse(pod.creation_timestamp()), pod.name_any()));
+        pods
+    }
+
+    /// Lists objects in all namespaces.
+    pub(crate) async fn list<K>(&self, params: &ListParams) -> Result<Vec<K>>
+    where
+        K: untrusted::Untrusted<DynamicType = ()>,
+    {
+        self.list_filtered(params, |object| Ok(Some(object))).await
+    }
+
+    /// Like [`list`](Self::list), but holds only what `keep` returns for each object.
+    pub(crate) async fn list_filtered<K>(
+        &self,
+        params: &ListParams,
+        mut keep: impl FnMut(K) -> kube::Result<Option<K>>,
+    ) -> Result<Vec<K>>
+    where
+        K: untrusted::Untrusted<DynamicType = ()>,
+    {
+        let api: Api<K> = Api::all(self.requests.clients.api.clone());
+        let action = format!("list {}", K::plural(&()));
+        let objects = untrusted::stream(&api, params);
+        let kept = objects.try_filter_map(|object| future::ready(keep(object)));
+        self.requests.read(&action, kept.try_collect()).await
+    }
+
+    /// Returns the version of the API server if the control plane has no Nodes that report theirs,
+    /// as with k0s and hosted control planes. `None` also if the API server does not disclose it.
+    pub(crate) async fn version_of_hosted_control_plane(&self) -> Result<Option<String>> {
+        let nodes = self.caches.nodes.state();
+        if nodes.iter().any(|node| is_control_plane(node)) {
+            return Ok(None);
+        }
+        let action = "get the version of the API server";
+        let request = self.requests.clients.api.apiserver_version();
+        match self.requests.read(action, request).await {
+            Ok(version) => Ok(Some(version.git_version)),
+            Err(error) if matches!(error.rejection(), Some((403 | 404, _))) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the UID of the cluster.
+    pub(crate) async fn cluster_uid(&self) -> Result<&str> {
+        let uid = self.cluster.get_or_try_init(|| async {
+            let api: Api<Namespace> = Api::all(self.requests.clients.api.clone());
+            let action = format!("get namespace {CLUSTER_NAMESPACE}");
+            let request = untrusted::get_whole(&api, CLUSTER_NAMESPACE);
+            let namespace = self.requests.read(&action, request).await?;
+            Ok::<_, operator_runtime::api::ApiError>(namespace.metadata.uid.unwrap_or_default())
+        });
+        uid.await.map(String::as_str)
+    }
+}

@@ -1,0 +1,72 @@
+//! What one pass over an operation has observed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_types::conditions::reasons;
+use api_types::nodeop::{NodeOp, NodeStep, ResolvedImage};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use k8s_openapi::jiff::Timestamp;
+use tokio::sync::{Mutex, OnceCell};
+
+use crate::cluster::claims::Owner;
+use crate::cluster::context::Context;
+use crate::cluster::drain_memory_limit::BudgetCache;
+use crate::cluster::other_operations::OtherOperations;
+use crate::state::blocker::Blocker;
+use crate::state::timeouts::{Observed, Position, Timeouts};
+
+/// What one pass over an operation has observed. All of its nodes share it.
+pub(crate) struct ReconcileContext<'a> {
+    /// What all reconciles share.
+    pub context: &'a Context,
+    /// The operation as the API server has it, except that `spec.cordon` is true if it has ever
+    /// cordoned nodes.
+    pub node_op: &'a NodeOp,
+    /// The operation as the owner of claims and cordons.
+    pub owner: Owner,
+    /// All Nodes, from the cache.
+    pub nodes: BTreeMap<String, Arc<Node>>,
+    /// What other operations do on nodes, from the cache.
+    pub others: OtherOperations,
+    /// Why no node may start now, such as a pause or a closed window.
+    pub closed_gates: Vec<Blocker>,
+    /// The nodes that only their own preflight keeps from starting.
+    pub due_nodes: BTreeSet<String>,
+    /// True if a new NodeOp takes the place of this one.
+    pub is_replaced: bool,
+    /// The time that counts against timeouts.
+    pub observed: Observed,
+    /// `status.image`, with what the preflights of this pass have added.
+    pub image: Mutex<Option<ResolvedImage>>,
+    /// The PodDisruptionBudgets that drains have needed.
+    pub budgets: Mutex<BudgetCache>,
+    /// All persistent volumes, once a drain has needed them.
+    pub volumes: OnceCell<Vec<PersistentVolume>>,
+    /// The time at the start of the pass.
+    pub now: Timestamp,
+}
+
+impl ReconcileContext<'_> {
+    /// Reports whether no maintenance window is open, or whether that is unknown after an invalid
+    /// edit.
+    pub(crate) fn is_window_closed(&self) -> bool {
+        let mut reasons = self.closed_gates.iter().map(|gate| gate.reason);
+        reasons.any(|reason| matches!(reason, reasons::WINDOW_CLOSED | reasons::INVALID_SPEC))
+    }
+
+    /// Returns the timeouts of a node in this step.
+    pub(crate) fn timeouts(&self, node: &str, step: Option<NodeStep>) -> Timeouts<'_> {
+        let is_due = step.is_some_and(NodeStep::has_slot) || self.due_nodes.contains(node);
+        Timeouts {
+            spec: &self.node_op.spec,
+            pod_start_seconds: self.context.pod_start_seconds,
+            observed: &self.observed,
+            position: if is_due {
+                Position::Due
+            } else {
+                Position::Ahead
+            },
+        }
+    }
+}

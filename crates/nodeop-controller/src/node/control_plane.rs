@@ -1,0 +1,360 @@
+//! Every rule about the control plane. Operations disrupt one control-plane node at a time in the
+//! whole cluster, and only while the others work. `allowControlPlaneParallel` switches this off.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::agent::NodeRole;
+use api_types::nodeop::{NodeOp, NodeOpSpec, NodeReason, NodeStatus};
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::{Api, ResourceExt as _};
+use operator_runtime::api::{Result, unless_changed};
+use operator_runtime::stored::Stored;
+use operator_runtime::{stored, untrusted};
+use serde_json::json;
+
+use crate::cluster::claims::{self, Owner, claimed_by};
+use crate::cluster::context::Context;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::state::entry::{is_in_progress, role};
+use crate::state::observed::{is_control_plane, serves_control_plane};
+
+/// Name of the Lease that is the lock of the control plane. It is never released: it counts only
+/// while its NodeOp has a control-plane node in progress.
+const LOCK: &str = "nodeop-control-plane";
+/// Namespace of the Leases that kubelets renew as their heartbeat.
+const HEARTBEAT_NAMESPACE: &str = "kube-node-lease";
+/// The duration of a kubelet's Lease unless it is configured otherwise.
+const DEFAULT_HEARTBEAT_SECONDS: i32 = 40;
+/// Time after an outage of the API server in which Kubernetes may still show dead nodes as Ready:
+/// the next kube-controller-manager takes over, and then waits 50 s for each kubelet.
+const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
+/// What to do about a control-plane node that stays down.
+pub(crate) const IF_GONE: &str = "if its machine is gone, delete the Node and its etcd member";
+
+/// Reports whether the operation may disrupt a node of this role only while no other such node is
+/// disrupted or down.
+pub(crate) fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
+    spec.disrupts() && !spec.allow_control_plane_parallel && role == NodeRole::ControlPlane
+}
+
+fn others<'a>(
+    nodes: &'a BTreeMap<String, Arc<Node>>,
+    name: &'a str,
+) -> impl Iterator<Item = (&'a String, &'a Arc<Node>)> {
+    let nodes = nodes.iter();
+    nodes.filter(move |(other, node)| *other != name && is_control_plane(node))
+}
+
+/// Returns another control-plane node that is down, and the cause.
+pub(crate) fn other_down(
+    nodes: &BTreeMap<String, Arc<Node>>,
+    name: &str,
+) -> Option<(String, String)> {
+    others(nodes, name)
+        .find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
+}
+
+/// Reports whether a control-plane node has joined in place of the one whose Node is gone, and
+/// works.
+pub(crate) fn has_replacement(
+    nodes: &BTreeMap<String, Arc<Node>>,
+    name: &str,
+    entry: &NodeStatus,
+) -> bool {
+    nodes.iter().any(|(candidate, node)| {
+        let is_new = if candidate == name {
+            !claims::is_same(node, entry)
+        } else {
+            entry.since.is_some() && node.metadata.creation_timestamp >= entry.since
+        };
+        is_new && is_control_plane(node) && serves_control_plane(node).is_ok()
+    })
+}
+
+/// Returns how long no control-plane node may be disrupted yet, because another one may be down
+/// without being reported. Only operations that this process has taken over wait: it became the
+/// leader after an outage of the API server, or of another process.
+fn until_reported(
+    node_op: &NodeOp,
+    nodes: &BTreeMap<String, Arc<Node>>,
+    leads_for: SignedDuration,
+    now: Timestamp,
+) -> Option<SignedDuration> {
+    let created = node_op.creation_timestamp();
+    let is_older = created.is_none_or(|created| created.0 < now - leads_for);
+    let control_plane = nodes.values().filter(|node| is_control_plane(node));
+    let remaining = MAX_REPORT_DELAY - leads_for;
+    (is_older && control_plane.count() > 1 && remaining.is_positive()).then_some(remaining)
+}
+
+/// Returns why the control plane cannot spare this node now. Reads every other control-plane node
+/// from the API server.
+pub(crate) async fn blocker(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+) -> Result<Option<(NodeReason, String)>> {
+    let mut down = None;
+    for (other, _) in others(&ctx.nodes, name) {
+        let Some(node) = claims::read(ctx.context, other).await? else {
+            continue;
+        };
+        if let Some(claimant) = claimed_by(&node)
+            && goes_first(ctx, &claimant, other, name).await?
+        {
+            let message = format!(
+                "waiting for NodeOp {}, which disrupts control-plane node {other}",
+                claimant.display()
+            );
+            return Ok(Some((NodeReason::ControlPlaneBusy, message)));
+        }
+        let cause = match serves_control_plane(&node) {
+            Err(cause) => cause,
+            Ok(()) if has_heartbeat(ctx.context, other).await? => continue,
+            Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
+        };
+        let message =
+            format!("waiting until control-plane node {other} is Ready: {cause}; {IF_GONE}");
+        // The others are read all the same: with a wrong clock, only a second read shows a
+        // heartbeat.
+        down.get_or_insert((NodeReason::ControlPlaneNotReady, message));
+    }
+    if down.is_some() {
+        return Ok(down);
+    }
+    let remaining = until_reported(ctx.node_op, &ctx.nodes, ctx.observed.leads_for, ctx.now);
+    Ok(remaining.map(|_| {
+        let message = "waiting for up to 90 s after a change of the leader, until Kubernetes has \
+                       reported which control-plane nodes are down";
+        (NodeReason::ControlPlaneBusy, message.to_owned())
+    }))
+}
+
+/// Reports whether the claimed control-plane node `other` goes before the node `name`.
+///
+/// Two such nodes are claimed at once only if an operation does not take the lock, or if a worker
+/// gets the role during its disruption. If both wait, the lock decides between two operations, and
+/// the name within one.
+async fn goes_first(
+    ctx: &ReconcileContext<'_>,
+    claimant: &Owner,
+    other: &str,
+    name: &str,
+) -> Result<bool> {
+    let node_op = match read_holder(ctx.context, claimant).await? {
+        Holder::Gone => return Ok(false),
+        Holder::Unreadable => return Ok(true),
+        Holder::Found(node_op) => node_op,
+    };
+    let entry = node_op
+        .status
+        .as_ref()
+        .and_then(|status| status.node_statuses.get(other));
+    Ok(entry.is_some_and(|entry| {
+        let waits = entry.reason == Some(NodeReason::ControlPlaneBusy);
+        is_in_progress(entry) && (!waits || (*claimant == ctx.owner && other < name))
+    }))
+}
+
+/// Reports whether the node's kubelet has renewed its Lease lately.
+///
+/// A dead node is shown as Ready for 50 s, and for longer after an outage of the API server. A
+/// kubelet renews its Lease four times per duration, so half the duration without a renewal is
+/// evidence that comes sooner. A node without a Lease is judged by its conditions alone.
+async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
+    let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
+    if lease
+        .as_ref()
+        .and_then(untrusted::unreadable_reason)
+        .is_some()
+    {
+        return Ok(false);
+    }
+    let spec = lease.and_then(|lease| lease.spec).unwrap_or_default();
+    let Some(MicroTime(renewed)) = spec.renew_time else {
+        return Ok(true);
+    };
+    let duration = spec
+        .lease_duration_seconds
+        .unwrap_or(DEFAULT_HEARTBEAT_SECONDS);
+    let max_age = Duration::from_secs(duration.unsigned_abs().into()) / 2;
+    let has_changed = context.heartbeats.has_changed(node, renewed, max_age);
+    let age = context.requests.now().duration_since(renewed);
+    Ok(has_changed || age.unsigned_abs() <= max_age)
+}
+
+/// Returns the other operation that holds the lock, as `namespace/name`.
+pub(crate) async fn other_lock_holder(
+    context: &Context,
+    node_op: &NodeOp,
+) -> Result<Option<String>> {
+    let lock = read_lock(context).await?;
+    other_holder(context, lock.as_ref(), &Owner::of(node_op)).await
+}
+
+/// Makes sure that `node_op` holds the lock. Returns false if another operation does.
+pub(crate) async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
+    let lock = read_lock(context).await?;
+    Ok(owner_of(lock.as_ref()) == Some(Owner::of(node_op))
+        || acquire_lock(context, node_op).await?)
+}
+
+/// Acquires the lock for `node_op`, whose status already has a control-plane node in progress.
+/// Returns false if another operation holds it.
+///
+/// The Lease is written even if it names this operation already, so that another operation that has
+/// read it earlier gets a conflict.
+pub(crate) async fn acquire_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
+    let requests = &context.requests;
+    let namespace = &requests.lease_namespace;
+    let owner = Owner::of(node_op);
+    let lock = read_lock(context).await?;
+    if other_holder(context, lock.as_ref(), &owner)
+        .await?
+        .is_some()
+    {
+        return Ok(false);
+    }
+    let spec = LeaseSpec {
+        holder_identity: Some(owner.to_string()),
+        acquire_time: Some(MicroTime(requests.now())),
+        ..LeaseSpec::default()
+    };
+    let action = format!(
+        "take lease {namespace}/{LOCK} for nodeop {}",
+        owner.display()
+    );
+    let written = if let Some(lock) = lock {
+        let patch = json!({"metadata": {"resourceVersion": lock.resource_version()}, "spec": spec});
+        let namespace = Some(namespace.as_str());
+        let request = requests.patch_metadata::<Lease>(namespace, LOCK, &action, &patch);
+        request.await
+    } else {
+        let lock = Lease {
+            metadata: ObjectMeta {
+                name: Some(LOCK.to_owned()),
+                ..ObjectMeta::default()
+            },
+            spec: Some(spec),
+        };
+        let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
+        let params = requests.post_params();
+        let created = requests.write(&action, api.create(&params, &lock)).await;
+        created.map(drop)
+    };
+    Ok(unless_changed(written)?.is_some())
+}
+
+async fn read_lock(context: &Context) -> Result<Option<Lease>> {
+    read_lease(context, &context.requests.lease_namespace, LOCK).await
+}
+
+async fn read_lease(context: &Context, namespace: &str, name: &str) -> Result<Option<Lease>> {
+    let requests = &context.requests;
+    let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get lease {namespace}/{name}");
+    requests.read(&action, untrusted::get(&api, name)).await
+}
+
+fn owner_of(lock: Option<&Lease>) -> Option<Owner> {
+    Owner::parse(lock?.spec.as_ref()?.holder_identity.as_deref()?)
+}
+
+/// Returns the operation that the lock names, if it is not `owner` and has a control-plane node in
+/// progress. A lock that cannot be read counts as held.
+async fn other_holder(
+    context: &Context,
+    lock: Option<&Lease>,
+    owner: &Owner,
+) -> Result<Option<String>> {
+    if lock.and_then(untrusted::unreadable_reason).is_some() {
+        let namespace = &context.requests.lease_namespace;
+        return Ok(Some(format!(
+            "unknown (the Lease {namespace}/{LOCK} cannot be read; correct or delete it)"
+        )));
+    }
+    let Some(other) = owner_of(lock).filter(|other| other != owner) else {
+        return Ok(None);
+    };
+    let holds = match read_holder(context, &other).await? {
+        Holder::Gone => false,
+        Holder::Unreadable => true,
+        Holder::Found(node_op) => {
+            let nodes = context.nodes();
+            let mut entries = node_op
+                .status
+                .iter()
+                .flat_map(|status| &status.node_statuses);
+            entries.any(|(name, entry)| {
+                let node = nodes.get(name).map(AsRef::as_ref);
+                is_in_progress(entry) && role(entry, node) == NodeRole::ControlPlane
+            })
+        }
+    };
+    Ok(holds.then(|| other.display()))
+}
+
+/// The operation that a lock or a claim names.
+enum Holder {
+    Found(Box<NodeOp>),
+    /// It counts as in progress until it is corrected or deleted.
+    Unreadable,
+    Gone,
+}
+
+async fn read_holder(context: &Context, owner: &Owner) -> Result<Holder> {
+    let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
+    Ok(match found {
+        Some(Stored::Readable(node_op)) if Owner::of(&node_op) == *owner => {
+            Holder::Found(Box::new(node_op))
+        }
+        Some(Stored::Unreadable(unreadable)) if Owner::of(&unreadable.object) == *owner => {
+            Holder::Unreadable
+        }
+        _ => Holder::Gone,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+    use super::*;
+    use crate::testing::{at, node, node_op};
+
+    #[test]
+    fn another_control_plane_node_that_is_down_is_named_with_the_cause() {
+        let labels = json!({"node-role.kubernetes.io/control-plane": ""});
+        let mut down = Arc::unwrap_or_clone(node("s2", &labels));
+        down.status = None;
+        let cause = serves_control_plane(&down).unwrap_err();
+        let nodes = [("s1", node("s1", &labels)), ("s2", Arc::new(down))];
+        let nodes = nodes.map(|(name, node)| (name.to_owned(), node)).into();
+        assert_eq!(other_down(&nodes, "s1"), Some(("s2".to_owned(), cause)));
+        assert_eq!(other_down(&nodes, "s2"), None);
+    }
+
+    #[test]
+    fn only_operations_that_a_new_leader_has_taken_over_wait_for_reports_about_dead_nodes() {
+        let mut node_op = node_op(&json!({"command": ["true"]}));
+        let labels = json!({"node-role.kubernetes.io/control-plane": ""});
+        let mut nodes: BTreeMap<_, _> = ["s1", "s2"]
+            .map(|name| (name.to_owned(), node(name, &labels)))
+            .into();
+        let mut left = |created, seconds, nodes: &_| {
+            node_op.metadata.creation_timestamp = Some(Time(at(created)));
+            let leads_for = SignedDuration::from_secs(seconds);
+            let left = until_reported(&node_op, nodes, leads_for, at(1000));
+            left.map(|left| left.as_secs())
+        };
+        assert_eq!(left(0, 30, &nodes), Some(60));
+        assert_eq!(left(0, 90, &nodes), None);
+        assert_eq!(left(980, 30, &nodes), None);
+        nodes.remove("s2");
+        assert_eq!(left(0, 30, &nodes), None);
+    }
+}

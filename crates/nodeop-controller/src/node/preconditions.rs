@@ -1,0 +1,189 @@
+//! The check before the two actions that cannot be undone: creating the command's Job, and creating
+//! the reboot Pod.
+//!
+//! [`check`] reads the cluster live and returns the first precondition that does not hold. It runs
+//! immediately before both actions. The steps that precede them run the same check, and claim,
+//! cordon and drain the node until it passes.
+
+use std::time::Duration;
+
+use api_types::nodeop::{NodeReason, NodeStatus};
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+use tokio::time::Instant;
+
+use crate::cluster::claims::{self, claimed_by};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::{admission, other_operations};
+use crate::drain::{self, DrainPlan};
+use crate::node::control_plane;
+use crate::state::entry::role;
+use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
+
+/// Time after which the Node and the control plane are read again. The Pods of a tenant, slow
+/// webhooks and other drains can all delay a check.
+const MAX_AGE: Duration = Duration::from_secs(2);
+
+/// An action that cannot be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Creating the Job that runs the command.
+    Command,
+    /// Creating the Pod that reboots the node.
+    Reboot,
+}
+
+/// The result of [`check`].
+#[derive(Debug)]
+pub(crate) enum Check {
+    /// The action may be taken.
+    Passed {
+        /// The Node as it was just read.
+        node: Box<Node>,
+        /// Names the Pods that will restart in place.
+        kept_pods: Option<String>,
+    },
+    /// The action must not be taken.
+    Failed(Unmet),
+}
+
+/// A precondition that does not hold, in the order in which they are checked.
+#[derive(Debug)]
+pub(crate) enum Unmet {
+    /// The Node was deleted or replaced. The next reconcile sees this too.
+    NodeGone,
+    /// The node is Ready in a later boot than that of the command.
+    AlreadyRebooted,
+    /// `spec.paused` holds the reboot.
+    Paused,
+    /// The node has the annotation `do-not-disrupt`.
+    Protected,
+    /// This other operation has claimed the node, or its Job runs there.
+    OtherOperation(String),
+    /// The node is not Ready, for this cause.
+    NodeNotReady(String),
+    /// The node has rebooted since its preflight, or another operation has worked on it.
+    PreflightExpired,
+    /// The control plane cannot spare this node.
+    ControlPlane(NodeReason, String),
+    /// This Node lacks the operation's claim or its cordon.
+    NotClaimed(Box<Node>),
+    /// Pods still have to leave the node.
+    NotDrained(Box<DrainPlan>),
+    /// The API server would reject a Pod that the operation needs.
+    PodRejected(String),
+}
+
+/// Checks whether an operation that disrupts nodes may take this action on the node now.
+pub(crate) async fn check(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+    action: Action,
+) -> Result<Check> {
+    let started = Instant::now();
+    let node = match check_cluster(ctx, name, entry, action).await? {
+        Check::Passed { node, .. } => node,
+        failed @ Check::Failed(_) => return Ok(failed),
+    };
+    let since = entry.claim_time.as_ref().map(|time| time.0);
+    let kept_pods = match drain::plan(ctx, name, since).await? {
+        Some(plan) if !plan.is_done() => {
+            return Ok(Check::Failed(Unmet::NotDrained(Box::new(plan))));
+        }
+        Some(plan) => plan.kept_pods(),
+        None => None,
+    };
+    // The reboot Pod is created directly, so its rejection is seen and harms nothing.
+    if action == Action::Command
+        && let Some(why) = admission::dry_run(ctx, name).await?
+    {
+        return Ok(Check::Failed(Unmet::PodRejected(why)));
+    }
+    if started.elapsed() < MAX_AGE {
+        return Ok(Check::Passed { node, kept_pods });
+    }
+    Ok(match check_cluster(ctx, name, entry, action).await? {
+        Check::Passed { node, .. } => Check::Passed { node, kept_pods },
+        failed @ Check::Failed(_) => failed,
+    })
+}
+
+/// Checks everything but Pods: the Node, other operations and the control plane.
+async fn check_cluster(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+    action: Action,
+) -> Result<Check> {
+    let spec = &ctx.node_op.spec;
+    let failed = |unmet| Ok(Check::Failed(unmet));
+
+    let node = claims::read(ctx.context, name).await?;
+    let Some(node) = node.filter(|node| entry.node_uid.is_none() || node.uid() == entry.node_uid)
+    else {
+        return failed(Unmet::NodeGone);
+    };
+    if let Some(unmet) = check_node(ctx, &node, entry, action) {
+        return failed(unmet);
+    }
+
+    let jobs = other_operations::read_jobs(ctx.context, &ctx.owner, name).await?;
+    if let Some(other) = &jobs.running {
+        return failed(Unmet::OtherOperation(other.clone()));
+    }
+    if action == Action::Command && jobs.expire_preflight(entry, &node) {
+        return failed(Unmet::PreflightExpired);
+    }
+
+    let is_serialized = control_plane::is_serialized(spec, role(entry, Some(&node)));
+    if is_serialized && let Some((reason, message)) = control_plane::blocker(ctx, name).await? {
+        return failed(Unmet::ControlPlane(reason, message));
+    }
+    let is_claimed = claimed_by(&node).as_ref() == Some(&ctx.owner);
+    if !is_claimed || (spec.cordons() && !is_cordoned(&node)) {
+        return failed(Unmet::NotClaimed(Box::new(node)));
+    }
+    // The node may have become a control-plane node after its claim.
+    if is_serialized && !control_plane::keep_lock(ctx.context, ctx.node_op).await? {
+        let message = "waiting for another operation, which disrupts a control-plane node";
+        let reason = NodeReason::ControlPlaneBusy;
+        return failed(Unmet::ControlPlane(reason, message.to_owned()));
+    }
+    Ok(Check::Passed {
+        node: Box::new(node),
+        kept_pods: None,
+    })
+}
+
+/// Checks what the Node itself and the spec say.
+fn check_node(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+    action: Action,
+) -> Option<Unmet> {
+    if action == Action::Reboot && has_rebooted(node, entry) {
+        return Some(Unmet::AlreadyRebooted);
+    }
+    if action == Action::Reboot && ctx.node_op.spec.paused {
+        return Some(Unmet::Paused);
+    }
+    if is_protected(node) {
+        return Some(Unmet::Protected);
+    }
+    if let Some(other) = claimed_by(node).filter(|other| *other != ctx.owner) {
+        return Some(Unmet::OtherOperation(other.display()));
+    }
+    readiness(node).err().map(Unmet::NodeNotReady)
+}
+
+/// Reports whether the node is Ready in another boot than the recorded one.
+pub(crate) fn has_rebooted(node: &Node, entry: &NodeStatus) -> bool {
+    let boots = boot_id(node).zip(entry.boot_id.as_deref());
+    readiness(node).is_ok() && boots.is_some_and(|(current, recorded)| current != recorded)
+}
+
+#[cfg(test)]
+mod tests;

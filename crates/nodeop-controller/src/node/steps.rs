@@ -1,0 +1,171 @@
+//! Reconciles one node of an operation: does what its entry in the status says, and returns the
+//! next entry. There is one function for each step.
+//!
+//! Every action can be repeated, because its object has a name that follows from the operation and
+//! the node, or because its patch names the resourceVersion that was read.
+
+mod command;
+mod disruption;
+mod finish;
+mod pods;
+mod preflight;
+mod reboot;
+mod verify;
+
+use std::sync::Arc;
+
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::Node;
+use operator_runtime::api::{ApiError, Result};
+
+use crate::cluster::admission::explain_error;
+use crate::cluster::claims;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::node::control_plane::{self, IF_GONE};
+use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
+use crate::state::observed::readiness;
+use crate::state::unreadable::explain_unreadable;
+
+/// Reconciles one node. Returns its next entry, or `None` if the operation forgets the node because
+/// nothing has changed there.
+///
+/// A claim or cordon is removed before the result that follows it is written.
+pub(crate) async fn reconcile_node(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+) -> Result<Option<NodeStatus>> {
+    let mut entry = entry.clone();
+    let node = find_node(ctx, name, &entry).await?;
+    entry.role = Some(role(&entry, node.as_deref()));
+    let outcome = match &node {
+        Some(node) if is_down_while_none_may_start(ctx, node, &entry) => return Ok(None),
+        Some(node) => {
+            let outcome = run_step(ctx, node, &mut entry).await;
+            outcome.or_else(|error| rejected(entry.step, error))?
+        }
+        None if is_in_progress(&entry) => node_is_gone(ctx, name, &entry).await?,
+        None => return Ok(None),
+    };
+    let timeouts = ctx.timeouts(name, entry.step);
+    let mut outcome = timeouts.apply(&entry, outcome, ctx.now);
+    if outcome.is_final() {
+        outcome = finish_or_wait(ctx, name, node.as_deref(), &mut entry, outcome).await?;
+    } else if let Some(node) = &node
+        && let Err(error) = disruption::restore_cordon(ctx, node, &entry).await
+    {
+        // The outcome must not be lost, and the check before the reboot insists on the cordon.
+        tracing::warn!(%error, "failed to cordon a node again; retrying");
+    }
+    timeouts.record(&mut entry, outcome, ctx.now);
+    Ok(Some(entry))
+}
+
+/// Gives the node its result. A success is written only after the release, so it waits while the
+/// Node is unreadable, and turns into a failure at the deadline.
+async fn finish_or_wait(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    node: Option<&Node>,
+    entry: &mut NodeStatus,
+    outcome: StepOutcome,
+) -> Result<StepOutcome> {
+    let why = match finish::finish(ctx, name, node, entry, outcome).await {
+        Ok(result) => return Ok(result),
+        Err(error) => explain_unreadable(&error).ok_or(error)?,
+    };
+    let wait = StepOutcome::Wait(NodeReason::RequestRejected, why);
+    match ctx.timeouts(name, entry.step).apply(entry, wait, ctx.now) {
+        failure if failure.is_final() => finish::finish(ctx, name, node, entry, failure).await,
+        wait => Ok(wait),
+    }
+}
+
+async fn run_step(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    match entry.step {
+        None | Some(NodeStep::Preflight) => preflight::preflight(ctx, node, entry).await,
+        Some(NodeStep::Waiting) => Ok(preflight::waiting(ctx, node, entry)),
+        Some(NodeStep::Draining) => disruption::draining(ctx, node, entry).await,
+        Some(NodeStep::Starting) => command::starting(ctx, node, entry).await,
+        Some(NodeStep::Running) => command::running(ctx, node, entry).await,
+        Some(NodeStep::AwaitingReboot) => reboot::awaiting_reboot(ctx, node, entry).await,
+        Some(NodeStep::Rebooting) => reboot::rebooting(ctx, node, entry).await,
+        Some(NodeStep::Verifying) => verify::verifying(ctx, node, entry).await,
+        Some(NodeStep::Soaking) => verify::soaking(ctx, node, entry).await,
+    }
+}
+
+/// Turns a request that was rejected, timed out or met something unreadable into a wait with a
+/// deadline. Otherwise a policy or a slow list could keep a node cordoned forever. An outage of the
+/// whole API server does not count against the deadline.
+fn rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
+    // A node gets no result while its command may be running.
+    if matches!(step, Some(NodeStep::Starting | NodeStep::Running)) {
+        return Err(error);
+    }
+    let why = match error {
+        ApiError::TimedOut { .. } => Some(format!("{error}; retrying")),
+        _ => explain_error(&error).or_else(|| explain_unreadable(&error)),
+    };
+    let why = why.ok_or(error)?;
+    Ok(StepOutcome::Wait(NodeReason::RequestRejected, why))
+}
+
+/// Nothing is expected of a node that is down during a pause or outside the maintenance windows.
+fn is_down_while_none_may_start(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> bool {
+    !is_in_progress(entry) && !ctx.closed_gates.is_empty() && readiness(node).is_err()
+}
+
+/// Returns the Node with which the entry started. A cache proves no absence, so `None` comes from
+/// the API server.
+async fn find_node(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+) -> Result<Option<Arc<Node>>> {
+    if let Some(node) = ctx.nodes.get(name)
+        && claims::is_same(node, entry)
+    {
+        return Ok(Some(Arc::clone(node)));
+    }
+    let node = claims::read(ctx.context, name).await?;
+    Ok(node
+        .filter(|node| claims::is_same(node, entry))
+        .map(Arc::new))
+}
+
+/// Handles a node in progress whose Node was deleted, or replaced by one of the same name.
+///
+/// Deleting a Node does not remove its etcd member. So a control-plane node keeps its slot, and
+/// with it the lock of the control plane, until a replacement is Ready or the wait times out.
+async fn node_is_gone(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+) -> Result<StepOutcome> {
+    // A machine that joins under the same name must not run the command.
+    command::end_unfinished_job(ctx, name).await?;
+    if control_plane::is_serialized(&ctx.node_op.spec, role(entry, None))
+        && is_disrupted(entry)
+        && !control_plane::has_replacement(&ctx.nodes, name, entry)
+    {
+        let message = format!(
+            "control-plane node {name} was deleted during its disruption, and counts as down until \
+             a replacement is Ready; {IF_GONE}"
+        );
+        return Ok(StepOutcome::Wait(NodeReason::ControlPlaneNodeLost, message));
+    }
+    let message = format!(
+        "the Node {name} was deleted or replaced while the operation worked on it; check on the \
+         machine whether the command ran"
+    );
+    Ok(StepOutcome::Failed(NodeReason::NodeReplaced, message))
+}

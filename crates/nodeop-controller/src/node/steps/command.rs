@@ -1,0 +1,447 @@
+//! The steps that run the command: Starting and Running.
+
+use std::sync::Arc;
+
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
+use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::SignedDuration;
+use kube::{Api, ResourceExt as _};
+use node_agent::boot::OTHER_BOOT;
+use operator_runtime::api::{Creation, Result, unless_changed};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::untrusted;
+use serde_json::json;
+
+use super::disruption::{give_up_slot, replaced};
+use super::pods::{self, MIN_AGE};
+use super::verify::after_verification;
+use crate::cluster::admission::explain_rejection;
+use crate::cluster::claims;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::node::preconditions::{self, Action, Check};
+use crate::objects::{self, job_name};
+use crate::state::entry::{StepOutcome, role, set_warning};
+use crate::state::observed::{
+    DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, boot_id, describe_failure, is_ended,
+    job_result, progress, readiness, running_sidecar, state,
+};
+use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
+
+/// Time in which the cache shows a new Job. Only then is the API server asked about its absence.
+const CACHE_DELAY_SECONDS: i64 = 10;
+/// Time after which a Job without a Pod is reported. The Job controller needs minutes for thousands
+/// of Jobs.
+const MAX_WITHOUT_POD: SignedDuration = SignedDuration::from_mins(5);
+/// Time after the end of its grace period at which a Pod that still exists is reported.
+const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_mins(1);
+/// The Job controller's reason for a Job that has reached `activeDeadlineSeconds`.
+const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+/// Annotation on a Job that was ended, and so reports a failure, although its command had
+/// succeeded.
+const ANNOTATION_SUCCEEDED: &str = "operator.kairos.io/command-succeeded";
+
+/// Creates the Job, if its preconditions still hold. Its name follows from the operation and the
+/// node, so there is never a second one.
+pub(super) async fn starting(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    let is_late = time_in_step(ctx, entry).as_secs() >= JOB_CREATION_SECONDS;
+    if !is_late && !ctx.is_replaced && !ctx.is_window_closed() {
+        if ctx.node_op.spec.disrupts() {
+            let check = preconditions::check(ctx, &name, entry, Action::Command).await?;
+            if let Check::Passed { node, .. } = check {
+                return create_job(ctx, &node, entry).await;
+            }
+        } else if !ctx.others.busy_nodes.contains_key(&name) {
+            return create_job(ctx, node, entry).await;
+        }
+    }
+
+    // The Job may have been created before a crash.
+    if let Some(job) = read_job(ctx, &name).await? {
+        entry.job_name = Some(job.name_any());
+        return Ok(StepOutcome::Next(NodeStep::Running));
+    }
+    if is_late && entry.reason == Some(NodeReason::PodRejected) {
+        // The API server has rejected it each time.
+        let message = entry.message.clone().unwrap_or_default();
+        Ok(StepOutcome::Wait(NodeReason::PodRejected, message))
+    } else if is_late {
+        entry.state = Some(NodeState::Changed);
+        let message = "the Job of the command was not seen for ten minutes, and may have expired; \
+                       check on the node whether the command ran";
+        Ok(StepOutcome::Failed(
+            NodeReason::JobDeleted,
+            message.to_owned(),
+        ))
+    } else if ctx.is_replaced {
+        Ok(replaced("before its command started"))
+    } else if ctx.node_op.spec.disrupts() {
+        Ok(StepOutcome::Next(NodeStep::Draining))
+    } else {
+        give_up_slot(ctx, &name, entry, NodeStep::Waiting).await
+    }
+}
+
+async fn create_job(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let node_op = ctx.node_op;
+    let boot = boot_id(node);
+    let job = objects::job(
+        node_op,
+        &node.name_any(),
+        role(entry, Some(node)),
+        &ctx.context.settings,
+        boot,
+    );
+    let name = job.name_any();
+    let rejected = |why| Ok(StepOutcome::Wait(NodeReason::PodRejected, why));
+    match ctx.context.requests.create::<Job>(&job).await? {
+        Creation::New(_) => {
+            ctx.context.metrics.jobs_created.inc();
+        }
+        Creation::Exists(existing) if is_controlled_by(&existing, node_op) => {}
+        Creation::Exists(_) => {
+            return rejected(format!(
+                "the Job {name} exists and has another owner; delete it"
+            ));
+        }
+        Creation::Failed(error) => return rejected(explain_rejection(ctx, "Job", error)?),
+    }
+    entry.job_name = Some(name);
+    entry.boot_id = boot.map(str::to_owned);
+    Ok(StepOutcome::Next(NodeStep::Running))
+}
+
+/// Follows the Job to its result.
+pub(super) async fn running(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    let since = entry.since.as_ref().map_or(ctx.now, |since| since.0);
+    let job = match ctx.context.job(ctx.node_op, &job_name(ctx.node_op, &name)) {
+        Some(job) => job,
+        None if ctx.observed.seconds(since, ctx.now) < CACHE_DELAY_SECONDS => {
+            return Ok(StepOutcome::InProgress);
+        }
+        None => {
+            // A cache proves no absence.
+            let Some(job) = read_job(ctx, &name).await? else {
+                let message = "the Job was deleted before its result was seen; check on the node \
+                               whether the command ran";
+                return Ok(StepOutcome::Failed(
+                    NodeReason::JobDeleted,
+                    message.to_owned(),
+                ));
+            };
+            Arc::new(job)
+        }
+    };
+    if preconditions::has_rebooted(node, entry)
+        && let Some(live) = claims::read(ctx.context, &name).await?
+        && preconditions::has_rebooted(&live, entry)
+    {
+        let message = "the node rebooted while the command was running";
+        set_warning(entry, NodeReason::Rebooted, Some(message));
+    }
+    let pods = ctx.context.pods_of(&*job);
+    match job_result(&job) {
+        Some(JobResult::Failed { reason, message })
+            if annotation(&*job, ANNOTATION_SUCCEEDED).is_none() =>
+        {
+            Ok(failed(entry, &job, &pods, reason, message))
+        }
+        Some(_) => succeeded(ctx, &name, entry, &pods).await,
+        None => {
+            let outcome = unfinished(ctx, node, entry, &job, pods.first()).await?;
+            enforce_deadline(ctx, &name, entry, &job, pods.first(), outcome).await
+        }
+    }
+}
+
+/// Records the success at once, because Kubernetes deletes the Job after its TTL.
+async fn succeeded(
+    ctx: &ReconcileContext<'_>,
+    node: &str,
+    entry: &mut NodeStatus,
+    pods: &[Arc<Pod>],
+) -> Result<StepOutcome> {
+    let spec = &ctx.node_op.spec;
+    let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
+    entry.report = pods
+        .iter()
+        .find(has_succeeded)
+        .and_then(|pod| pods::report(pod));
+    if spec.reboot_on_success {
+        // The reboot has to end the boot in which the command succeeded. That is the boot in which
+        // it started, unless the Job may have repeated it in another one.
+        if entry.boot_id.is_none() || ctx.node_op.spec.idempotent {
+            entry.boot_id = claims::read_boot_id(ctx.context, node).await?;
+        }
+        entry.reboot_status = Some(RebootStatus::Pending);
+        Ok(StepOutcome::Next(NodeStep::AwaitingReboot))
+    } else if spec.verify.is_some() {
+        Ok(StepOutcome::Next(NodeStep::Verifying))
+    } else {
+        Ok(after_verification(spec, String::new()))
+    }
+}
+
+/// Explains why a Job has failed. Its newest Pod has the last output of the command.
+fn failed(
+    entry: &mut NodeStatus,
+    job: &Job,
+    pods: &[Arc<Pod>],
+    reason: &str,
+    message: &str,
+) -> StepOutcome {
+    let in_other_boot = pods.iter().find_map(|pod| {
+        let terminated = state(pod, AGENT_CONTAINER)?.terminated.as_ref()?;
+        (terminated.exit_code == i32::from(OTHER_BOOT)).then_some(terminated)
+    });
+    if let Some(terminated) = in_other_boot {
+        let message = terminated.message.as_deref().unwrap_or_default();
+        let message = message.trim().trim_start_matches("node-agent: ");
+        set_warning(entry, NodeReason::Rebooted, None);
+        return StepOutcome::Failed(NodeReason::Rebooted, message.to_owned());
+    }
+    let cause = cause_of_ending(entry, job);
+    let was_ended = cause.is_some() || reason == DEADLINE_EXCEEDED;
+    if was_ended && pods.is_empty() && !has_had_pods(job) {
+        entry.state = Some(NodeState::Unchanged);
+    }
+    if let Some((cause, message)) = cause {
+        return StepOutcome::Failed(cause, message);
+    }
+    let of_pod = pods
+        .iter()
+        .find_map(|pod| Some((pod, describe_failure("command", pod)?)));
+    let cause = if let Some((pod, cause)) = of_pod {
+        entry.report = pods::report(pod);
+        Some(cause)
+    } else {
+        // After a deadline, Kubernetes deletes the Pod before the Job reports its failure.
+        entry.message.clone().filter(|_| entry.reason.is_some())
+    };
+    let cause = cause.unwrap_or_else(|| message.to_owned());
+    let message = format!("{cause}; the Job failed with {reason}");
+    StepOutcome::Failed(NodeReason::CommandFailed, message)
+}
+
+fn has_had_pods(job: &Job) -> bool {
+    job.status.as_ref().is_some_and(|status| {
+        let counts = [
+            status.active,
+            status.terminating,
+            status.succeeded,
+            status.failed,
+        ];
+        counts.into_iter().flatten().any(|count| count > 0)
+    })
+}
+
+/// Returns why the controller has ended the Job, if it has. Its Pods only say that they were
+/// deleted.
+fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(NodeReason, String)> {
+    let reason = entry.reason.filter(|reason| {
+        matches!(
+            reason,
+            NodeReason::ImagePullFailed
+                | NodeReason::PodNotStarting
+                | NodeReason::PodStarting
+                | NodeReason::SidecarRunning
+        )
+    })?;
+    is_ended(job).then(|| (reason, entry.message.clone().unwrap_or_default()))
+}
+
+/// Says what a Job without a result waits for. `pod` is its newest Pod.
+async fn unfinished(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+    job: &Job,
+    pod: Option<&Arc<Pod>>,
+) -> Result<StepOutcome> {
+    let wait = |reason, message: String| Ok(StepOutcome::Wait(reason, message));
+    if let Err(cause) = readiness(node) {
+        let message = format!(
+            "the node is not Ready, and the command may still run: {cause}; if its machine is \
+             gone, \
+             delete the Node"
+        );
+        return wait(NodeReason::NodeNotReady, message);
+    }
+    if let Some((reason, message)) = cause_of_ending(entry, job) {
+        return wait(reason, message);
+    }
+    let Some(pod) = pod else {
+        if time_in_step(ctx, entry) < MAX_WITHOUT_POD {
+            return Ok(StepOutcome::InProgress);
+        }
+        let message = format!(
+            "the Job has no Pod, perhaps because a policy or a quota rejects it; to see why, run \
+             kubectl describe job {} --namespace {}",
+            job.name_any(),
+            ctx.owner.namespace
+        );
+        return wait(NodeReason::PodNotStarting, message);
+    };
+    let progress = progress(pod);
+    let has_exited = matches!(progress, Progress::Succeeded(_) | Progress::Failed(_));
+    if has_exited && let Some(sidecar) = running_sidecar(pod) {
+        let result = describe_failure("command", pod);
+        let message = format!(
+            "{}, but the injected container {sidecar} keeps its Pod running; exclude the Pods of \
+             NodeOps from the injection",
+            result.as_deref().unwrap_or("the command succeeded")
+        );
+        return wait(NodeReason::SidecarRunning, message);
+    }
+    let gone_by = pod.metadata.deletion_timestamp.as_ref();
+    if gone_by.is_some_and(|time| ctx.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
+        let message = format!(
+            "the Pod {} was deleted but does not terminate, so the command may still run; check \
+             its \
+             finalizers and the kubelet",
+            pod.name_any()
+        );
+        return wait(NodeReason::PodNotTerminating, message);
+    }
+    match progress {
+        Progress::Failed(why) => wait(
+            NodeReason::Retrying,
+            format!(
+                "{}; the Job retries",
+                describe_failure("command", pod).unwrap_or(why)
+            ),
+        ),
+        Progress::Starting(_) => match pods::not_started(ctx, node, pod).await? {
+            StepOutcome::InProgress if pods::age(ctx, &**pod) >= MIN_AGE => wait(
+                NodeReason::PodStarting,
+                "waiting for the Pod of the command to start".to_owned(),
+            ),
+            outcome => Ok(outcome),
+        },
+        Progress::Succeeded(_) if time_since_exit(ctx, pod) >= Some(MIN_AGE) => {
+            match pods::last_warning(ctx, pod).await? {
+                Some(why) => wait(
+                    NodeReason::PodNotStarting,
+                    format!("the command succeeded, but its Pod does not end: {why}"),
+                ),
+                None => Ok(StepOutcome::InProgress),
+            }
+        }
+        Progress::Running | Progress::Succeeded(_) => Ok(StepOutcome::InProgress),
+    }
+}
+
+/// Returns how long ago the command exited, by the node's clock. No deadline depends on it.
+fn time_since_exit(ctx: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
+    let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
+    Some(ctx.now.duration_since(terminated.finished_at.as_ref()?.0))
+}
+
+/// Ends a Job whose wait has timed out. The node then gets the result of the Job, which proves that
+/// no Pod is left that could run the command. It fails at once if that result cannot be expected.
+async fn enforce_deadline(
+    ctx: &ReconcileContext<'_>,
+    node: &str,
+    entry: &NodeStatus,
+    job: &Job,
+    pod: Option<&Arc<Pod>>,
+    outcome: StepOutcome,
+) -> Result<StepOutcome> {
+    let StepOutcome::Wait(reason, message) = &outcome else {
+        return Ok(outcome);
+    };
+    let timeouts = ctx.timeouts(node, entry.step);
+    let Some(remaining @ ..=0) = timeouts.remaining(entry, Some(*reason), ctx.now) else {
+        return Ok(outcome);
+    };
+    let exit = pod.and_then(|pod| state(pod, CONTAINER_NAME)?.terminated.as_ref());
+    let is_ended = cause_of_ending(entry, job).is_some();
+    if !is_ended {
+        let has_succeeded =
+            *reason == NodeReason::SidecarRunning && exit.is_some_and(|exit| exit.exit_code == 0);
+        let ending = if has_succeeded {
+            JobEnding::Succeeded
+        } else {
+            JobEnding::Failed
+        };
+        end_job(ctx, job, ending).await?;
+    }
+    let expects_result = match reason {
+        NodeReason::NodeNotReady | NodeReason::PodNotTerminating => false,
+        NodeReason::PodNotStarting if exit.is_some() && !is_ended => false,
+        _ => !is_ended || remaining > -TERMINATION_SECONDS,
+    };
+    Ok(if expects_result {
+        outcome
+    } else {
+        StepOutcome::Failed(*reason, format!("timed out: {message}"))
+    })
+}
+
+/// Ends the Job on a node unless it has a result.
+pub(super) async fn end_unfinished_job(ctx: &ReconcileContext<'_>, node: &str) -> Result<()> {
+    let job = match ctx.context.job(ctx.node_op, &job_name(ctx.node_op, node)) {
+        Some(job) => Some(job),
+        None => read_job(ctx, node).await?.map(Arc::new),
+    };
+    match job.filter(|job| job_result(job).is_none()) {
+        Some(job) => end_job(ctx, &job, JobEnding::Failed).await,
+        None => Ok(()),
+    }
+}
+
+/// What became of the command of a Job that is ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobEnding {
+    Succeeded,
+    Failed,
+}
+
+/// Gives the Job a deadline in the past. Kubernetes then reports it as failed once no Pod is left,
+/// which a deleted Job would not do.
+async fn end_job(ctx: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
+    let namespace = &ctx.owner.namespace;
+    let name = job.name_any();
+    let action = format!("end job {namespace}/{name}");
+    let mut patch = json!({
+        "metadata": {"uid": job.metadata.uid},
+        "spec": {"activeDeadlineSeconds": DEADLINE_IN_THE_PAST},
+    });
+    if ending == JobEnding::Succeeded {
+        patch["metadata"]["annotations"] = json!({ANNOTATION_SUCCEEDED: VALUE_TRUE});
+    }
+    let requests = &ctx.context.requests;
+    let request = requests.patch_metadata::<Job>(Some(namespace), &name, &action, &patch);
+    unless_changed(request.await).map(drop)
+}
+
+/// Reads the operation's Job on a node from the API server.
+async fn read_job(ctx: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>> {
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let name = job_name(ctx.node_op, node);
+    let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get job {namespace}/{name}");
+    let job = requests.read(&action, untrusted::get(&api, &name)).await?;
+    Ok(job.filter(|job| is_controlled_by(job, ctx.node_op)))
+}
+
+fn time_in_step(ctx: &ReconcileContext<'_>, entry: &NodeStatus) -> SignedDuration {
+    let since = entry.since.as_ref().map_or(ctx.now, |since| since.0);
+    ctx.now.duration_since(since)
+}

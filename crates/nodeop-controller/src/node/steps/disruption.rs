@@ -1,0 +1,239 @@
+//! Makes the preconditions of a command or a reboot hold: claims, cordons and drains the node.
+
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+
+use super::pods::node_not_ready;
+use crate::cluster::admission;
+use crate::cluster::claims::{self, Cordon, Scheduling, claimed_by};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::drain::{self, DrainPlan};
+use crate::health::Health;
+use crate::node::control_plane;
+use crate::node::preconditions::{self, Action, Check, Unmet};
+use crate::state::entry::{StepOutcome, role, set_warning};
+use crate::state::observed::is_cordoned;
+use crate::state::timeouts;
+
+/// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
+const MAX_CHECKS: usize = 3;
+
+/// Prepares the node for its command.
+pub(super) async fn draining(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    if ctx.is_replaced {
+        return Ok(replaced("before its command started"));
+    }
+    // Once the node is claimed, a pause lets it finish.
+    let is_held = entry.claim_time.is_none() && !ctx.closed_gates.is_empty();
+    if is_held || ctx.is_window_closed() {
+        // The drain has its whole timeout again in the next window.
+        entry.timers = None;
+        return give_up_slot(ctx, &name, entry, NodeStep::Waiting).await;
+    }
+    let unmet = satisfy_preconditions(ctx, &name, entry, Action::Command).await?;
+    Ok(unmet.unwrap_or(StepOutcome::Next(NodeStep::Starting)))
+}
+
+/// Does what the operation can do for the preconditions of an action. Returns `None` if they hold,
+/// and otherwise the outcome of the step.
+pub(super) async fn satisfy_preconditions(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &mut NodeStatus,
+    action: Action,
+) -> Result<Option<StepOutcome>> {
+    for _ in 0..MAX_CHECKS {
+        let unmet = match preconditions::check(ctx, name, entry, action).await? {
+            Check::Passed { kept_pods, .. } => {
+                entry.claim_time.get_or_insert(Time(ctx.now));
+                set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref());
+                return Ok(None);
+            }
+            Check::Failed(unmet) => unmet,
+        };
+        let outcome = match unmet {
+            Unmet::NotClaimed(node) => claim(ctx, &node, entry, action).await?,
+            Unmet::NotDrained(plan) => Some(evict(ctx, name, entry, *plan).await),
+            Unmet::NodeGone => Some(StepOutcome::InProgress),
+            Unmet::AlreadyRebooted => Some(rebooted(entry)),
+            Unmet::PreflightExpired => {
+                Some(give_up_slot(ctx, name, entry, NodeStep::Preflight).await?)
+            }
+            // Until the command has run, another node can use the slot.
+            Unmet::Protected | Unmet::OtherOperation(_) if action == Action::Command => {
+                Some(give_up_slot(ctx, name, entry, NodeStep::Waiting).await?)
+            }
+            Unmet::Protected => wait(
+                NodeReason::Protected,
+                "the reboot waits until the annotation operator.kairos.io/do-not-disrupt is \
+                 removed",
+            ),
+            Unmet::OtherOperation(other) => wait(
+                NodeReason::NodeClaimed,
+                &format!("the reboot waits for NodeOp {other}, which works on the node"),
+            ),
+            Unmet::Paused => wait(
+                NodeReason::Paused,
+                "the command succeeded; the reboot waits until spec.paused is false",
+            ),
+            Unmet::NodeNotReady(cause) => Some(node_not_ready(&cause)),
+            Unmet::ControlPlane(reason, message) => wait(reason, &message),
+            Unmet::PodRejected(why) => wait(NodeReason::PodRejected, &why),
+        };
+        if outcome.is_some() {
+            return Ok(outcome);
+        }
+    }
+    Ok(Some(StepOutcome::InProgress))
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is an arm of the match above")]
+fn wait(reason: NodeReason, message: &str) -> Option<StepOutcome> {
+    Some(StepOutcome::Wait(reason, message.to_owned()))
+}
+
+/// Claims and cordons the node. Returns an outcome if it must not be claimed.
+async fn claim(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+    action: Action,
+) -> Result<Option<StepOutcome>> {
+    let is_first = action == Action::Command && claimed_by(node).is_none();
+    if is_first && let Some(outcome) = check_before_cordon(ctx, node, entry).await? {
+        return Ok(Some(outcome));
+    }
+    let scheduling = if ctx.node_op.spec.cordons() {
+        Scheduling::Cordon
+    } else {
+        Scheduling::Unchanged
+    };
+    if claims::claim(ctx.context, node, &ctx.owner, scheduling).await? {
+        entry.claim_time.get_or_insert(Time(ctx.now));
+    }
+    Ok(None)
+}
+
+/// Runs the checks that spare a node a pointless cordon, and then takes the lock of the control
+/// plane.
+async fn check_before_cordon(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<Option<StepOutcome>> {
+    let context = ctx.context;
+    let spec = &ctx.node_op.spec;
+    let name = node.name_any();
+    let checks = &spec.rollout.health_checks;
+    match context.health.result(&context.requests, checks).await {
+        Health::Passed => {}
+        // The node keeps its slot. Its drain has not started, so this time does not count against
+        // the drain timeout.
+        Health::Pending => {
+            timeouts::restart_drain(entry, ctx.now);
+            return Ok(Some(StepOutcome::InProgress));
+        }
+        Health::Failed(_) => {
+            let outcome = give_up_slot(ctx, &name, entry, NodeStep::Waiting).await?;
+            return Ok(Some(outcome));
+        }
+    }
+    if let Some(plan) = drain::plan(ctx, &name, None).await?
+        && let Some((_, why)) = plan.permanent_blocker(context).await?
+    {
+        let message = format!("not cordoned, because the drain cannot finish: {why}");
+        return Ok(Some(StepOutcome::Failed(
+            NodeReason::DrainForbidden,
+            message,
+        )));
+    }
+    if let Some(why) = admission::dry_run(ctx, &name).await? {
+        return Ok(Some(StepOutcome::Wait(NodeReason::PodRejected, why)));
+    }
+    if control_plane::is_serialized(spec, role(entry, Some(node)))
+        && !control_plane::acquire_lock(context, ctx.node_op).await?
+    {
+        return give_up_slot(ctx, &name, entry, NodeStep::Waiting)
+            .await
+            .map(Some);
+    }
+    Ok(None)
+}
+
+async fn evict(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &mut NodeStatus,
+    plan: DrainPlan,
+) -> StepOutcome {
+    entry.claim_time.get_or_insert(Time(ctx.now));
+    let is_draining = matches!(
+        entry.reason,
+        Some(NodeReason::Draining | NodeReason::DrainBlocked)
+    );
+    if !is_draining && let Some(node) = ctx.nodes.get(name) {
+        claims::announce(ctx.context, node, &ctx.owner, claims::NodeEvent::Draining).await;
+    }
+    let (reason, message) = plan.evict(ctx.context, name).await.wait_reason();
+    StepOutcome::Wait(reason, message)
+}
+
+/// Returns the outcome for a node that is in a new boot although it has no reboot Pod. It needs no
+/// further reboot, but nothing has verified it.
+pub(super) fn rebooted(entry: &mut NodeStatus) -> StepOutcome {
+    if entry.reboot_not_after.is_none() {
+        let message = "the node rebooted after its command, before the operation requested it";
+        set_warning(entry, NodeReason::Rebooted, Some(message));
+    }
+    entry.reboot_status = Some(RebootStatus::Completed);
+    StepOutcome::Next(NodeStep::Verifying)
+}
+
+/// Releases a node whose command has not run, and moves it back to a step without a slot.
+pub(super) async fn give_up_slot(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &mut NodeStatus,
+    step: NodeStep,
+) -> Result<StepOutcome> {
+    if ctx.node_op.spec.disrupts() {
+        claims::release(ctx.context, name, &ctx.owner, Cordon::RemoveOwn).await?;
+    }
+    entry.claim_time = None;
+    set_warning(entry, NodeReason::PodsKept, None);
+    Ok(StepOutcome::Next(step))
+}
+
+/// Cordons a node again that was uncordoned in a step without a precondition check. New Pods there
+/// would be interrupted by the command or the reboot.
+pub(super) async fn restore_cordon(
+    ctx: &ReconcileContext<'_>,
+    cached: &Node,
+    entry: &NodeStatus,
+) -> Result<()> {
+    let needs_cordon = matches!(entry.step, Some(NodeStep::Running | NodeStep::Rebooting));
+    if !needs_cordon || !ctx.node_op.spec.cordons() || is_cordoned(cached) {
+        return Ok(());
+    }
+    if let Some(node) = claims::read(ctx.context, &cached.name_any()).await?
+        && claimed_by(&node).as_ref() == Some(&ctx.owner)
+        && !is_cordoned(&node)
+    {
+        claims::claim(ctx.context, &node, &ctx.owner, Scheduling::Cordon).await?;
+    }
+    Ok(())
+}
+
+/// Returns the failure of a node that the next NodeOp of the same name will handle.
+pub(super) fn replaced(when: &str) -> StepOutcome {
+    let message = format!("the operation was replaced by a new one {when}");
+    StepOutcome::Failed(NodeReason::Replaced, message)
+}

@@ -1,0 +1,282 @@
+//! Releases a node that gets its result, and says in what state it is left.
+
+use api_types::nodeop::{
+    CordonOwner, NodeOpSpec, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
+};
+use k8s_openapi::api::core::v1::Node;
+use operator_runtime::api::Result;
+use operator_runtime::names::cut_text;
+
+use crate::cluster::claims::{self, Cordon};
+use crate::cluster::cleanup;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::drain::placement::has_no_further_taints;
+use crate::drain::takes_pods;
+use crate::state::entry::{StepOutcome, is_in_progress, set_warning};
+use crate::state::observed::{is_cordoned, is_schedulable, readiness};
+use crate::state::unreadable::explain_unreadable;
+
+/// Maximum size of the cause in a message, in bytes. It leaves room for the advice after it.
+const MAX_CAUSE_BYTES: usize = 680;
+
+/// Whether the Pods of a node could run elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Capacity {
+    /// Another node can take them.
+    Elsewhere,
+    /// They stay Pending for as long as the node is cordoned.
+    OnlyHere,
+}
+
+/// Removes the operation's claim from the node, and the cordon unless it has to stay. Returns the
+/// outcome with a description of the node's state. `node` is `None` if the Node is gone.
+pub(super) async fn finish(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    node: Option<&Node>,
+    entry: &mut NodeStatus,
+    outcome: StepOutcome,
+) -> Result<StepOutcome> {
+    let spec = &ctx.node_op.spec;
+    let cordon = if let StepOutcome::Failed(reason, _) = &outcome {
+        // A reboot Pod must not outlive the result of its node.
+        cleanup::delete_node_pods(ctx.context, ctx.node_op, name, cleanup::FailedPods::Keep)
+            .await?;
+        let state = entry.state.unwrap_or_else(|| state_after(entry.step, node));
+        entry.state = Some(state);
+        entry.reboot_status = reboot_after_failure(spec, entry);
+        if entry.step < Some(NodeStep::Rebooting) {
+            set_warning(entry, NodeReason::PodsKept, None);
+        }
+        cordon_after_failure(spec, entry.step, state, *reason, capacity(ctx, name, state))
+    } else if matches!(outcome, StepOutcome::Completed(_)) || is_up_to_date(entry) {
+        Cordon::RemoveAny
+    } else {
+        Cordon::RemoveOwn
+    };
+    let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
+    // A node that has never had a slot has no claim, so only an earlier cordon matters there.
+    if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
+        entry.cordon = match claims::release(ctx.context, name, &ctx.owner, cordon).await {
+            // The sweep removes the claim once the Node is readable and the operation has finished.
+            Err(error)
+                if explain_unreadable(&error).is_some()
+                    && matches!(outcome, StepOutcome::Failed(..)) =>
+            {
+                was_cordoned.then_some(CordonOwner::Operation)
+            }
+            remaining => remaining?,
+        };
+    }
+
+    let reason = match &outcome {
+        // A reboot also times out while its preconditions cannot be checked.
+        StepOutcome::Failed(..) if entry.reason == Some(NodeReason::RequestRejected) => {
+            entry.reason
+        }
+        StepOutcome::Failed(reason, _) => Some(*reason),
+        _ => None,
+    };
+    let describe = |cause: String| {
+        let state = entry.state.filter(|_| node.is_some()).zip(reason);
+        let state = state.and_then(|(state, reason)| advice(state, reason));
+        let cordon = match entry.cordon {
+            Some(owner) => Some(describe_cordon(name, owner)),
+            None if was_cordoned && entry.state.is_some() => Some("the node is schedulable".into()),
+            None => None,
+        };
+        let cause = Some(cut_text(&cause, MAX_CAUSE_BYTES)).filter(|cause| !cause.is_empty());
+        let parts = [cause, state.map(str::to_owned), cordon];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    };
+    Ok(match outcome {
+        StepOutcome::Failed(reason, cause) if reason != NodeReason::Replaced => {
+            StepOutcome::Failed(reason, describe(cause))
+        }
+        StepOutcome::Completed(output) => StepOutcome::Completed(describe(output)),
+        StepOutcome::Skipped(why) => StepOutcome::Skipped(describe(why)),
+        outcome => outcome,
+    })
+}
+
+fn is_up_to_date(entry: &NodeStatus) -> bool {
+    let report = entry.report.as_deref().unwrap_or_default();
+    report.split(' ').next() == Some(NodeStatus::UP_TO_DATE)
+}
+
+/// Returns the state of a node that has failed in this step.
+fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
+    let is_ready = node.is_some_and(|node| readiness(node).is_ok());
+    match step {
+        None | Some(NodeStep::Preflight | NodeStep::Waiting) => NodeState::NotStarted,
+        Some(NodeStep::Draining | NodeStep::Starting) => NodeState::Unchanged,
+        Some(NodeStep::Running | NodeStep::Soaking) => NodeState::Changed,
+        Some(NodeStep::AwaitingReboot) => NodeState::NotRebooted,
+        Some(NodeStep::Rebooting) if is_ready => NodeState::NotRebooted,
+        Some(NodeStep::Rebooting) => NodeState::Down,
+        Some(NodeStep::Verifying) => NodeState::Unverified,
+    }
+}
+
+/// Finds out whether another node is schedulable and has no taint that this node lacks. The Pods
+/// may be evicted already, so the node's own taints stand for what they tolerate.
+fn capacity(ctx: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
+    let Some(node) = ctx.nodes.get(name) else {
+        return Capacity::Elsewhere;
+    };
+    // Nodes in progress do not count for a changed node, or two that fail at once would both stay
+    // cordoned. They do for an unchanged one, whose cordon marks an earlier failure.
+    let is_available = |other: &Node| {
+        if state.is_changed() {
+            is_schedulable(other)
+        } else {
+            takes_pods(other, ctx.now)
+        }
+    };
+    let mut others = ctx.nodes.iter().filter(|(other, _)| *other != name);
+    if others.any(|(_, other)| is_available(other) && has_no_further_taints(other, node)) {
+        Capacity::Elsewhere
+    } else {
+        Capacity::OnlyHere
+    }
+}
+
+/// Decides what happens to the cordon of a node that has failed in this step.
+fn cordon_after_failure(
+    spec: &NodeOpSpec,
+    step: Option<NodeStep>,
+    state: NodeState,
+    reason: NodeReason,
+    capacity: Capacity,
+) -> Cordon {
+    if capacity == Capacity::OnlyHere || step == Some(NodeStep::Soaking) {
+        Cordon::RemoveAny
+    } else if !state.is_changed() {
+        // Nothing has repaired the node, so the cordon of an earlier failure stays.
+        Cordon::RemoveOwn
+    } else if spec.uncordon_on_failure && reason != NodeReason::RebootTimedOut {
+        Cordon::RemoveAny
+    } else {
+        Cordon::TakeOver
+    }
+}
+
+/// Returns the state of the reboot of a node that has failed.
+fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootStatus> {
+    if spec.reboot_on_success && entry.step < Some(NodeStep::Rebooting) {
+        return Some(RebootStatus::Cancelled);
+    }
+    entry.reboot_status
+}
+
+fn advice(state: NodeState, reason: NodeReason) -> Option<&'static str> {
+    match state {
+        NodeState::NotStarted | NodeState::Unchanged | NodeState::Changed => None,
+        NodeState::NotRebooted => Some(match reason {
+            NodeReason::ControlPlaneNotReady => {
+                "the command succeeded but the node has not rebooted, so its next boot is \
+                 unverified; do not reboot it until the other control-plane nodes are Ready, and \
+                 then retry"
+            }
+            NodeReason::NodeNotReady => {
+                "the command succeeded and the node has not been rebooted, so its next boot is \
+                 unverified; check its console, and retry when it is Ready"
+            }
+            NodeReason::RebootTimedOut => {
+                "the command succeeded but the node has not rebooted, so its next boot is \
+                 unverified; retry, or reboot it yourself while it is drained"
+            }
+            _ => {
+                "the command succeeded but the node has not rebooted, so its next boot is \
+                 unverified; it may still have Pods, so remove the cause and retry"
+            }
+        }),
+        NodeState::Down => Some("the node is down; check its console, power and network"),
+        NodeState::Unverified => {
+            Some("repair the node or roll back the change before it takes Pods again")
+        }
+    }
+}
+
+fn describe_cordon(node: &str, owner: CordonOwner) -> String {
+    match owner {
+        CordonOwner::Operation => format!(
+            "the node stays cordoned until a disruptive operation succeeds there or you run \
+             kubectl \
+             uncordon {node}"
+        ),
+        CordonOwner::EarlierOperation => format!(
+            "the node stays cordoned because an earlier operation failed there; when it works, run \
+             kubectl uncordon {node}"
+        ),
+        CordonOwner::Administrator => {
+            "the node stays cordoned because no operation has set this cordon".to_owned()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::state::entry::new_entry;
+    use crate::testing::{at, node_op};
+
+    #[test]
+    fn a_failed_node_keeps_its_cordon_if_its_state_may_be_broken() {
+        let mut spec = node_op(&json!({"command": ["true"], "cordon": true})).spec;
+        let cordon = |spec: &NodeOpSpec, step, reason, capacity| {
+            let state = state_after(Some(step), None);
+            cordon_after_failure(spec, Some(step), state, reason, capacity)
+        };
+        let failed = NodeReason::CommandFailed;
+        for (step, capacity, expected) in [
+            (NodeStep::Running, Capacity::Elsewhere, Cordon::TakeOver),
+            (NodeStep::Running, Capacity::OnlyHere, Cordon::RemoveAny),
+            (NodeStep::Draining, Capacity::Elsewhere, Cordon::RemoveOwn),
+            (NodeStep::Starting, Capacity::Elsewhere, Cordon::RemoveOwn),
+            (NodeStep::Soaking, Capacity::Elsewhere, Cordon::RemoveAny),
+        ] {
+            assert_eq!(cordon(&spec, step, failed, capacity), expected, "{step:?}");
+        }
+        spec.uncordon_on_failure = true;
+        for (step, reason, expected) in [
+            (NodeStep::Running, failed, Cordon::RemoveAny),
+            (NodeStep::Draining, failed, Cordon::RemoveOwn),
+            (
+                NodeStep::Rebooting,
+                NodeReason::RebootTimedOut,
+                Cordon::TakeOver,
+            ),
+        ] {
+            assert_eq!(cordon(&spec, step, reason, Capacity::Elsewhere), expected);
+        }
+    }
+
+    #[test]
+    fn a_manual_reboot_is_advised_only_if_the_reboot_itself_has_failed() {
+        for (reason, expected) in [
+            (NodeReason::RebootTimedOut, "reboot it yourself"),
+            (NodeReason::ControlPlaneNotReady, "do not reboot it"),
+            (NodeReason::NodeNotReady, "check its console"),
+            (NodeReason::DrainTimedOut, "may still have Pods"),
+        ] {
+            let advice = advice(NodeState::NotRebooted, reason).unwrap();
+            assert!(advice.contains(expected), "{advice}");
+            let is_manual = advice.contains("yourself");
+            assert_eq!(is_manual, reason == NodeReason::RebootTimedOut);
+        }
+    }
+
+    #[test]
+    fn a_reboot_is_cancelled_only_before_its_permission() {
+        let spec = node_op(&json!({"command": ["true"], "rebootOnSuccess": true})).spec;
+        let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
+        entry.reboot_status = Some(RebootStatus::Pending);
+        let cancelled = Some(RebootStatus::Cancelled);
+        assert_eq!(reboot_after_failure(&spec, &entry), cancelled);
+        entry.step = Some(NodeStep::Rebooting);
+        assert_eq!(reboot_after_failure(&spec, &entry), entry.reboot_status);
+    }
+}

@@ -1,0 +1,173 @@
+//! Creates the Pods of a node, and explains why one does not start or has failed.
+
+use std::sync::Arc;
+
+use api_types::names::CONTAINER_NAME;
+use api_types::nodeop::{NodeReason, NodeStatus};
+use k8s_openapi::api::core::v1::{Event, Node, Pod};
+use k8s_openapi::jiff::SignedDuration;
+use kube::api::ListParams;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Api, ResourceExt};
+use operator_runtime::api::{Creation, Result};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::untrusted;
+
+use crate::cluster::admission::explain_rejection;
+use crate::cluster::cleanup;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::state::entry::StepOutcome;
+use crate::state::observed::{Progress, explained, failure, progress, readiness, state};
+
+/// Age at which a Pod that does not start is explained, or replaced if the kubelet has given it up.
+pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
+
+/// The result of [`create_pod`].
+pub(super) enum Created {
+    /// The Pod exists and belongs to the operation.
+    Pod(Arc<Pod>),
+    /// It cannot be created. The node has this outcome.
+    Rejected(StepOutcome),
+}
+
+/// Returns the operation's Pod of this name from the cache.
+pub(super) fn cached_pod(ctx: &ReconcileContext<'_>, name: &str) -> Option<Arc<Pod>> {
+    let reference = ObjectRef::new(name).within(&ctx.owner.namespace);
+    let pod = ctx.context.caches.pods.get(&reference);
+    pod.filter(|pod| is_controlled_by(&**pod, ctx.node_op))
+}
+
+/// Returns the operation's Pod of this name. `None` comes from the API server.
+pub(super) async fn find_pod(ctx: &ReconcileContext<'_>, name: &str) -> Result<Option<Arc<Pod>>> {
+    if let Some(pod) = cached_pod(ctx, name) {
+        return Ok(Some(pod));
+    }
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get pod {namespace}/{name}");
+    let pod = requests.read(&action, untrusted::get(&api, name)).await?;
+    let pod = pod.filter(|pod| is_controlled_by(pod, ctx.node_op));
+    Ok(pod.map(Arc::new))
+}
+
+/// Creates a Pod unless it exists.
+pub(super) async fn create_pod(ctx: &ReconcileContext<'_>, pod: Pod) -> Result<Created> {
+    let name = pod.name_any();
+    if let Some(pod) = cached_pod(ctx, &name) {
+        return Ok(Created::Pod(pod));
+    }
+    let why = match ctx.context.requests.create::<Pod>(&pod).await? {
+        Creation::New(pod) => return Ok(Created::Pod(Arc::new(pod))),
+        Creation::Exists(pod) if is_controlled_by(&pod, ctx.node_op) => {
+            return Ok(Created::Pod(Arc::new(pod)));
+        }
+        Creation::Exists(_) => format!("the Pod {name} exists and has another owner; delete it"),
+        Creation::Failed(error) => explain_rejection(ctx, "Pod", error)?,
+    };
+    let outcome = StepOutcome::Wait(NodeReason::PodRejected, why);
+    Ok(Created::Rejected(outcome))
+}
+
+/// Deletes a Pod that failed through no fault of its own, so that another one takes its place. This
+/// waits for [`MIN_AGE`], because a full node rejects each new Pod at once.
+pub(super) async fn replace_pod(ctx: &ReconcileContext<'_>, pod: &Pod) -> Result<StepOutcome> {
+    if age(ctx, pod) >= MIN_AGE {
+        cleanup::delete_pod(ctx.context, pod).await?;
+    }
+    let why = failure(pod).unwrap_or_default();
+    Ok(StepOutcome::Wait(NodeReason::PodNotStarting, why))
+}
+
+pub(super) fn age(ctx: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
+    let created = object.creation_timestamp();
+    ctx.now
+        .duration_since(created.map_or(ctx.now, |created| created.0))
+}
+
+/// Returns the outcome for a node that is not Ready.
+pub(super) fn node_not_ready(cause: &str) -> StepOutcome {
+    let message =
+        format!("the node is not Ready: {cause}; if its machine is gone, delete the Node");
+    StepOutcome::Wait(NodeReason::NodeNotReady, message)
+}
+
+/// Explains why a Pod has not started, from its container, its node or its last Event.
+pub(super) async fn not_started(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    pod: &Pod,
+) -> Result<StepOutcome> {
+    if let Progress::Starting(Some(waiting)) = progress(pod) {
+        let reason = if waiting.is_image {
+            NodeReason::ImagePullFailed
+        } else {
+            NodeReason::PodNotStarting
+        };
+        return Ok(StepOutcome::Wait(reason, unwrapped(&waiting.message)));
+    }
+    if let Err(cause) = readiness(node) {
+        return Ok(node_not_ready(&cause));
+    }
+    if age(ctx, pod) < MIN_AGE {
+        return Ok(StepOutcome::InProgress);
+    }
+    let warning = last_warning(ctx, pod).await?;
+    Ok(warning.map_or(StepOutcome::InProgress, |warning| {
+        StepOutcome::Wait(NodeReason::PodNotStarting, warning)
+    }))
+}
+
+/// Returns the last Event about a Pod if it is a warning.
+pub(super) async fn last_warning(ctx: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+    let requests = &ctx.context.requests;
+    let namespace = pod.namespace().unwrap_or_default();
+    let api: Api<Event> = Api::namespaced(requests.clients.api.clone(), &namespace);
+    let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());
+    let params = ListParams::default().fields(&fields);
+    let action = format!("list the events of pod {namespace}/{}", pod.name_any());
+    let events = requests
+        .read(&action, untrusted::list(&api, &params))
+        .await?;
+    let time = |event: &Event| {
+        let series = event.series.as_ref();
+        let observed = series.and_then(|series| series.last_observed_time.as_ref());
+        let times = [
+            event.last_timestamp.as_ref().map(|time| time.0),
+            observed.map(|time| time.0),
+            event.event_time.as_ref().map(|time| time.0),
+        ];
+        times.into_iter().flatten().max()
+    };
+    // This Event follows each failure to set up the Pod's network, and would hide it.
+    let is_relevant = |event: &Event| event.reason.as_deref() != Some("SandboxChanged");
+    let last = events.into_iter().filter(is_relevant).max_by_key(time);
+    let warning = last.filter(|event| event.type_.as_deref() == Some("Warning"));
+    Ok(warning.map(|event| {
+        let reason = event.reason.as_deref().unwrap_or("Warning");
+        unwrapped(&explained(reason, event.message.as_deref()))
+    }))
+}
+
+/// Removes what gRPC and containerd put before the cause of an error: status codes, and the ID of
+/// the sandbox, which differs in each attempt.
+fn unwrapped(message: &str) -> String {
+    let is_sandbox_id =
+        |text: &str| text.len() == 64 && text.chars().all(|c| c.is_ascii_hexdigit());
+    let mut parts = message.split("rpc error: code = ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        text.push_str(part.split_once(" desc = ").map_or(part, |(_, rest)| rest));
+    }
+    let parts = text.split('"');
+    let parts: Vec<&str> = parts
+        .map(|part| if is_sandbox_id(part) { "…" } else { part })
+        .collect();
+    parts.join("\"")
+}
+
+/// Returns the report at the start of the termination message of the Pod's command.
+pub(super) fn report(pod: &Pod) -> Option<String> {
+    let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
+    NodeStatus::report_in(terminated.message.as_deref()?)
+}

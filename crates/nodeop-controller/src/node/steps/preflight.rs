@@ -1,0 +1,186 @@
+//! The steps in which nothing changes on the node: Preflight and Waiting.
+
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use node_agent::image::WRONG_ARCHITECTURE;
+use operator_runtime::api::Result;
+use operator_runtime::names::short_hash;
+use serde_json::json;
+
+use super::pods::{self, Created, MIN_AGE};
+use crate::cluster::cleanup;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::objects::{agent_image, image_name, image_request, preflight_pod};
+use crate::state::entry::{StepOutcome, has_preflight};
+use crate::state::image::{self, Observation, Request, Verdict};
+use crate::state::observed::{
+    Progress, annotation, architecture, describe_failure, is_lost, progress, pull, readiness,
+};
+use crate::state::timeouts::restart_preflight;
+
+/// Annotation on a preflight Pod: a hash of what its result is based on. All attempts have the same
+/// name, so this tells the Pod of an expired preflight from the current one.
+const ANNOTATION_BASIS: &str = "operator.kairos.io/preflight-basis";
+/// Annotation on a preflight Pod: how it asks for the operation's image.
+const ANNOTATION_IMAGE: &str = "operator.kairos.io/image-request";
+/// The registry gets one part in this many of the time in which a Pod has to start: one minute by
+/// default, in which the kubelet tries three times.
+const REGISTRY_SHARE: i64 = 10;
+
+/// Pulls the images and runs the preflight command.
+pub(super) async fn preflight(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    if let Some(outcome) = unavailable(ctx, node) {
+        return Ok(outcome);
+    }
+    if !has_preflight(&ctx.node_op.spec) {
+        return Ok(StepOutcome::Next(NodeStep::Waiting));
+    }
+    let jobs = ctx.others.jobs(&name);
+    if jobs.expire_preflight(entry, node) {
+        let timeouts = ctx.timeouts(&name, entry.step);
+        timeouts.record(entry, StepOutcome::InProgress, ctx.now);
+        restart_preflight(entry);
+        entry.preflight = Some(jobs.preflight_basis(node));
+    }
+    let basis = short_hash(&[&json!(entry.preflight).to_string()]);
+    let mut pod = build_pod(ctx, &name).await?;
+    let annotations = pod.annotations_mut();
+    annotations.insert(ANNOTATION_BASIS.to_owned(), basis.clone());
+    let request = image_request(ctx.node_op, &ctx.context.settings);
+    annotations.insert(ANNOTATION_IMAGE.to_owned(), request.to_annotation());
+    let pod = match pods::create_pod(ctx, pod).await? {
+        Created::Pod(pod) => pod,
+        Created::Rejected(outcome) => return Ok(outcome),
+    };
+    if annotation(&*pod, ANNOTATION_BASIS) != Some(&basis) {
+        cleanup::delete_pod(ctx.context, &pod).await?;
+        return Ok(StepOutcome::InProgress);
+    }
+    if is_lost(&pod) {
+        return pods::replace_pod(ctx, &pod).await;
+    }
+    match judge_image(ctx, node, &pod).await {
+        Verdict::Keep => follow_pod(ctx, node, entry, &pod).await,
+        Verdict::Replace => {
+            cleanup::delete_pod(ctx.context, &pod).await?;
+            Ok(StepOutcome::InProgress)
+        }
+        Verdict::Mismatch(message) => Ok(StepOutcome::Failed(NodeReason::ImagePullFailed, message)),
+    }
+}
+
+/// Compares the image of a preflight Pod with that of the operation, which the first Pod decides.
+/// The decision is written together with the entries of this pass, so before any Job is created.
+async fn judge_image(ctx: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Verdict {
+    let settings = &ctx.context.settings;
+    let name = image_name(ctx.node_op, settings);
+    // A rollback must work with whatever copy of the agent a node has.
+    if Some(name) == agent_image(&ctx.node_op.spec, settings) {
+        return Verdict::Keep;
+    }
+    let Some(request) = annotation(pod, ANNOTATION_IMAGE).and_then(Request::from_annotation) else {
+        return Verdict::Replace;
+    };
+    let check = ctx.node_op.spec.preflight.as_ref();
+    let observation = Observation {
+        name,
+        request: &request,
+        pull: pull(pod),
+        architecture: architecture(node),
+        waits_for_registry: waits_for_registry(ctx, &node.name_any(), pod),
+        needs_digest: check.is_some_and(|check| check.needs_image_digest),
+    };
+    image::observe(&mut *ctx.image.lock().await, &observation)
+}
+
+/// Reports whether the registry may still answer in time: the kubelet has had only a few attempts,
+/// no node may start anyway, or another node is pulling without an error.
+fn waits_for_registry(ctx: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
+    let statuses = ctx.node_op.status.iter();
+    let mut entries = statuses.flat_map(|status| &status.node_statuses);
+    let is_another_node_pulling = entries.any(|(name, entry)| {
+        name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
+    });
+    pods::age(ctx, pod).as_secs() < ctx.context.pod_start_seconds / REGISTRY_SHARE
+        || !ctx.closed_gates.is_empty()
+        || is_another_node_pulling
+}
+
+/// Keeps a node that has passed its preflight ready to start. The selection gives it its slot.
+pub(super) fn waiting(ctx: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> StepOutcome {
+    let jobs = ctx.others.jobs(&node.name_any());
+    let has_expired = has_preflight(&ctx.node_op.spec) && jobs.expire_preflight(entry, node);
+    if has_expired || unavailable(ctx, node).is_some() {
+        StepOutcome::Next(NodeStep::Preflight)
+    } else {
+        StepOutcome::InProgress
+    }
+}
+
+/// Returns why nothing can be checked on the node now. Another operation comes first, because it
+/// may be the one that is rebooting the node.
+fn unavailable(ctx: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
+    if let Some(other) = ctx.others.busy_nodes.get(&node.name_any()) {
+        let message = format!("waiting for NodeOp {other}, which works on the node");
+        return Some(StepOutcome::Wait(NodeReason::NodeClaimed, message));
+    }
+    Some(pods::node_not_ready(&readiness(node).err()?))
+}
+
+async fn build_pod(ctx: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
+    let settings = &ctx.context.settings;
+    let build = |version| preflight_pod(ctx.node_op, node, settings, &ctx.nodes, version);
+    let pod = build(None);
+    if ctx.node_op.spec.preflight.is_none() || pods::cached_pod(ctx, &pod.name_any()).is_some() {
+        return Ok(pod);
+    }
+    let version = ctx.context.version_of_hosted_control_plane().await?;
+    Ok(build(version.as_deref()))
+}
+
+async fn follow_pod(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+    pod: &Pod,
+) -> Result<StepOutcome> {
+    Ok(match progress(pod) {
+        Progress::Succeeded(output)
+            if output.is_empty() || ctx.node_op.spec.preflight.is_none() =>
+        {
+            StepOutcome::Next(NodeStep::Waiting)
+        }
+        Progress::Succeeded(output) => {
+            entry.report = pods::report(pod);
+            StepOutcome::Skipped(output)
+        }
+        Progress::Failed(why) => {
+            if let Some((_, detail)) = why.split_once(WRONG_ARCHITECTURE) {
+                let detail = detail.trim_start_matches([':', ';', ' ']);
+                StepOutcome::Failed(NodeReason::WrongArchitecture, detail.to_owned())
+            } else {
+                entry.report = pods::report(pod);
+                let message = describe_failure("preflight", pod).unwrap_or(why);
+                StepOutcome::Failed(NodeReason::PreflightFailed, message)
+            }
+        }
+        Progress::Running => {
+            StepOutcome::Wait(NodeReason::Checking, "the preflight is running".to_owned())
+        }
+        // The Pod replaces one that did not start, and has shown nothing yet.
+        Progress::Starting(None)
+            if entry.reason == Some(NodeReason::PodNotStarting)
+                && pods::age(ctx, pod) < MIN_AGE =>
+        {
+            let message = entry.message.clone().unwrap_or_default();
+            StepOutcome::Wait(NodeReason::PodNotStarting, message)
+        }
+        Progress::Starting(_) => pods::not_started(ctx, node, pod).await?,
+    })
+}

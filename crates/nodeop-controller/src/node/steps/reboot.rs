@@ -1,0 +1,187 @@
+//! The steps that reboot the node: `AwaitingReboot` and Rebooting.
+
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use node_agent::reboot::RebootReport;
+use operator_runtime::api::Result;
+
+use super::disruption::{rebooted, replaced, satisfy_preconditions};
+use super::pods::{self, Created, MIN_AGE};
+use crate::cluster::claims::{self, NodeEvent};
+use crate::cluster::cleanup;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::drain;
+use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
+use crate::objects::{RebootLimit, reboot_pod, reboot_pod_name};
+use crate::state::entry::{StepOutcome, set_warning, warning};
+use crate::state::observed::{Progress, is_lost, phase, progress, readiness};
+
+/// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.
+pub(super) async fn awaiting_reboot(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    if ctx.is_replaced {
+        return Ok(replaced("after its command, so the node was not rebooted"));
+    }
+    if let Some(outcome) = satisfy_preconditions(ctx, &name, entry, Action::Reboot).await? {
+        return Ok(outcome);
+    }
+    if entry.boot_id.is_none() {
+        entry.boot_id = claims::read_boot_id(ctx.context, &name).await?;
+    }
+    if entry.boot_id.is_none() {
+        let message = "the command succeeded; the reboot waits until the node reports its boot ID";
+        return Ok(StepOutcome::Wait(
+            NodeReason::NodeNotReady,
+            message.to_owned(),
+        ));
+    }
+    if ctx.node_op.spec.drains() && drain::has_unused_volumes(ctx, &name).await? {
+        let message = "the command succeeded; the reboot waits until the volumes of evicted Pods \
+                       are detached, for two minutes at most";
+        return Ok(StepOutcome::Wait(
+            NodeReason::VolumesAttached,
+            message.to_owned(),
+        ));
+    }
+    Ok(StepOutcome::Next(NodeStep::Rebooting))
+}
+
+/// Creates the Pod that ends the recorded boot, and waits until the node is Ready in another one.
+pub(super) async fn rebooting(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    if has_rebooted(node, entry) {
+        // A cache may show an earlier boot than the recorded one.
+        let live = claims::read(ctx.context, &name).await?;
+        return Ok(match live {
+            Some(live) if has_rebooted(&live, entry) => rebooted(entry),
+            _ => StepOutcome::InProgress,
+        });
+    }
+    let Some(pod) = pods::find_pod(ctx, &reboot_pod_name(ctx.node_op, &name)).await? else {
+        return create_reboot_pod(ctx, node, entry).await;
+    };
+    record_reports(&pod, entry);
+    // The next Pod can only end the same boot, within the same limit.
+    if is_lost(&pod) && limit(ctx, entry).is_some() {
+        return pods::replace_pod(ctx, &pod).await;
+    }
+    if readiness(node).is_err() {
+        return Ok(StepOutcome::InProgress);
+    }
+    withdraw_unless_safe(ctx, &name, entry, &pod).await?;
+    if let Some(failure) = warning(entry, NodeReason::RebootRequestFailed) {
+        let reason = NodeReason::RebootRequestFailed;
+        return Ok(StepOutcome::Wait(reason, failure.to_owned()));
+    }
+    Ok(match progress(&pod) {
+        Progress::Starting(Some(waiting)) => {
+            StepOutcome::Wait(NodeReason::PodNotStarting, waiting.message)
+        }
+        _ => StepOutcome::InProgress,
+    })
+}
+
+/// Repeats the check for a Pod that has not started, or whose request was rejected, and deletes it
+/// unless all preconditions are known to hold. Such a Pod could otherwise reboot the node minutes
+/// after its check.
+async fn withdraw_unless_safe(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+    pod: &Pod,
+) -> Result<()> {
+    let is_late = matches!(phase(pod), None | Some("Pending")) && pods::age(ctx, pod) >= MIN_AGE;
+    if !is_late && warning(entry, NodeReason::RebootRequestFailed).is_none() {
+        return Ok(());
+    }
+    match preconditions::check(ctx, name, entry, Action::Reboot).await {
+        Ok(
+            Check::Passed { .. }
+            | Check::Failed(Unmet::NodeGone | Unmet::AlreadyRebooted | Unmet::NodeNotReady(_)),
+        ) => Ok(()),
+        Ok(Check::Failed(_)) => cleanup::delete_pod(ctx.context, pod).await,
+        Err(error) => {
+            cleanup::delete_pod(ctx.context, pod).await?;
+            Err(error)
+        }
+    }
+}
+
+/// Creates the reboot Pod if its preconditions still hold, and otherwise goes back to prepare
+/// again.
+async fn create_reboot_pod(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let name = node.name_any();
+    let prepare_again = Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
+    let kept_pods = match preconditions::check(ctx, &name, entry, Action::Reboot).await? {
+        Check::Passed { kept_pods, .. } => kept_pods,
+        Check::Failed(Unmet::AlreadyRebooted) => return Ok(rebooted(entry)),
+        // An earlier Pod may have rebooted the node and been deleted since.
+        Check::Failed(Unmet::NodeGone | Unmet::NodeNotReady(_)) => {
+            return Ok(StepOutcome::InProgress);
+        }
+        Check::Failed(_) => return prepare_again,
+    };
+    // The status has to name these Pods before they restart.
+    if set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref()) {
+        return prepare_again;
+    }
+    let (Some(boot), Some(limit)) = (&entry.boot_id, limit(ctx, entry)) else {
+        // A new deadline is recorded before this step is reached again, if the timeout leaves room
+        // for one.
+        let timeouts = ctx.timeouts(&name, entry.step);
+        if timeouts.reboot_not_after(entry, ctx.now) > ctx.now {
+            return prepare_again;
+        }
+        let message = entry.message.clone().unwrap_or_default();
+        let last = entry
+            .reason
+            .map(|reason| StepOutcome::Wait(reason, message));
+        return Ok(last.unwrap_or(StepOutcome::InProgress));
+    };
+    let pod = reboot_pod(ctx.node_op, &name, &ctx.context.settings, boot, limit);
+    match pods::create_pod(ctx, pod).await? {
+        Created::Rejected(outcome) => Ok(outcome),
+        Created::Pod(_) => {
+            claims::announce(ctx.context, node, &ctx.owner, NodeEvent::Rebooting).await;
+            Ok(StepOutcome::InProgress)
+        }
+    }
+}
+
+/// Returns the recorded time limit of the reboot Pod, unless it has passed.
+fn limit(ctx: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootLimit> {
+    let not_after = entry.reboot_not_after.as_ref()?.0;
+    let seconds = not_after.as_second() - ctx.now.as_second();
+    (seconds > 0).then_some(RebootLimit { not_after, seconds })
+}
+
+/// Turns the termination messages of the reboot Pod into warnings.
+pub(super) fn record_reports(pod: &Pod, entry: &mut NodeStatus) {
+    let containers = pod.status.iter();
+    let containers = containers.flat_map(|status| status.container_statuses.iter().flatten());
+    let states = containers.flat_map(|container| [&container.last_state, &container.state]);
+    let messages = states.filter_map(|state| state.as_ref()?.terminated.as_ref()?.message.as_ref());
+    for (report, detail) in messages.filter_map(|message| RebootReport::parse(message)) {
+        let reason = match report {
+            RebootReport::RequestFailed | RebootReport::Expired => NodeReason::RebootRequestFailed,
+            RebootReport::Forced => NodeReason::RebootForced,
+        };
+        // The first report has the cause, and an expiry is only its consequence.
+        if warning(entry, reason).is_none() {
+            set_warning(entry, reason, Some(detail));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The steps that prove that the node works: Verifying and Soaking.
+
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Soak};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+
+use super::pods::{self, Created};
+use super::reboot::record_reports;
+use crate::cluster::claims::{self, cordoned_by};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::objects::{reboot_pod_name, verify_pod};
+use crate::state::entry::StepOutcome;
+use crate::state::observed::{
+    Progress, describe_failure, is_lost, progress, readiness, readiness_since,
+};
+
+/// Waits until a new Pod has started on the node, and its verify command has succeeded.
+pub(super) async fn verifying(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let spec = &ctx.node_op.spec;
+    let name = node.name_any();
+    // The kubelet reports a forced reboot only after it.
+    if let Some(pod) = pods::cached_pod(ctx, &reboot_pod_name(ctx.node_op, &name)) {
+        record_reports(&pod, entry);
+    }
+    let pod = verify_pod(ctx.node_op, &name, &ctx.context.settings);
+    let pod = match pods::create_pod(ctx, pod).await? {
+        Created::Pod(pod) => pod,
+        Created::Rejected(outcome) => return Ok(outcome),
+    };
+    if is_lost(&pod) {
+        return pods::replace_pod(ctx, &pod).await;
+    }
+    if let Some(report) = pods::report(&pod).filter(|_| spec.verify.is_some()) {
+        entry.report = Some(report);
+    }
+    Ok(match progress(&pod) {
+        Progress::Succeeded(output) => after_verification(spec, output),
+        Progress::Failed(why) => {
+            let message = describe_failure("verify", &pod).unwrap_or(why);
+            StepOutcome::Failed(NodeReason::VerifyFailed, message)
+        }
+        Progress::Running => StepOutcome::InProgress,
+        Progress::Starting(_) => pods::not_started(ctx, node, &pod).await?,
+    })
+}
+
+/// Returns what follows when all commands have succeeded. `output` is that of the verify command.
+pub(super) fn after_verification(spec: &NodeOpSpec, output: String) -> StepOutcome {
+    if spec.rollout.min_ready_seconds > Some(0) {
+        StepOutcome::Next(NodeStep::Soaking)
+    } else {
+        StepOutcome::Completed(output)
+    }
+}
+
+/// Uncordons the node, and waits until it has been Ready for `minReadySeconds` without
+/// interruption.
+pub(super) async fn soaking(
+    ctx: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) -> Result<StepOutcome> {
+    let spec = &ctx.node_op.spec;
+    if spec.disrupts() && (entry.soak.is_none() || cordoned_by(node).is_some()) {
+        claims::uncordon(ctx.context, &node.name_any(), &ctx.owner).await?;
+    }
+    // The node's clock may be wrong, so its time is only compared with its own earlier value.
+    let current = Soak {
+        since: Time(ctx.now),
+        ready_transition_time: readiness_since(node).map(Time),
+    };
+    let is_interrupted = entry.reason.is_some();
+    let earlier = entry.soak.take().filter(|earlier| {
+        earlier.ready_transition_time == current.ready_transition_time
+            && (readiness(node).is_err() || !is_interrupted)
+    });
+    let since = entry.soak.insert(earlier.unwrap_or(current)).since.0;
+    if let Err(cause) = readiness(node) {
+        let message = format!(
+            "the command succeeded, but the node is no longer Ready: {cause}; if its machine is \
+             gone, delete the Node"
+        );
+        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, message));
+    }
+    let required = spec.rollout.min_ready_seconds.unwrap_or_default();
+    Ok(
+        if ctx.now.duration_since(since).as_secs() >= required.into() {
+            StepOutcome::Completed(String::new())
+        } else {
+            StepOutcome::InProgress
+        },
+    )
+}

@@ -1,0 +1,13 @@
+//! The operation as a whole: which nodes are next, what holds them back, and the status, preview and
+//! Events that say so.
+//!
+//! May use `node` and what it uses.
+
+pub(crate) mod audit;
+pub(crate) mod gates;
+pub(crate) mod new_nodes;
+pub(crate) mod preview;
+pub(crate) mod selection;
+pub(crate) mod status;
+pub(crate) mod validate;
+pub(crate) mod windows;

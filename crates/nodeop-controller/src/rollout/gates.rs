@@ -1,0 +1,237 @@
+//! The gates that must be open before a node starts: pause, maintenance windows, admission, health
+//! checks, the pre-rollout Job, and the lock of the control plane.
+
+use std::collections::BTreeMap;
+
+use api_types::conditions::reasons;
+use api_types::nodeop::{NodeOp, NodeStatus};
+use api_types::rollout::{PreRolloutJobState, RolloutStatus};
+use k8s_openapi::api::batch::v1::{CronJob, Job};
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use operator_runtime::api::{Creation, Result};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::untrusted;
+
+use crate::cluster::admission::{self, explain_rejection};
+use crate::cluster::context::Context;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::health::{self, Health};
+use crate::node::control_plane;
+use crate::objects::{agent_image, pre_rollout_job, pre_rollout_job_name, role_of};
+use crate::rollout::selection::{Selection, Stop};
+use crate::rollout::windows::Opening;
+use crate::rollout::{status, validate, windows};
+use crate::state::blocker::Blocker;
+use crate::state::entry::{has_preflight, has_started};
+use crate::state::observed::{JobResult, job_result};
+
+/// Returns the closed gates that follow from the spec and the time, the most important one first.
+/// Records when the next window opens.
+pub(crate) async fn closed_gates(
+    context: &Context,
+    node_op: &NodeOp,
+    rollout: &mut RolloutStatus,
+    now: Timestamp,
+) -> Result<Vec<Blocker>> {
+    let spec = &node_op.spec;
+    rollout.next_opening = None;
+    let windows = match validate::health_checks(spec).and_then(|()| validate::windows(spec)) {
+        Ok(windows) => windows,
+        Err(error) => return Ok(vec![Blocker::new(reasons::INVALID_SPEC, error)]),
+    };
+    let mut closed = Vec::new();
+    if has_preflight(spec) && agent_image(spec, &context.settings).is_none() {
+        let message = "the nodeop-controller cannot check or reboot nodes, because it does not \
+            know \
+                       the image of its node agent; set --agent-image in its Deployment";
+        closed.push(Blocker::new(reasons::UNSUPPORTED, message));
+    }
+    if spec.paused {
+        let message = "spec.paused is true, so no further node starts; set it to false to resume";
+        closed.push(Blocker::new(reasons::PAUSED, message));
+    }
+    let cluster = if windows.iter().any(windows::Window::is_spread) {
+        Some(context.cluster_uid().await?)
+    } else {
+        None
+    };
+    let message = match windows::next_opening(&windows, cluster, now) {
+        Opening::Now => return Ok(closed),
+        Opening::At(next) => {
+            rollout.next_opening = Some(next.to_string());
+            let start = next.strftime("%A, %Y-%m-%d at %H:%M %Q");
+            format!("no maintenance window is open; the next one opens on {start}")
+        }
+        Opening::Never => {
+            "no maintenance window opens within four years; correct spec.maintenanceWindows"
+                .to_owned()
+        }
+    };
+    closed.push(Blocker::new(reasons::WINDOW_CLOSED, message));
+    Ok(closed)
+}
+
+/// Runs the checks that need API calls, and defers the nodes that fail them. Sends no request if no
+/// node would start anyway.
+pub(crate) async fn check_gates(
+    ctx: &ReconcileContext<'_>,
+    entries: &BTreeMap<String, NodeStatus>,
+    selection: &mut Selection,
+    rollout: &mut RolloutStatus,
+) -> Result<()> {
+    let context = ctx.context;
+    let spec = &ctx.node_op.spec;
+    let Some(first) = selection.start.first().or(selection.preflight.first()) else {
+        return Ok(());
+    };
+    if status::size(entries) > status::FULL_BYTES {
+        let message =
+            "the status of one NodeOp cannot hold more nodes; split the operation by nodeSelector";
+        selection.defer_all(Blocker::new(reasons::TOO_MANY_NODES, message));
+        return Ok(());
+    }
+    let status = ctx.node_op.status.as_ref();
+    if status.is_none_or(|status| status.start_time.is_none())
+        && let Some(why) = admission::dry_run(ctx, first).await?
+    {
+        selection.defer_all(Blocker::new(reasons::POD_REJECTED, why));
+        return Ok(());
+    }
+    // The preflight waits for them too: another upgrade may have to complete first.
+    let checks = &spec.rollout.health_checks;
+    let unhealthy = match context.health.result(&context.requests, checks).await {
+        Health::Passed => None,
+        Health::Pending => Some(Blocker::new(reasons::PENDING, health::PENDING)),
+        Health::Failed(problem) => Some(Blocker::new(reasons::HEALTH_CHECK, problem)),
+    };
+    if let Some(unhealthy) = unhealthy {
+        // Outside a window, a failing check holds up nothing and must not raise an alert.
+        selection.defer_all(ctx.closed_gates.first().cloned().unwrap_or(unhealthy));
+    }
+    if selection.start.is_empty() {
+        return Ok(());
+    }
+    if let Some(before) = &spec.rollout.before_first_node
+        && rollout.before_first_node != Some(PreRolloutJobState::Succeeded)
+        && !entries.values().any(has_started)
+        && let Some(blocker) = follow_pre_rollout_job(ctx, &before.cron_job, rollout).await?
+    {
+        if rollout.before_first_node == Some(PreRolloutJobState::Failed) {
+            selection.preflight.clear();
+            selection.stop = Some(Stop::BeforeFirstNode(blocker.message.clone()));
+        }
+        selection.defer(|_| true, blocker);
+    }
+    let is_serialized = |name: &String| {
+        let node = ctx.nodes.get(name);
+        node.is_some_and(|node| control_plane::is_serialized(spec, role_of(node)))
+    };
+    if selection.start.iter().any(is_serialized)
+        && let Some(other) = control_plane::other_lock_holder(context, ctx.node_op).await?
+    {
+        let message = format!("waiting for NodeOp {other}, which works on a control-plane node");
+        let blocker = Blocker::new(reasons::CONTROL_PLANE_BUSY, message);
+        selection.defer(is_serialized, blocker);
+    }
+    Ok(())
+}
+
+/// Creates the Job of `spec.beforeFirstNode` and records its state. Returns why nodes have to wait.
+/// Its name follows from the operation, so there is never a second one.
+async fn follow_pre_rollout_job(
+    ctx: &ReconcileContext<'_>,
+    cron_job: &str,
+    rollout: &mut RolloutStatus,
+) -> Result<Option<Blocker>> {
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let name = pre_rollout_job_name(ctx.node_op);
+    let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get job {namespace}/{name}");
+    let found = match ctx.context.job(ctx.node_op, &name) {
+        Some(cached) => Some((*cached).clone()),
+        // A cache proves no absence.
+        None => requests.read(&action, untrusted::get(&api, &name)).await?,
+    };
+    if let Some(job) = &found
+        && !is_controlled_by(job, ctx.node_op)
+    {
+        let message = format!(
+            "Job {name} has the name that spec.beforeFirstNode needs, but does not belong to this \
+             operation; delete the Job"
+        );
+        return Ok(Some(Blocker::new(
+            reasons::BEFORE_FIRST_NODE_FAILED,
+            message,
+        )));
+    }
+    let failure = match found.as_ref().map(job_result) {
+        Some(Some(JobResult::Succeeded)) => {
+            rollout.before_first_node = Some(PreRolloutJobState::Succeeded);
+            return Ok(None);
+        }
+        Some(None) => None,
+        Some(Some(JobResult::Failed { reason, .. })) => {
+            let logs = format!("kubectl logs --namespace {namespace} job/{name}");
+            Some(format!(
+                "failed with {reason}; to see its output, run {logs}"
+            ))
+        }
+        None if rollout.before_first_node.is_some() => {
+            Some("was deleted before its result was seen".to_owned())
+        }
+        None => match create_pre_rollout_job(ctx, cron_job).await? {
+            Some(why) => return Ok(Some(Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, why))),
+            None => None,
+        },
+    };
+    let job = format!("Job {name} of CronJob {cron_job}");
+    Ok(Some(if let Some(failure) = failure {
+        rollout.before_first_node = Some(PreRolloutJobState::Failed);
+        let message = format!("{job}, which comes before the first node, {failure}");
+        Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, message)
+    } else {
+        rollout.before_first_node = Some(PreRolloutJobState::Running);
+        let message = format!("the first node starts when {job} has succeeded");
+        Blocker::new(reasons::BEFORE_FIRST_NODE, message)
+    }))
+}
+
+/// Returns why the Job cannot be created, if it cannot.
+async fn create_pre_rollout_job(
+    ctx: &ReconcileContext<'_>,
+    cron_job: &str,
+) -> Result<Option<String>> {
+    let Some(template) = read_cron_job(ctx, cron_job).await? else {
+        return Ok(Some(missing_cron_job(ctx, cron_job)));
+    };
+    let job = pre_rollout_job(ctx.node_op, template);
+    let Creation::Failed(error) = ctx.context.requests.create::<Job>(&job).await? else {
+        return Ok(None);
+    };
+    let why = explain_rejection(ctx, "Job", error)?;
+    Ok(Some(format!(
+        "CronJob {cron_job} comes before the first node, but {why}"
+    )))
+}
+
+/// Reads a `CronJob` in the operation's namespace.
+pub(crate) async fn read_cron_job(
+    ctx: &ReconcileContext<'_>,
+    name: &str,
+) -> Result<Option<CronJob>> {
+    let requests = &ctx.context.requests;
+    let namespace = &ctx.owner.namespace;
+    let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), namespace);
+    let action = format!("get cronjob {namespace}/{name}");
+    requests.read(&action, untrusted::get(&api, name)).await
+}
+
+/// Returns the message about a `CronJob` that does not exist.
+pub(crate) fn missing_cron_job(ctx: &ReconcileContext<'_>, name: &str) -> String {
+    format!(
+        "there is no CronJob {name} in namespace {}; create it, or correct spec.beforeFirstNode",
+        ctx.owner.namespace
+    )
+}

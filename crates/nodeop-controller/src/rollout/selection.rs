@@ -1,0 +1,448 @@
+//! Selects the next nodes, and says why none starts. Pure functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use api_types::agent::NodeRole;
+use api_types::conditions::reasons;
+use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::nodeop::{
+    NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, OperationScope, lists_node,
+};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use kube::core::{Selector, SelectorExt as _};
+
+use crate::cluster::claims::{Owner, cordoned_by};
+use crate::node::control_plane::is_serialized;
+use crate::objects::role_of;
+use crate::state::blocker::Blocker;
+use crate::state::entry::{
+    StepOutcome, has_preflight, is_failed_worker, is_finished, is_in_progress, is_lost, role,
+};
+use crate::state::observed::{annotation, is_control_plane, is_protected, readiness, unsuitable};
+
+/// Number of nodes that may run their preflight ahead of their slot, so that they have their images
+/// when it comes.
+const MAX_AHEAD: usize = 10;
+/// Maximum number of nodes in progress, whatever `concurrency` says: their entries must fit into
+/// the status.
+const MAX_IN_PROGRESS: usize = 2_000;
+/// Time for which a node in its preflight keeps later nodes from starting before it.
+const MAX_ORDER_WAIT: SignedDuration = SignedDuration::from_mins(5);
+
+/// Why no further node will ever start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// A node failed, and `stopOnFailure` is set.
+    Failure,
+    /// More nodes failed than `maxFailures` allows.
+    TooManyFailures,
+    /// This control-plane node failed or is protected: a kubelet must not get newer than its API
+    /// server, and nothing may be disrupted while another control-plane node is down.
+    ControlPlane(String),
+    /// The Node of this control-plane node was deleted, and no replacement has joined.
+    ControlPlaneNodeLost(String),
+    /// The pre-rollout Job has failed. Contains the message about it.
+    BeforeFirstNode(String),
+    /// A new NodeOp takes the place of this one.
+    Replaced,
+}
+
+/// What the selection depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    /// The operation.
+    pub node_op: &'a NodeOp,
+    /// Selects its nodes.
+    pub selector: &'a Selector,
+    /// All Nodes of the cluster.
+    pub nodes: &'a BTreeMap<String, Arc<Node>>,
+    /// The entries of the status.
+    pub entries: &'a BTreeMap<String, NodeStatus>,
+    /// Nodes on which another operation works, each with that operation.
+    pub busy_nodes: &'a BTreeMap<String, String>,
+    /// Why no node may start now, such as a pause or a closed window.
+    pub closed_gate: Option<&'a Blocker>,
+    /// The node that this controller runs on.
+    pub own_node: Option<&'a str>,
+    /// The current time.
+    pub now: Timestamp,
+}
+
+impl View<'_> {
+    fn is_control_plane(&self, name: &str, entry: &NodeStatus) -> bool {
+        role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
+    }
+
+    /// Returns the entries of control-plane nodes, whatever their labels are now.
+    fn control_plane_entries(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
+        let entries = self.entries.iter();
+        entries.filter(|(name, entry)| self.is_control_plane(name, entry))
+    }
+}
+
+/// The next nodes, and why the others do not start.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Selection {
+    /// Nodes whose preflight starts.
+    pub preflight: Vec<String>,
+    /// Nodes that get a slot.
+    pub start: Vec<String>,
+    /// Nodes that get a result although nothing was done there.
+    pub results: Vec<(String, StepOutcome)>,
+    /// Nodes that wait for a slot, without protected ones. Some are in their preflight.
+    pub pending: Vec<String>,
+    /// Nodes that the annotation `do-not-disrupt` protects.
+    pub protected: Vec<String>,
+    /// Unfinished nodes that have the cordon of an earlier NodeOp of the same name.
+    pub inherited_cordons: Vec<String>,
+    /// Why no further node will ever start.
+    pub stop: Option<Stop>,
+    /// Why the first pending node does not start now.
+    pub blocker: Option<Blocker>,
+    /// The facts that later selections build on.
+    pub scope: OperationScope,
+}
+
+impl Selection {
+    /// Defers all nodes and preflights because of this blocker.
+    pub(crate) fn defer_all(&mut self, blocker: Blocker) {
+        self.preflight.clear();
+        self.defer(|_| true, blocker);
+    }
+
+    /// Takes the slot from the nodes that match, because of this blocker.
+    pub(crate) fn defer(&mut self, matches: impl Fn(&String) -> bool, blocker: Blocker) {
+        let (deferred, start): (Vec<_>, _) =
+            mem::take(&mut self.start).into_iter().partition(matches);
+        self.start = start;
+        self.pending.extend(deferred);
+        self.blocker = Some(blocker);
+    }
+
+    /// Reports whether the operation keeps the entry of a node that has no slot.
+    pub(crate) fn keeps(&self, name: &String) -> bool {
+        self.stop.is_none() && (self.pending.contains(name) || self.start.contains(name))
+    }
+
+    /// Sets the blocker, unless an earlier node has one.
+    fn note(&mut self, reason: &'static str, message: impl FnOnce() -> String) {
+        self.blocker
+            .get_or_insert_with(|| Blocker::new(reason, message()));
+    }
+}
+
+/// Returns the selected nodes in starting order: the control plane first, and in each group first
+/// the nodes that a replaced operation has left cordoned, then by name. The controller's own node
+/// is last.
+///
+/// Nodes that have joined later belong to the operation only with `includeNewNodes`, and only until
+/// it loses a node, because a machine that was reset comes back as a new node.
+pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
+    let spec = &view.node_op.spec;
+    let owner = Owner::of(view.node_op);
+    let admits_new_nodes = spec.rollout.include_new_nodes && !view.entries.values().any(is_lost);
+    let is_selected = |node: &Node| {
+        (admits_new_nodes || !has_joined_later(view.node_op, node))
+            && node.metadata.deletion_timestamp.is_none()
+            && !lists_node(&spec.exclude_nodes, node)
+            && (view.selector.matches(node.labels()) || lists_node(&spec.include_nodes, node))
+    };
+    let nodes = view.nodes.iter().map(|(name, node)| (name, node.as_ref()));
+    let mut nodes: Vec<_> = nodes.filter(|(_, node)| is_selected(node)).collect();
+    nodes.sort_by_cached_key(|(name, node)| {
+        let is_own = view.own_node == Some(name.as_str());
+        (
+            !is_control_plane(node),
+            !has_inherited_cordon(node, &owner),
+            is_own,
+        )
+    });
+    nodes
+}
+
+/// Reports whether the Node was created after the operation had started.
+pub(crate) fn has_joined_later(node_op: &NodeOp, node: &Node) -> bool {
+    let status = node_op.status.as_ref();
+    let start = status.and_then(|status| status.start_time.as_ref());
+    let created = node.metadata.creation_timestamp.as_ref();
+    created
+        .zip(start)
+        .is_some_and(|(created, start)| created > start)
+}
+
+fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
+    cordoned_by(node).is_some_and(|other| other != *owner && other.has_same_name(owner))
+}
+
+/// Returns the counts behind percentages. They never shrink, because the command itself may change
+/// the labels by which its nodes were selected.
+fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
+    let status = view.node_op.status.as_ref();
+    let recorded = status.and_then(|status| status.scope).unwrap_or_default();
+    let workers = selected.iter().filter(|(_, node)| !is_control_plane(node));
+    let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    OperationScope {
+        cordons: view.node_op.spec.cordons(),
+        nodes: recorded.nodes.max(signed(selected.len())),
+        workers: recorded.workers.max(signed(workers.count())),
+        resumed: recorded.resumed || status.is_some_and(|it| it.completion_time.is_some()),
+        pruned_failures: recorded.pruned_failures,
+    }
+}
+
+fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
+    let nodes = usize::try_from(scope.nodes).unwrap_or_default();
+    let in_progress = view.entries.values().filter(|entry| is_in_progress(entry));
+    let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);
+    slots.saturating_sub(in_progress.count())
+}
+
+/// Reports whether a node without a slot is neither down nor used by another operation.
+fn is_preparing(entry: &NodeStatus) -> bool {
+    let is_unavailable = matches!(
+        entry.reason,
+        Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed)
+    );
+    !is_finished(entry) && !is_in_progress(entry) && !is_unavailable
+}
+
+/// Returns the nodes that would get a slot now if they had passed their preflight.
+pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
+    if view.closed_gate.is_some() || !view.entries.values().any(is_preparing) {
+        return BTreeSet::new();
+    }
+    let selected = selected(view);
+    let slots = free_slots(view, scope(view, &selected));
+    let names = selected.into_iter().map(|(name, _)| name);
+    let preparing = names.filter(|name| view.entries.get(*name).is_some_and(is_preparing));
+    preparing.take(slots).cloned().collect()
+}
+
+/// Returns why no further node will ever start, if that is so.
+fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
+    let spec = &view.node_op.spec;
+    if annotation(view.node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE) {
+        return Some(Stop::Replaced);
+    }
+    let pruned_failures = scope.pruned_failures.unwrap_or_default();
+    let mut failed_workers = usize::try_from(pruned_failures).unwrap_or(usize::MAX);
+    let mut has_failed_control_plane = false;
+    let entries = view.entries.iter();
+    for (name, entry) in entries.filter(|(_, entry)| entry.phase == NodePhase::Failed) {
+        match entry.reason {
+            Some(NodeReason::ControlPlaneNotReady) => {
+                return Some(Stop::ControlPlane(name.clone()));
+            }
+            Some(NodeReason::ControlPlaneNodeLost) => {
+                return Some(Stop::ControlPlaneNodeLost(name.clone()));
+            }
+            _ if view.is_control_plane(name, entry) => has_failed_control_plane = true,
+            _ => failed_workers += usize::from(is_failed_worker(entry)),
+        }
+    }
+    if spec.stop_on_failure && (has_failed_control_plane || failed_workers > 0) {
+        return Some(Stop::Failure);
+    }
+    let workers = usize::try_from(scope.workers).unwrap_or_default();
+    let max = spec.rollout.max_failures.as_ref()?.rounded_down(workers);
+    (has_failed_control_plane || failed_workers > max).then_some(Stop::TooManyFailures)
+}
+
+/// What the control plane means for the workers of an operation.
+enum Workers<'a> {
+    MayStart,
+    /// This control-plane node has no result yet.
+    WaitFor(&'a String),
+    /// This control-plane node keeps its old system.
+    NeverStart(&'a String),
+}
+
+/// Workers wait for the control plane whenever its result can matter to them. It cannot in a plain
+/// command without a failure limit, which therefore does not wait an hour for a dead control-plane
+/// node.
+fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<'a> {
+    let spec = &view.node_op.spec;
+    let has_failure_limit = spec.stop_on_failure || spec.rollout.max_failures.is_some();
+    if !(spec.disrupts() || has_failure_limit || spec.require_control_plane) {
+        return Workers::MayStart;
+    }
+    let mut unfinished = selected.iter().filter(|(name, node)| {
+        is_control_plane(node) && !view.entries.get(*name).is_some_and(is_finished)
+    });
+    let is_left_out = |node: &Node| spec.disrupts() && is_protected(node);
+    let pending = unfinished.clone().find(|(_, node)| !is_left_out(node));
+    let in_progress = view
+        .control_plane_entries()
+        .find(|(_, entry)| is_in_progress(entry));
+    if let Some(name) = in_progress
+        .map(|(name, _)| name)
+        .or(pending.map(|(name, _)| *name))
+    {
+        return Workers::WaitFor(name);
+    }
+    // A kubelet must not get newer than its API server.
+    let mut entries = view.control_plane_entries();
+    if let Some((name, _)) = entries.find(|(_, entry)| entry.phase == NodePhase::Failed)
+        && (spec.reboot_on_success || spec.require_control_plane)
+    {
+        return Workers::NeverStart(name);
+    }
+    match unfinished.next() {
+        Some((protected, _)) if spec.require_control_plane => Workers::NeverStart(protected),
+        _ => Workers::MayStart,
+    }
+}
+
+/// The capacity that remains while nodes are selected in starting order.
+struct Capacity {
+    slots: usize,
+    /// Number of further preflights that may run ahead of their slot.
+    preflights: usize,
+    /// True once a node waits for its preflight, so that no later node starts before it.
+    is_order_held: bool,
+    /// True if a control-plane node is being disrupted.
+    is_control_plane_busy: bool,
+}
+
+/// Selects the next nodes.
+pub(crate) fn select(view: &View<'_>) -> Selection {
+    let spec = &view.node_op.spec;
+    let selected = selected(view);
+    let scope = scope(view, &selected);
+    let workers = workers(view, &selected);
+    let slots = free_slots(view, scope);
+    let preparing = view.entries.values().filter(|entry| is_preparing(entry));
+    let mut capacity = Capacity {
+        slots,
+        preflights: MAX_AHEAD.max(slots).saturating_sub(preparing.count()),
+        is_order_held: false,
+        is_control_plane_busy: view
+            .control_plane_entries()
+            .any(|(_, entry)| is_in_progress(entry)),
+    };
+    let mut selection = Selection {
+        stop: stop(view, scope),
+        inherited_cordons: inherited_cordons(view),
+        scope,
+        ..Selection::default()
+    };
+    for (name, node) in selected.iter().copied() {
+        let entry = view.entries.get(name);
+        if entry.is_some_and(|entry| is_finished(entry) || is_in_progress(entry)) {
+            continue;
+        }
+        if let Some(why) = unsuitable(node) {
+            selection
+                .results
+                .push((name.clone(), StepOutcome::Skipped(why)));
+            continue;
+        }
+        if spec.disrupts() && is_protected(node) {
+            selection.protected.push(name.clone());
+            continue;
+        }
+        selection.pending.push(name.clone());
+        if selection.stop.is_some() {
+            continue;
+        }
+        if let Some(gate) = view.closed_gate {
+            selection.note(gate.reason, || gate.message.clone());
+        }
+        match workers {
+            Workers::WaitFor(other) if !is_control_plane(node) => {
+                selection.note(reasons::CONTROL_PLANE_BUSY, || {
+                    format!("workers wait for control-plane node {other}")
+                });
+            }
+            Workers::NeverStart(other) if !is_control_plane(node) => {
+                selection.stop = Some(Stop::ControlPlane(other.clone()));
+            }
+            _ => advance(view, name, node, &mut capacity, &mut selection),
+        }
+    }
+    selection
+}
+
+/// Gives the last pending node its preflight or its slot, if it can have it.
+fn advance(
+    view: &View<'_>,
+    name: &String,
+    node: &Node,
+    capacity: &mut Capacity,
+    selection: &mut Selection,
+) {
+    let spec = &view.node_op.spec;
+    let entry = view.entries.get(name);
+    if let Some(other) = view.busy_nodes.get(name) {
+        selection.note(reasons::NODES_CLAIMED, || {
+            format!("{name}: waiting for NodeOp {other}, which works on the node")
+        });
+        return;
+    }
+    if let Err(cause) = readiness(node) {
+        // Its entry counts the time until nodeReadyTimeoutSeconds.
+        if entry.is_none() && view.closed_gate.is_none() {
+            selection.preflight.push(name.clone());
+        }
+        selection.note(reasons::NODES_NOT_READY, || {
+            format!(
+                "waiting until {name} is Ready: {cause}; if its machine is gone, delete the Node"
+            )
+        });
+        return;
+    }
+    if has_preflight(spec) && entry.and_then(|entry| entry.step) != Some(NodeStep::Waiting) {
+        // Images are pulled before a window opens, but not during a pause.
+        let may_prepare = view
+            .closed_gate
+            .is_none_or(|gate| gate.reason == reasons::WINDOW_CLOSED);
+        let starts_preflight = entry.is_none() && may_prepare && capacity.preflights > 0;
+        if starts_preflight {
+            selection.preflight.push(name.clone());
+            capacity.preflights -= 1;
+        }
+        let since = entry.and_then(|entry| entry.since.as_ref());
+        let is_recent =
+            since.is_some_and(|since| view.now.duration_since(since.0) < MAX_ORDER_WAIT);
+        capacity.is_order_held |= starts_preflight || is_recent;
+        return;
+    }
+    let is_serialized = is_serialized(spec, role_of(node));
+    let must_wait = view.closed_gate.is_some()
+        || capacity.is_order_held
+        || capacity.slots == 0
+        || may_be_a_rebooting_machine(view, node)
+        || (is_serialized && capacity.is_control_plane_busy);
+    if must_wait {
+        return;
+    }
+    capacity.is_control_plane_busy |= is_serialized;
+    capacity.slots -= 1;
+    selection.start.extend(selection.pending.pop());
+}
+
+/// Reports whether a new Node has appeared during a reboot that has not ended yet. It may be the
+/// same machine after a reset.
+fn may_be_a_rebooting_machine(view: &View<'_>, node: &Node) -> bool {
+    let created = node.metadata.creation_timestamp.as_ref();
+    has_joined_later(view.node_op, node)
+        && view
+            .entries
+            .values()
+            .any(|entry| entry.step == Some(NodeStep::Rebooting) && entry.since.as_ref() <= created)
+}
+
+fn inherited_cordons(view: &View<'_>) -> Vec<String> {
+    let owner = Owner::of(view.node_op);
+    let nodes = view.nodes.iter().filter(|(name, node)| {
+        has_inherited_cordon(node, &owner) && !view.entries.get(*name).is_some_and(is_finished)
+    });
+    nodes.map(|(name, _)| name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,574 @@
+//! Computes the phase, counts, conditions and message of a NodeOp from the entries of its nodes and
+//! the selection of the next ones. Pure functions.
+
+use std::collections::BTreeMap;
+
+use api_types::agent::NodeRole;
+use api_types::conditions::{add_kstatus, has_finished, reasons, types};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_ADVICE};
+use api_types::nodeop::{
+    NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
+    Phase,
+};
+use api_types::rollout::RolloutStatus;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::conditions;
+use operator_runtime::names::cut_text;
+
+use crate::rollout::selection::{Selection, Stop};
+use crate::state::blocker::Blocker;
+use crate::state::entry::{is_finished, is_in_progress, is_lost};
+use crate::state::observed::annotation;
+use crate::state::text::{NAMES_SHOWN, first_few};
+
+/// Size of the entries, in bytes, above which those of finished nodes keep only their result. The
+/// API server rejects objects of about 1.5 MiB.
+const COMPACT_BYTES: usize = 512 * 1024;
+/// Number of entries below which a status cannot reach that size, so that it need not be measured.
+const MIN_COMPACT_ENTRIES: usize = 100;
+/// Size of the entries, in bytes, above which no further node starts.
+pub(crate) const FULL_BYTES: usize = 900 * 1024;
+/// Maximum bytes of the message of a condition.
+const MAX_CONDITION_BYTES: usize = 1024;
+/// Maximum bytes of one node's message in the message of the operation.
+const MAX_NODE_BYTES: usize = 400;
+
+/// Reports whether the operation has finished.
+pub(crate) fn is_terminal(node_op: &NodeOp) -> bool {
+    let status = node_op.status.as_ref();
+    status.is_some_and(|status| has_finished(&status.conditions))
+}
+
+/// Returns the operation with the spec that it runs by. One that has started by cordoning nodes
+/// keeps doing so when its drain is switched off, or it would lose all limits of a disruptive
+/// operation.
+pub(crate) fn with_scope(mut node_op: NodeOp) -> NodeOp {
+    let scope = node_op.status.as_ref().and_then(|status| status.scope);
+    node_op.spec.cordon |= scope.is_some_and(|scope| scope.cordons);
+    node_op
+}
+
+/// Returns the final status of an operation that the Go operator has started, whose commands must
+/// not run a second time. That operator writes a phase without the condition Complete.
+pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> {
+    let mut after = node_op.status.clone()?;
+    let is_ours = conditions::find(&after.conditions, types::COMPLETE).is_some();
+    let phase = after.phase.filter(|_| !is_ours)?;
+    let verdict = Verdict {
+        phase: if phase == Phase::Completed {
+            phase
+        } else {
+            Phase::Failed
+        },
+        is_progressing: false,
+        reason: reasons::ADOPTED,
+        message: "the Go operator started this operation, and nothing continues it; for nodes \
+                  that are not done, create \
+                  a new NodeOp"
+            .to_owned(),
+    };
+    after.phase = Some(verdict.phase);
+    after.message = Some(verdict.message.clone());
+    set_conditions(&mut after, &verdict, now);
+    Some(after)
+}
+
+/// What the conditions say.
+struct Verdict {
+    phase: Phase,
+    is_progressing: bool,
+    reason: &'static str,
+    message: String,
+}
+
+/// Returns the status that follows from these entries and this selection.
+pub(crate) fn next(
+    node_op: &NodeOp,
+    mut entries: BTreeMap<String, NodeStatus>,
+    selection: &Selection,
+    rollout: RolloutStatus,
+    now: Timestamp,
+) -> NodeOpStatus {
+    let before = node_op.status.clone().unwrap_or_default();
+    let counts = count(&entries, selection);
+    let verdict = verdict(node_op, &entries, selection, &counts);
+    let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
+    let is_over = verdict.phase.is_terminal();
+    for entry in entries.values_mut() {
+        if entry.step == Some(NodeStep::Waiting) {
+            entry.message = Some(waiting_for(selection.blocker.as_ref()).to_owned());
+        }
+    }
+    let is_large = entries.len() >= MIN_COMPACT_ENTRIES && size(&entries) > COMPACT_BYTES;
+    if is_large {
+        compact(&mut entries, &node_op.spec);
+    }
+    for (name, entry) in entries
+        .iter_mut()
+        .filter(|(_, entry)| !(is_large && is_finished(entry)))
+    {
+        let then = before.node_statuses.get(name);
+        let is_same = then.is_some_and(|then| timeless(then) == timeless(entry));
+        entry.last_updated = if is_same {
+            then.and_then(|then| then.last_updated.clone())
+        } else {
+            Some(Time(now))
+        };
+    }
+    let mut after = NodeOpStatus {
+        phase: Some(verdict.phase),
+        start_time: before
+            .start_time
+            .or_else(|| (has_started || is_over).then_some(Time(now))),
+        // A finished operation is evaluated again when it has pruned an entry.
+        completion_time: is_over.then(|| before.completion_time.unwrap_or(Time(now))),
+        observed_generation: node_op.metadata.generation,
+        message: Some(verdict.message.clone()),
+        summary: Some(counts),
+        scope: (has_started || before.scope.is_some()).then_some(selection.scope),
+        image: before.image,
+        current: current(&entries),
+        rollout: Some(rollout).filter(|rollout| *rollout != RolloutStatus::default()),
+        preview: before
+            .preview
+            .filter(|_| node_op.spec.paused && !has_started),
+        node_statuses: entries,
+        last_updated: before.last_updated,
+        conditions: before.conditions,
+    };
+    set_conditions(&mut after, &verdict, now);
+    after
+}
+
+/// Says in a few words what a node in the step Waiting waits for. The operation's message has the
+/// rest.
+fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
+    match blocker.map(|blocker| blocker.reason) {
+        Some(reasons::PAUSED) => "waiting until spec.paused is false",
+        Some(reasons::WINDOW_CLOSED) => "waiting for the next maintenance window",
+        Some(reasons::INVALID_SPEC) => "waiting until the spec is corrected",
+        Some(reasons::HEALTH_CHECK | reasons::PENDING) => "waiting for the health checks to pass",
+        Some(reasons::BEFORE_FIRST_NODE | reasons::BEFORE_FIRST_NODE_FAILED) => {
+            "waiting for the Job of spec.beforeFirstNode"
+        }
+        Some(reasons::CONTROL_PLANE_BUSY) => "waiting for another control-plane node",
+        _ => "waiting for earlier nodes",
+    }
+}
+
+/// Makes the status say that the controller cannot work on the operation, for example because the
+/// API server rejects a request. The entries stay.
+pub(crate) fn block(
+    status: &mut NodeOpStatus,
+    generation: Option<i64>,
+    blocker: Blocker,
+    now: Timestamp,
+) {
+    let verdict = Verdict {
+        phase: status.phase.unwrap_or_default(),
+        is_progressing: false,
+        reason: blocker.reason,
+        message: blocker.message,
+    };
+    status.phase = Some(verdict.phase);
+    status.message = Some(verdict.message.clone());
+    status.observed_generation = generation;
+    set_conditions(status, &verdict, now);
+}
+
+fn set_conditions(status: &mut NodeOpStatus, verdict: &Verdict, now: Timestamp) {
+    let known = &mut status.conditions;
+    let generation = status.observed_generation;
+    let message = cut_text(&verdict.message, MAX_CONDITION_BYTES);
+    for (name, holds) in [
+        (types::COMPLETE, verdict.phase == Phase::Completed),
+        (types::FAILED, verdict.phase == Phase::Failed),
+        (types::PROGRESSING, verdict.is_progressing),
+    ] {
+        conditions::set(
+            known,
+            name,
+            holds,
+            verdict.reason,
+            &message,
+            generation,
+            now,
+        );
+    }
+    add_kstatus(known);
+}
+
+/// Reports whether both statuses say the same, whenever they were written.
+pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
+    let timeless = |status: &NodeOpStatus| NodeOpStatus {
+        last_updated: None,
+        ..status.clone()
+    };
+    timeless(before) == timeless(after)
+}
+
+fn timeless(entry: &NodeStatus) -> NodeStatus {
+    NodeStatus {
+        last_updated: None,
+        ..entry.clone()
+    }
+}
+
+fn count(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> NodeCounts {
+    let number = |predicate: &dyn Fn(&NodeStatus) -> bool| {
+        signed(entries.values().filter(|entry| predicate(entry)).count())
+    };
+    let running = number(&is_in_progress);
+    let completed = number(&|entry| entry.phase == NodePhase::Completed);
+    let failed = number(&|entry| entry.phase == NodePhase::Failed);
+    let pending = signed(selection.pending.len() + selection.protected.len());
+    let total = running + completed + failed + pending;
+    NodeCounts {
+        total,
+        pending,
+        running,
+        completed,
+        failed,
+        skipped: number(&|entry| entry.reason == Some(NodeReason::Skipped)),
+        done: format!("{completed}/{total}"),
+    }
+}
+
+/// Returns a count as the status has it: Kubernetes knows only signed integers.
+pub(crate) fn signed(count: usize) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}
+
+fn verdict(
+    node_op: &NodeOp,
+    entries: &BTreeMap<String, NodeStatus>,
+    selection: &Selection,
+    counts: &NodeCounts,
+) -> Verdict {
+    let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
+    let none_is_left = selection.pending.is_empty() || selection.stop.is_some();
+    // An operation on no node waits for one, and so does one whose nodes are all protected. But one
+    // that has started or names its nodes is done when none of them is left.
+    let spec = &node_op.spec;
+    let names_nodes = !(spec.include_nodes.is_empty() && spec.exclude_nodes.is_empty());
+    let status = node_op.status.as_ref();
+    let has_started = status.is_some_and(|status| status.start_time.is_some());
+    let has_none = (names_nodes || has_started) && selection.protected.is_empty();
+    let has_results = !entries.is_empty() || selection.stop.is_some() || has_none;
+    if is_idle && none_is_left && has_results {
+        return final_verdict(node_op, entries, selection, counts);
+    }
+    let done = of_nodes(counts.completed, counts.total);
+    let waiting = |reason, message| Verdict {
+        phase: if entries.is_empty() {
+            Phase::Pending
+        } else {
+            Phase::Running
+        },
+        is_progressing: counts.running > 0,
+        reason,
+        message,
+    };
+    if let Some(blocker) = &selection.blocker
+        && entries.values().all(is_idle_node)
+    {
+        return waiting(blocker.reason, blocker.message.clone());
+    }
+    if counts.total == 0 {
+        let message = "no node matches spec.nodeSelector; label the nodes or correct the selector";
+        return waiting(reasons::NO_MATCHING_NODES, message.to_owned());
+    }
+    if entries.is_empty() && selection.pending.is_empty() {
+        let message = format!(
+            "every selected node has the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}; remove it to \
+             include a node",
+            first_few(&selection.protected, ", ", String::clone)
+        );
+        return waiting(reasons::NODES_PROTECTED, message);
+    }
+    let running = counts.running;
+    let failed = counts.failed;
+    let state = match common_wait(entries) {
+        Some(blocker) => format!("; {blocker}"),
+        None if running == 0 => format!(", {failed} failed; images are being pulled"),
+        None => format!(", {running} running, {failed} failed"),
+    };
+    Verdict {
+        phase: Phase::Running,
+        is_progressing: true,
+        reason: reasons::RUNNING,
+        message: format!("{done} completed{}{state}", skips(counts)),
+    }
+}
+
+/// Reports whether the operation does nothing on the node now.
+fn is_idle_node(entry: &NodeStatus) -> bool {
+    let is_unavailable = entry.step == Some(NodeStep::Preflight)
+        && matches!(
+            entry.reason,
+            Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed)
+        );
+    is_finished(entry) || entry.step == Some(NodeStep::Waiting) || is_unavailable
+}
+
+fn skips(counts: &NodeCounts) -> String {
+    match counts.skipped {
+        0 => String::new(),
+        skipped => format!(" ({skipped} skipped)"),
+    }
+}
+
+/// Returns phase, reason and message of an operation that has finished.
+fn final_verdict(
+    node_op: &NodeOp,
+    entries: &BTreeMap<String, NodeStatus>,
+    selection: &Selection,
+    counts: &NodeCounts,
+) -> Verdict {
+    let left_out = [
+        protected(selection),
+        still_cordoned(entries, selection),
+        new_nodes(node_op, entries, selection),
+    ]
+    .concat();
+    let is_replaced = selection.stop == Some(Stop::Replaced);
+    if counts.failed == 0 && selection.pending.is_empty() && !(is_replaced && entries.is_empty()) {
+        let nodes = match counts.total {
+            total if !selection.protected.is_empty() => of_nodes(counts.completed, total),
+            0 => "0 nodes".to_owned(),
+            1 => "1 node".to_owned(),
+            total => format!("all {total} nodes"),
+        };
+        let why = why_all_were_skipped(entries, counts).unwrap_or_default();
+        return Verdict {
+            phase: Phase::Completed,
+            is_progressing: false,
+            reason: reasons::COMPLETED,
+            message: format!("{nodes} completed{}{left_out}{why}", skips(counts)),
+        };
+    }
+    let results = results_of_failed_operation(entries, counts);
+    let not_started = match selection.pending.len() {
+        0 => String::new(),
+        1 => "; 1 node was not started".to_owned(),
+        left => format!("; {left} nodes were not started"),
+    };
+    let (reason, why) = why_stopped(selection);
+    let retry = if is_replaced {
+        String::new()
+    } else {
+        format!("; {}", how_to_retry(node_op))
+    };
+    Verdict {
+        phase: Phase::Failed,
+        is_progressing: false,
+        reason,
+        message: format!("{results}{not_started}{why}{left_out}{retry}"),
+    }
+}
+
+fn protected(selection: &Selection) -> String {
+    match selection.protected.as_slice() {
+        [] => String::new(),
+        names => format!(
+            "; not started because of the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}",
+            first_few(names, ", ", String::clone)
+        ),
+    }
+}
+
+/// Quotes the first node, if all nodes were skipped.
+fn why_all_were_skipped(
+    entries: &BTreeMap<String, NodeStatus>,
+    counts: &NodeCounts,
+) -> Option<String> {
+    let mut entries = entries.iter();
+    let skipped = entries.find(|(_, entry)| entry.reason == Some(NodeReason::Skipped));
+    let (name, entry) = skipped.filter(|_| counts.skipped == counts.total)?;
+    Some(format!("; {name}: {}", entry.message.as_ref()?))
+}
+
+/// Names the failed nodes with their causes, or counts the completed ones if none has failed.
+fn results_of_failed_operation(
+    entries: &BTreeMap<String, NodeStatus>,
+    counts: &NodeCounts,
+) -> String {
+    if counts.failed == 0 {
+        let completed = of_nodes(counts.completed, counts.total);
+        return format!("{completed} completed{}", skips(counts));
+    }
+    let failures = entries
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Failed);
+    let failures: Vec<_> = failures.collect();
+    // The message of a single node is not cut, because the remedy is at its end.
+    let max = MAX_CONDITION_BYTES / failures.len().clamp(1, NAMES_SHOWN) - 100;
+    let names = first_few(&failures, "; ", |(name, entry)| {
+        let message = entry.message.as_deref().unwrap_or_default();
+        format!("{name}: {}", cut_text(message, max))
+    });
+    format!("{} failed: {names}", of_nodes(counts.failed, counts.total))
+}
+
+/// Returns the reason of a failed operation, and the part of its message that says why nodes were
+/// not started.
+fn why_stopped(selection: &Selection) -> (&'static str, String) {
+    match &selection.stop {
+        Some(Stop::Replaced) => (
+            reasons::REPLACED,
+            ", because a new NodeOp takes the place of this one".to_owned(),
+        ),
+        _ if selection.pending.is_empty() => (reasons::NODE_FAILED, String::new()),
+        Some(Stop::BeforeFirstNode(why)) => (
+            reasons::BEFORE_FIRST_NODE_FAILED,
+            format!(", because {why}"),
+        ),
+        Some(Stop::TooManyFailures) => (reasons::TOO_MANY_FAILURES, " (maxFailures)".to_owned()),
+        Some(Stop::ControlPlane(node)) => (
+            reasons::STOPPED,
+            format!(
+                ", because control-plane node {node} was not changed, and no kubelet may be newer \
+                 than its API server"
+            ),
+        ),
+        Some(Stop::ControlPlaneNodeLost(node)) => (
+            reasons::STOPPED,
+            format!(", because control-plane node {node} is gone and etcd may have lost a member"),
+        ),
+        Some(Stop::Failure) | None => (reasons::STOPPED, " (stopOnFailure)".to_owned()),
+    }
+}
+
+/// Names the nodes that stay cordoned without having failed here. The message of a failed node says
+/// so itself.
+fn still_cordoned(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> String {
+    let completed = entries
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Completed);
+    let cordoned = completed
+        .filter(|(_, entry)| entry.cordon.is_some())
+        .map(|(name, _)| name);
+    let names: Vec<&String> = cordoned.chain(&selection.inherited_cordons).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; still cordoned: {}",
+        first_few(&names, ", ", |name| (*name).clone())
+    )
+}
+
+/// Says that the loss of a node keeps new nodes out, or that failed nodes are no longer listed.
+fn new_nodes(
+    node_op: &NodeOp,
+    entries: &BTreeMap<String, NodeStatus>,
+    selection: &Selection,
+) -> String {
+    if node_op.spec.rollout.include_new_nodes && entries.values().any(is_lost) {
+        return "; no new node is included, in case the command resets machines".to_owned();
+    }
+    let pruned = selection.scope.pruned_failures;
+    let pruned = pruned.map(|count| format!("; failed nodes that were deleted since: {count}"));
+    pruned.unwrap_or_default()
+}
+
+/// Says how to try again on the nodes that did not succeed.
+fn how_to_retry(node_op: &NodeOp) -> String {
+    if let Some(advice) = annotation(node_op, ANNOTATION_RETRY_ADVICE) {
+        return advice.to_owned();
+    }
+    format!(
+        "to try again on the nodes that did not succeed, run kubectl kairos retry {} --namespace \
+         {}, \
+         or create a new NodeOp that selects them",
+        node_op.name_any(),
+        node_op.namespace().unwrap_or_default()
+    )
+}
+
+/// Returns `2 of 3 nodes`, or `0 of 1 node` if there is only one.
+fn of_nodes(count: i64, total: i64) -> String {
+    let nodes = if total == 1 { "node" } else { "nodes" };
+    format!("{count} of {total} {nodes}")
+}
+
+/// If all nodes in progress wait for something, returns the first of them with its message.
+fn common_wait(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
+    let has_started = entries.values().any(is_in_progress);
+    let in_progress = entries
+        .iter()
+        .filter(|(_, entry)| is_in_progress(entry) || (!has_started && !entry.phase.is_terminal()));
+    let in_progress: Vec<_> = in_progress.collect();
+    let waits = |entry: &NodeStatus| {
+        !matches!(
+            entry.reason,
+            None | Some(NodeReason::Draining | NodeReason::Checking)
+        )
+    };
+    if !in_progress.iter().all(|(_, entry)| waits(entry)) {
+        return None;
+    }
+    let (name, entry) = in_progress.first()?;
+    let message = cut_text(entry.message.as_deref()?, MAX_NODE_BYTES);
+    Some(match in_progress.len() - 1 {
+        0 => format!("{name}: {message}"),
+        1 => format!("{name}: {message}; and 1 more node waits"),
+        more => format!("{name}: {message}; and {more} more nodes wait"),
+    })
+}
+
+/// Returns the names and steps of the nodes that have started, or none if there are none.
+fn current(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
+    let unfinished = entries
+        .iter()
+        .filter(|(_, entry)| !entry.phase.is_terminal());
+    let mut unfinished: Vec<_> = unfinished
+        .filter_map(|(name, entry)| Some((name, entry.step?)))
+        .collect();
+    if unfinished.iter().any(|(_, step)| step.has_slot()) {
+        unfinished.retain(|(_, step)| step.has_slot());
+    }
+    (!unfinished.is_empty()).then(|| {
+        first_few(&unfinished, ", ", |(name, step)| {
+            format!("{name} ({})", step.name())
+        })
+    })
+}
+
+/// Returns the size of the entries in bytes of JSON.
+pub(crate) fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
+    serde_json::to_vec(entries).map_or(0, |json| json.len())
+}
+
+/// Keeps the status of a large operation small enough for the API server. Every field that a
+/// decision reads stays.
+fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
+    for entry in entries.values_mut() {
+        if entry.phase.is_terminal() {
+            *entry = NodeStatus {
+                phase: entry.phase,
+                reason: entry.reason,
+                reboot_status: entry.reboot_status,
+                state: entry.state,
+                cordon: entry.cordon,
+                role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
+                node_uid: entry
+                    .node_uid
+                    .take()
+                    .filter(|_| spec.rollout.include_new_nodes),
+                report: entry
+                    .report
+                    .take()
+                    .filter(|_| entry.phase == NodePhase::Failed),
+                ..NodeStatus::default()
+            };
+        } else {
+            entry.message = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

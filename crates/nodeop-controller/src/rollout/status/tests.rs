@@ -1,0 +1,382 @@
+use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::nodeop::NodeStep;
+use operator_runtime::report::Report;
+use serde_json::json;
+
+use super::*;
+use crate::rollout::audit;
+use crate::state::entry::new_entry;
+use crate::testing::{at, node_op};
+
+fn at_work(step: NodeStep, reason: Option<NodeReason>, message: &str) -> NodeStatus {
+    NodeStatus {
+        reason,
+        message: Some(message.to_owned()).filter(|text| !text.is_empty()),
+        ..new_entry(step, Some("uid".to_owned()), at(0))
+    }
+}
+
+fn running() -> NodeStatus {
+    at_work(NodeStep::Running, None, "")
+}
+
+fn ended(phase: NodePhase, reason: Option<NodeReason>, message: &str) -> NodeStatus {
+    NodeStatus {
+        phase,
+        step: None,
+        ..at_work(NodeStep::Running, reason, message)
+    }
+}
+
+fn done() -> NodeStatus {
+    ended(NodePhase::Completed, None, "")
+}
+
+fn skipped() -> NodeStatus {
+    let reason = Some(NodeReason::Skipped);
+    ended(NodePhase::Completed, reason, "Skipped: up to date")
+}
+
+fn failed(message: &str) -> NodeStatus {
+    ended(NodePhase::Failed, Some(NodeReason::CommandFailed), message)
+}
+
+fn strings(names: &[&str]) -> Vec<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
+fn left(names: &[&str]) -> Selection {
+    Selection {
+        pending: strings(names),
+        ..Selection::default()
+    }
+}
+
+fn protected(names: &[&str]) -> Selection {
+    Selection {
+        protected: strings(names),
+        ..Selection::default()
+    }
+}
+
+fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
+    let entries = entries.iter().cloned();
+    let entries = entries.map(|(name, entry)| (name.to_owned(), entry));
+    next(
+        node_op,
+        entries.collect(),
+        choice,
+        RolloutStatus::default(),
+        at(9),
+    )
+}
+
+fn status(entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
+    let node_op = node_op(&json!({"command": ["true"], "cordon": true}));
+    of(&node_op, entries, choice)
+}
+
+/// Returns phase, reason and message.
+fn said(status: &NodeOpStatus) -> String {
+    let phase = status.phase.unwrap();
+    let progressing = conditions::find(&status.conditions, types::PROGRESSING).unwrap();
+    let message = status.message.as_deref().unwrap();
+    format!("{phase:?}, {}: {message}", progressing.reason)
+}
+
+#[test]
+fn each_selected_node_is_counted_once() {
+    let choice = Selection {
+        protected: strings(&["p"]),
+        ..left(&["waits", "new"])
+    };
+    let waits = at_work(NodeStep::Waiting, None, "");
+    let entries = [
+        ("done", done()),
+        ("skipped", skipped()),
+        ("failed", failed("broken")),
+        ("runs", running()),
+        ("waits", waits),
+    ];
+    let status = status(&entries, &choice);
+    let counts = json!({"total": 7, "pending": 3, "running": 1, "completed": 2, "failed": 1,
+        "skipped": 1,
+        "done": "2/7"});
+    assert_eq!(json!(status.summary), counts);
+    assert_eq!(status.current.as_deref(), Some("runs (Running)"));
+    let text = "Running, Running: 2 of 7 nodes completed (1 skipped), 1 running, 1 failed";
+    assert_eq!(said(&status), text);
+}
+
+#[test]
+fn conditions_say_for_programs_whether_the_operation_continues() {
+    let holds = |status: &NodeOpStatus| {
+        let all = status.conditions.iter();
+        let true_ones = all.filter(|known| known.status == "True");
+        true_ones
+            .map(|known| known.type_.clone())
+            .collect::<Vec<_>>()
+    };
+    let none = Selection::default();
+    let running = status(&[("a", running())], &none);
+    assert_eq!(holds(&running), ["Progressing", "Reconciling"]);
+    assert_eq!(holds(&status(&[], &none)), ["Reconciling"]);
+    assert_eq!(
+        holds(&status(&[("a", done())], &none)),
+        ["Complete", "Ready"]
+    );
+    assert_eq!(
+        holds(&status(&[("a", failed("x"))], &none)),
+        ["Failed", "Stalled"]
+    );
+    let mut blocked = running.clone();
+    block(
+        &mut blocked,
+        Some(2),
+        Blocker::new(reasons::INVALID_SPEC, "wrong"),
+        at(10),
+    );
+    assert_eq!(holds(&blocked), ["Stalled"]);
+    assert_eq!(said(&blocked), "Running, InvalidSpec: wrong");
+    assert_eq!(blocked.node_statuses, running.node_statuses);
+}
+
+#[test]
+fn an_operation_completes_when_all_nodes_are_done() {
+    let none = Selection::default();
+    let two = status(&[("a", done()), ("b", done())], &none);
+    assert_eq!(said(&two), "Completed, Completed: all 2 nodes completed");
+    assert_eq!(two.completion_time, Some(Time(at(9))));
+    assert_eq!(
+        said(&status(&[("a", skipped())], &none)),
+        "Completed, Completed: 1 node completed (1 skipped); a: Skipped: up to date"
+    );
+    assert_eq!(
+        said(&status(&[("a", done())], &protected(&["b"]))),
+        "Completed, Completed: 1 of 2 nodes completed; not started because of the annotation \
+         operator.kairos.io/do-not-disrupt: b"
+    );
+}
+
+#[test]
+fn a_failed_operation_says_what_failed_what_did_not_start_and_how_to_continue() {
+    let server = Some(Stop::ControlPlane("s".to_owned()));
+    let old = ", because control-plane node s was not changed, and no kubelet may be newer than \
+               its API server";
+    let again = "to try again on the nodes that did not succeed, run kubectl kairos retry rollout \
+                 --namespace shop, or create a new NodeOp that selects them";
+    for (stop, reason, why) in [
+        (Some(Stop::Failure), "Stopped", " (stopOnFailure)"),
+        (
+            Some(Stop::TooManyFailures),
+            "TooManyFailures",
+            " (maxFailures)",
+        ),
+        (server, "Stopped", old),
+    ] {
+        let mut choice = left(&["b"]);
+        choice.stop = stop;
+        let found = said(&status(&[("a", failed("broken"))], &choice));
+        let nodes = "1 of 2 nodes failed: a: broken; 1 node was not started";
+        assert_eq!(found, format!("Failed, {reason}: {nodes}{why}; {again}"));
+    }
+}
+
+#[test]
+fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
+    let mut node_op = node_op(&json!({"command": ["true"]}));
+    let annotations = node_op.annotations_mut();
+    annotations.insert(ANNOTATION_REPLACED.to_owned(), VALUE_TRUE.to_owned());
+    for (entries, names, beginning) in [
+        (vec![], &[][..], "Failed, Replaced: "),
+        (vec![], &["a"], "Failed, Replaced: "),
+        (vec![("a", done())], &["b"], "Failed, Replaced: "),
+        (vec![("a", done())], &[], "Completed, Completed: "),
+    ] {
+        let choice = Selection {
+            stop: Some(Stop::Replaced),
+            ..left(names)
+        };
+        let message = said(&of(&node_op, &entries, &choice));
+        assert!(message.starts_with(beginning), "{message}");
+        assert!(!message.contains("try again"), "{message}");
+    }
+}
+
+#[test]
+fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_there() {
+    let none = Selection::default();
+    let waits = said(&status(&[], &none));
+    assert!(waits.starts_with("Pending, NoMatchingNodes: "), "{waits}");
+    let waits = said(&status(&[], &protected(&["a"])));
+    assert!(waits.starts_with("Pending, NodesProtected: "), "{waits}");
+    let named = node_op(&json!({"command": ["true"], "excludeNodes": ["a"]}));
+    let mut started_at = node_op(&json!({"command": ["true"]}));
+    started_at.status.get_or_insert_default().start_time = Some(Time(at(0)));
+    for node_op in [named, started_at] {
+        let done = said(&of(&node_op, &[], &none));
+        assert_eq!(done, "Completed, Completed: 0 nodes completed");
+    }
+}
+
+#[test]
+fn why_no_node_starts_is_said_when_none_is_in_progress() {
+    let choice = Selection {
+        blocker: Some(Blocker::new(reasons::WINDOW_CLOSED, "closed")),
+        ..left(&["a", "b"])
+    };
+    let waits = at_work(NodeStep::Waiting, None, "");
+    let idle = said(&status(&[("a", waits.clone())], &choice));
+    assert_eq!(idle, "Running, WindowClosed: closed");
+    let busy = said(&status(&[("a", waits), ("c", running())], &choice));
+    assert_eq!(
+        busy,
+        "Running, Running: 0 of 3 nodes completed, 1 running, 0 failed"
+    );
+}
+
+#[test]
+fn what_all_nodes_in_progress_wait_for_is_said_in_the_message_of_the_operation() {
+    let blocked = at_work(NodeStep::Draining, Some(NodeReason::DrainBlocked), "1 Pod");
+    let message = |entries: &[_]| status(entries, &Selection::default()).message.unwrap();
+    let one = message(&[("a", blocked.clone())]);
+    assert_eq!(one, "0 of 1 node completed; a: 1 Pod");
+    let two = message(&[("a", blocked.clone()), ("b", blocked.clone())]);
+    assert_eq!(
+        two,
+        "0 of 2 nodes completed; a: 1 Pod; and 1 more node waits"
+    );
+    let other = message(&[("a", blocked), ("b", running())]);
+    assert_eq!(other, "0 of 2 nodes completed, 2 running, 0 failed");
+}
+
+#[test]
+fn the_start_is_recorded_once_and_only_when_a_node_has_started() {
+    let mut node_op = node_op(&json!({"command": ["true"]}));
+    let skipped = NodeStatus {
+        node_uid: None,
+        ..skipped()
+    };
+    let choice = left(&["b"]);
+    assert_eq!(of(&node_op, &[("a", skipped)], &choice).start_time, None);
+    let mut started_at = of(&node_op, &[("a", running())], &choice);
+    assert_eq!(started_at.start_time, Some(Time(at(9))));
+    started_at.start_time = Some(Time(at(1)));
+    node_op.status = Some(started_at.clone());
+    assert!(is_same(
+        &started_at,
+        &of(&node_op, &[("a", running())], &choice)
+    ));
+}
+
+#[test]
+fn a_large_status_keeps_results_and_fits_into_an_object() {
+    let names: Vec<String> = (0..5000).map(|number| format!("node-{number}")).collect();
+    let failed = failed(&"x".repeat(1000));
+    let all: Vec<_> = names
+        .iter()
+        .map(|name| (name.as_str(), failed.clone()))
+        .collect();
+    let status = status(&all, &Selection::default());
+    assert!(size(&status.node_statuses) < FULL_BYTES);
+    let entry = &status.node_statuses["node-4999"];
+    assert_eq!((entry.phase, entry.reason), (failed.phase, failed.reason));
+    let mut messages = status.conditions.iter().map(|known| known.message.len());
+    assert!(messages.all(|bytes| bytes <= MAX_CONDITION_BYTES));
+}
+
+/// Returns reason and text of each Event, warnings with a `!`.
+fn events(before: &NodeOpStatus, after: &NodeOpStatus) -> Vec<String> {
+    let text = |report: Report| {
+        let prefix = if report.warning { "!" } else { "" };
+        format!("{prefix}{}: {}", report.reason, report.note)
+    };
+    let spec = node_op(&json!({"command": ["true"], "cordon": true})).spec;
+    let events = audit::events(&spec, before, after);
+    events.into_iter().map(text).collect()
+}
+
+#[test]
+fn each_result_and_each_new_cause_is_one_event() {
+    let one = |entry| status(&[("a", entry)], &Selection::default());
+    let blocked = |pod| {
+        one(at_work(
+            NodeStep::Draining,
+            Some(NodeReason::DrainBlocked),
+            pod,
+        ))
+    };
+    let first = blocked("web");
+    let second = blocked("db");
+    assert_eq!(
+        events(&NodeOpStatus::default(), &first),
+        [
+            "NodeDraining: a entered the step Draining",
+            "!DrainBlocked: a: web",
+            "Running: 0 of 1 node completed; a: web"
+        ]
+    );
+    assert_eq!(events(&first, &first), [""; 0]);
+    assert_eq!(events(&first, &second), ["!DrainBlocked: a: db"]);
+    let found = events(&second, &one(failed("too long")));
+    assert_eq!(found[0], "!NodeFailed: a failed: too long");
+    assert!(found[1].starts_with("!OperationFailed: 1 of 1 node failed"));
+    let done = one(done());
+    let found = events(&second, &done);
+    assert_eq!(
+        found,
+        ["NodeCompleted: a completed", "Completed: 1 node completed"]
+    );
+    assert_eq!(events(&done, &done), [""; 0]);
+}
+
+#[test]
+fn a_plain_command_has_events_only_for_failures_and_its_own_phases() {
+    let spec = node_op(&json!({"command": ["true"]})).spec;
+    let entries = [("a", done()), ("b", running()), ("c", failed("broken"))];
+    let after = status(&entries, &Selection::default());
+    let events = audit::events(&spec, &NodeOpStatus::default(), &after);
+    let reasons: Vec<&str> = events.iter().map(|event| &*event.reason).collect();
+    assert_eq!(reasons, ["NodeFailed", "Running"]);
+}
+
+#[test]
+fn a_compacted_status_does_not_change_by_itself() {
+    let mut node_op = node_op(&json!({"command": ["true"]}));
+    let running = at_work(NodeStep::Running, None, &"x".repeat(1000));
+    let names = (0..600).map(|number| format!("node-{number}"));
+    let entries: BTreeMap<_, _> = names.map(|name| (name, running.clone())).collect();
+    let selection = Selection::default();
+    let first = next(
+        &node_op,
+        entries.clone(),
+        &selection,
+        RolloutStatus::default(),
+        at(0),
+    );
+    node_op.status = Some(first.clone());
+    let second = next(
+        &node_op,
+        entries,
+        &selection,
+        RolloutStatus::default(),
+        at(9),
+    );
+    assert!(is_same(&first, &second));
+}
+
+#[test]
+fn only_one_condition_has_a_long_message() {
+    let cause = "x".repeat(300);
+    let status = status(&[("a", failed(&cause))], &Selection::default());
+    let long = status
+        .conditions
+        .iter()
+        .filter(|known| known.message.len() > 120);
+    assert_eq!(
+        long.map(|known| &*known.type_).collect::<Vec<_>>(),
+        ["Progressing"]
+    );
+    let stalled = conditions::find(&status.conditions, types::STALLED).unwrap();
+    assert!(stalled.message.starts_with("1 of 1 node failed: a: xxx"));
+}

@@ -1,0 +1,13 @@
+//! What the cluster's objects and an operation's status mean: a node's entry, the timeout of each
+//! wait, the image that all nodes run, and when to reconcile again. Pure.
+//!
+//! May use `health`, for its interval.
+
+pub(crate) mod blocker;
+pub(crate) mod entry;
+pub(crate) mod image;
+pub(crate) mod observed;
+pub(crate) mod requeue;
+pub(crate) mod text;
+pub(crate) mod timeouts;
+pub(crate) mod unreadable;

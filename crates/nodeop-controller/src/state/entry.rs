@@ -1,0 +1,208 @@
+//! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
+
+use api_types::agent::NodeRole;
+use api_types::nodeop::{
+    NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
+};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use operator_runtime::names::cut_text;
+
+use crate::state::observed::is_control_plane;
+
+/// Maximum size of a node's message, and of each of its warnings, in bytes.
+const MAX_MESSAGE_BYTES: usize = 1000;
+
+/// The result of reconciling one step of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum StepOutcome {
+    /// The step is proceeding normally.
+    InProgress,
+    /// The step cannot proceed for this reason.
+    Wait(NodeReason, String),
+    /// The node moves to this step, which may be an earlier one.
+    Next(NodeStep),
+    /// The operation succeeded. Contains the termination message of the verify command.
+    Completed(String),
+    /// There was nothing to do, for this reason.
+    Skipped(String),
+    /// The operation failed.
+    Failed(NodeReason, String),
+}
+
+impl StepOutcome {
+    /// Reports whether this outcome finishes the node.
+    pub(crate) fn is_final(&self) -> bool {
+        matches!(
+            self,
+            Self::Completed(_) | Self::Skipped(_) | Self::Failed(..)
+        )
+    }
+}
+
+/// Reports whether the node has a result.
+pub(crate) fn is_finished(entry: &NodeStatus) -> bool {
+    entry.phase.is_terminal()
+}
+
+/// Reports whether the node holds a slot. Before it does, nothing has changed there.
+pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
+    !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
+}
+
+/// Reports whether the node holds a slot and is no longer waiting for its claim.
+pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
+    is_in_progress(entry) && (entry.claim_time.is_some() || entry.step > Some(NodeStep::Draining))
+}
+
+/// Reports whether the node holds a slot, or has held one until its result. Reads only fields that
+/// survive status compaction.
+pub(crate) fn has_started(entry: &NodeStatus) -> bool {
+    match entry.phase {
+        NodePhase::Completed => entry.reason != Some(NodeReason::Skipped),
+        NodePhase::Failed => entry.state != Some(NodeState::NotStarted),
+        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => is_in_progress(entry),
+    }
+}
+
+/// Reports whether a worker counts against `stopOnFailure` and `maxFailures`. A worker that was
+/// never Ready says nothing about the operation.
+pub(crate) fn is_failed_worker(entry: &NodeStatus) -> bool {
+    let was_never_ready = entry.reason == Some(NodeReason::NodeNotReady) && !has_started(entry);
+    entry.phase == NodePhase::Failed && !was_never_ready
+}
+
+/// Reports whether the Node has disappeared, or has not come back from its reboot, while the
+/// operation was working on it. A command that resets machines does that, and they then join as new
+/// nodes.
+pub(crate) fn is_lost(entry: &NodeStatus) -> bool {
+    let is_deleted = matches!(
+        entry.reason,
+        Some(NodeReason::NodeReplaced | NodeReason::ControlPlaneNodeLost)
+    );
+    is_deleted || entry.state == Some(NodeState::Down)
+}
+
+/// Reports whether a Pod pulls the images and checks each node before it gets a slot.
+pub(crate) fn has_preflight(spec: &NodeOpSpec) -> bool {
+    spec.disrupts() || spec.preflight.is_some()
+}
+
+/// Returns the role of a node. The recorded role outlives the labels and the Node itself. A node
+/// about which nothing is known counts as a control-plane node.
+pub(crate) fn role(entry: &NodeStatus, node: Option<&Node>) -> NodeRole {
+    match (entry.role, node) {
+        (_, Some(node)) if is_control_plane(node) => NodeRole::ControlPlane,
+        (Some(role), _) => role,
+        (None, None) if !is_finished(entry) => NodeRole::ControlPlane,
+        // Status compaction drops the role of finished workers.
+        (None, _) => NodeRole::Worker,
+    }
+}
+
+/// Returns the entry of a node that starts with this step.
+pub(crate) fn new_entry(step: NodeStep, node_uid: Option<String>, now: Timestamp) -> NodeStatus {
+    NodeStatus {
+        phase: phase(step),
+        step: Some(step),
+        since: Some(Time(now)),
+        node_uid,
+        ..NodeStatus::default()
+    }
+}
+
+fn phase(step: NodeStep) -> NodePhase {
+    if step.has_slot() {
+        NodePhase::Running
+    } else {
+        NodePhase::Preflight
+    }
+}
+
+/// Writes an outcome into the entry. [`Timeouts::record`](crate::state::timeouts::Timeouts::record) calls
+/// this and then updates the timers.
+pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
+    let (reason, message) = match outcome {
+        StepOutcome::InProgress => (None, activity(entry.step).to_owned()),
+        StepOutcome::Wait(reason, message) => (Some(reason), message),
+        StepOutcome::Next(step) => {
+            entry.step = Some(step);
+            entry.phase = phase(step);
+            entry.since = Some(Time(now));
+            (None, activity(entry.step).to_owned())
+        }
+        StepOutcome::Completed(message) => {
+            finish(entry, NodePhase::Completed);
+            (None, message)
+        }
+        StepOutcome::Skipped(why) => {
+            finish(entry, NodePhase::Completed);
+            (Some(NodeReason::Skipped), format!("Skipped: {why}"))
+        }
+        StepOutcome::Failed(reason, message) => {
+            finish(entry, NodePhase::Failed);
+            (Some(reason), message)
+        }
+    };
+    entry.reason = reason;
+    // The output of a command may have several lines, which would break the layout of kubectl.
+    let message = message.lines().collect::<Vec<_>>().join(" | ");
+    entry.message = Some(cut_text(&message, MAX_MESSAGE_BYTES)).filter(|text| !text.is_empty());
+}
+
+/// Gives the entry its final phase, and drops what only an unfinished node needs.
+fn finish(entry: &mut NodeStatus, phase: NodePhase) {
+    *entry = NodeStatus {
+        phase,
+        step: None,
+        since: None,
+        deadline: None,
+        timers: None,
+        preflight: None,
+        claim_time: None,
+        reboot_not_after: None,
+        soak: None,
+        ..std::mem::take(entry)
+    };
+}
+
+/// Says what a node waits for while its step is proceeding normally.
+fn activity(step: Option<NodeStep>) -> &'static str {
+    match step {
+        None => "",
+        Some(NodeStep::Preflight) => "pulling images",
+        Some(NodeStep::Waiting) => "waiting for earlier nodes",
+        Some(NodeStep::Draining) => "checking whether the node may start",
+        Some(NodeStep::Starting) => "creating the Job",
+        Some(NodeStep::Running) => "waiting for the command to finish",
+        Some(NodeStep::AwaitingReboot) => "checking whether the node may reboot",
+        Some(NodeStep::Rebooting) => {
+            "rebooting; waiting until the node is Ready with a new boot ID"
+        }
+        Some(NodeStep::Verifying) => "waiting for a new Pod to succeed on the node",
+        Some(NodeStep::Soaking) => "waiting until the node has been Ready for minReadySeconds",
+    }
+}
+
+/// Returns the warning with this reason.
+pub(crate) fn warning(entry: &NodeStatus, reason: NodeReason) -> Option<&str> {
+    let found = entry.warnings.iter().find(|known| known.reason == reason)?;
+    Some(&found.message)
+}
+
+/// Sets the warning with this reason, or removes it. Returns whether the entry has changed.
+pub(crate) fn set_warning(
+    entry: &mut NodeStatus,
+    reason: NodeReason,
+    message: Option<&str>,
+) -> bool {
+    let message = message.map(|message| cut_text(message, MAX_MESSAGE_BYTES));
+    if warning(entry, reason) == message.as_deref() {
+        return false;
+    }
+    entry.warnings.retain(|known| known.reason != reason);
+    let warning = message.map(|message| NodeWarning { reason, message });
+    entry.warnings.extend(warning);
+    true
+}

@@ -1,0 +1,641 @@
+//! What Nodes, Jobs and Pods say. Pure functions of the objects as the API server has them.
+
+use api_types::names::{
+    AGENT_CONTAINER, ANNOTATION_CONTROL_PLANE, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME,
+    COPY_AGENT_CONTAINER, VALUE_TRUE,
+};
+use console::strip_ansi_codes;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{
+    ContainerState, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, NodeSystemInfo,
+    Pod, PodTemplateSpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
+    ManagedFieldsEntry, ObjectMeta, OwnerReference,
+};
+use k8s_openapi::jiff::Timestamp;
+use kube::Resource;
+
+use crate::state::image::Pull;
+
+/// Labels of control-plane nodes, whatever their value, in kubeadm, k3s, older distributions and
+/// `MicroK8s`.
+const CONTROL_PLANE_LABELS: [&str; 4] = [
+    "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/master",
+    "node-role.kubernetes.io/etcd",
+    "node.kubernetes.io/microk8s-controlplane",
+];
+/// Label with the role of a node in k0s, and its value on controllers that also run Pods.
+const K0S_ROLE: (&str, &str) = ("node.k0sproject.io/role", "control-plane");
+/// Condition by which k3s says whether the etcd of a server has a vote.
+const ETCD_IS_VOTER: &str = "EtcdIsVoter";
+/// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
+/// Kubernetes.
+const IMAGE_REASONS: [&str; 7] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "InvalidImageName",
+    "ErrImageNeverPull",
+    "ImageInspectError",
+    "RegistryUnavailable",
+    "SignatureValidationFailed",
+];
+/// Reasons of terminated containers whose command did not get to its own result: the node rebooted
+/// under it, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
+/// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
+const INTERRUPTED_REASONS: [&str; 3] = ["Unknown", "ContainerStatusUnknown", "StartError"];
+/// Beginning of the names of containers that only pull and check an image.
+pub(crate) const IMAGE_CONTAINER: &str = "image-";
+/// The `activeDeadlineSeconds` by which the controller ends a Job.
+pub(crate) const DEADLINE_IN_THE_PAST: i64 = 1;
+/// Maximum bytes of the output of a command in a message. The cause of a failure is at its end.
+const MAX_OUTPUT_BYTES: usize = 512;
+
+/// Returns the name of an object. It is empty only if no API server sent the object.
+pub(crate) fn name(object: &impl Resource) -> &str {
+    object.meta().name.as_deref().unwrap_or_default()
+}
+
+/// Returns the owner that controls the object.
+pub(crate) fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
+    let owners = metadata.owner_references.as_ref()?;
+    owners.iter().find(|owner| owner.controller == Some(true))
+}
+
+/// The identity of an owner. An owner reference proves nothing until it equals that of a real
+/// object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OwnerId {
+    namespace: Option<String>,
+    kind: String,
+    name: String,
+    uid: String,
+}
+
+impl OwnerId {
+    /// Returns the identity of this object.
+    pub(crate) fn of<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
+        Self {
+            namespace: owner.meta().namespace.clone(),
+            kind: K::kind(&()).into_owned(),
+            name: name(owner).to_owned(),
+            uid: owner.meta().uid.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the controller that this object claims to have.
+    pub(crate) fn named_by(object: &ObjectMeta) -> Option<Self> {
+        let reference = controller(object)?;
+        Some(Self {
+            namespace: object.namespace.clone(),
+            kind: reference.kind.clone(),
+            name: reference.name.clone(),
+            uid: reference.uid.clone(),
+        })
+    }
+}
+
+/// Drops the parts of a Node that nobody reads and that are large: the controller caches all Nodes.
+pub(crate) fn trim_node(node: &mut Node) {
+    if let Some(managers) = &mut node.metadata.managed_fields {
+        managers.retain(manages_cordon);
+    }
+    if let Some(status) = &mut node.status {
+        status.images = None;
+        status.features = None;
+        status.capacity = None;
+        status.allocatable = None;
+        status.config = None;
+        status.volumes_attached = None;
+        status.volumes_in_use = None;
+    }
+}
+
+/// Does the same for a Job of this controller.
+pub(crate) fn trim_job(job: &mut Job) {
+    job.metadata.managed_fields = None;
+    if let Some(spec) = &mut job.spec {
+        spec.template = PodTemplateSpec::default();
+    }
+}
+
+/// Does the same for a Pod of this controller.
+pub(crate) fn trim_pod(pod: &mut Pod) {
+    pod.metadata.managed_fields = None;
+    if let Some(spec) = &mut pod.spec {
+        spec.init_containers = None;
+        spec.volumes = None;
+        spec.tolerations = None;
+        spec.containers.clear();
+    }
+}
+
+fn condition<'a>(node: &'a Node, name: &str) -> Option<&'a NodeCondition> {
+    let conditions = node.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|condition| condition.type_ == name)
+}
+
+/// Returns an error with the cause if the kubelet does not report Ready.
+pub(crate) fn readiness(node: &Node) -> Result<(), String> {
+    let Some(ready) = condition(node, "Ready") else {
+        return Err("its kubelet has not reported yet".to_owned());
+    };
+    if ready.status == "True" {
+        return Ok(());
+    }
+    let message = ready.message.as_deref().filter(|text| !text.is_empty());
+    let cause = message
+        .or(ready.reason.as_deref())
+        .unwrap_or("no reason given");
+    // Kubernetes ends this message with a full stop, and ours continue after it.
+    Err(cause.trim_end_matches('.').to_owned())
+}
+
+/// Returns since when the node is Ready, or since when it is not Ready. None if that is unknown.
+pub(crate) fn readiness_since(node: &Node) -> Option<Timestamp> {
+    let since = condition(node, "Ready")?.last_transition_time.as_ref()?;
+    Some(since.0)
+}
+
+/// Returns an error with the cause if the control plane cannot count on the node: it is not Ready,
+/// or its etcd has no vote.
+pub(crate) fn serves_control_plane(node: &Node) -> Result<(), String> {
+    readiness(node)?;
+    match condition(node, ETCD_IS_VOTER) {
+        Some(voter) if voter.status != "True" => {
+            Err("its etcd has no vote yet (EtcdIsVoter)".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reports whether Pods can start on the node.
+pub(crate) fn is_schedulable(node: &Node) -> bool {
+    !is_cordoned(node) && readiness(node).is_ok()
+}
+
+/// Reports whether the node is unschedulable.
+pub(crate) fn is_cordoned(node: &Node) -> bool {
+    let spec = node.spec.as_ref();
+    spec.is_some_and(|spec| spec.unschedulable == Some(true))
+}
+
+/// Returns the field managers of `spec.unschedulable`: the clients that have set the current
+/// cordon.
+pub(crate) fn cordon_managers(node: &Node) -> impl Iterator<Item = &str> {
+    let managers = node.metadata.managed_fields.iter().flatten();
+    let managers = managers.filter(|entry| manages_cordon(entry));
+    managers.map(|entry| entry.manager.as_deref().unwrap_or_default())
+}
+
+fn manages_cordon(entry: &ManagedFieldsEntry) -> bool {
+    let fields = entry.fields_v1.as_ref();
+    fields.is_some_and(|fields| fields.0["f:spec"].get("f:unschedulable").is_some())
+}
+
+fn info(node: &Node) -> Option<&NodeSystemInfo> {
+    node.status.as_ref()?.node_info.as_ref()
+}
+
+/// Returns the ID of the boot that the kubelet reports. None if it reports none: an empty ID would
+/// differ from every other, and so prove a reboot.
+pub(crate) fn boot_id(node: &Node) -> Option<&str> {
+    Some(info(node)?.boot_id.as_str()).filter(|id| !id.is_empty())
+}
+
+/// Returns the version of Kubernetes on the node.
+pub(crate) fn kubelet_version(node: &Node) -> &str {
+    info(node).map_or("", |info| &info.kubelet_version)
+}
+
+/// Returns the value of one of our annotations.
+pub(crate) fn annotation<'a>(object: &'a impl Resource, key: &str) -> Option<&'a str> {
+    let annotations = object.meta().annotations.as_ref()?;
+    annotations.get(key).map(String::as_str)
+}
+
+/// Returns the value of one of our labels. A value that is too long for a label is in an annotation
+/// with the same key.
+pub(crate) fn label<'a>(object: &'a impl Resource, key: &str) -> Option<&'a str> {
+    let labels = object.meta().labels.as_ref()?;
+    annotation(object, key).or_else(|| labels.get(key).map(String::as_str))
+}
+
+/// Reports whether the annotation `operator.kairos.io/do-not-disrupt` protects the node.
+pub(crate) fn is_protected(node: &Node) -> bool {
+    annotation(node, ANNOTATION_DO_NOT_DISRUPT) == Some(VALUE_TRUE)
+}
+
+/// Reports whether the node belongs to the control plane: by a role label, or by the annotation of
+/// an administrator.
+pub(crate) fn is_control_plane(node: &Node) -> bool {
+    let labels = node.metadata.labels.iter().flatten();
+    let mut roles = labels.map(|(key, value)| (key.as_str(), value.as_str()));
+    roles.any(|role| CONTROL_PLANE_LABELS.contains(&role.0) || role == K0S_ROLE)
+        || annotation(node, ANNOTATION_CONTROL_PLANE) == Some(VALUE_TRUE)
+}
+
+/// Returns why the node can run no command of an operation, if it has no Linux.
+pub(crate) fn unsuitable(node: &Node) -> Option<String> {
+    let labels = node.metadata.labels.as_ref();
+    let is_virtual = labels
+        .and_then(|labels| labels.get("type"))
+        .is_some_and(|type_| type_ == "virtual-kubelet");
+    let system = match info(node).map_or("", |info| info.operating_system.as_str()) {
+        _ if is_virtual => "a virtual kubelet",
+        "" | "linux" => return None,
+        other => other,
+    };
+    Some(format!(
+        "the node runs {system}, and the command needs Linux"
+    ))
+}
+
+/// The result of a Job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JobResult<'a> {
+    /// The command has succeeded.
+    Succeeded,
+    /// The command has failed, and no Pod of the Job is left that could run it.
+    Failed {
+        /// The reason of the Job controller, such as `BackoffLimitExceeded`.
+        reason: &'a str,
+        /// The message of the Job controller.
+        message: &'a str,
+    },
+}
+
+/// Returns the result of a Job, if it has one. `FailureTarget` is no result: it comes before
+/// `Failed`, while Pods are still ending.
+pub(crate) fn job_result(job: &Job) -> Option<JobResult<'_>> {
+    let conditions = job.status.as_ref()?.conditions.as_ref()?;
+    let holds = |name: &str| {
+        let mut conditions = conditions.iter();
+        conditions.find(|condition| condition.type_ == name && condition.status == "True")
+    };
+    if holds("Complete").is_some() {
+        return Some(JobResult::Succeeded);
+    }
+    let failed = holds("Failed")?;
+    Some(JobResult::Failed {
+        reason: failed.reason.as_deref().unwrap_or("Failed"),
+        message: failed.message.as_deref().unwrap_or_default(),
+    })
+}
+
+/// Reports whether the controller has ended the Job. Its result follows when no Pod is left.
+pub(crate) fn is_ended(job: &Job) -> bool {
+    let deadline = job
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.active_deadline_seconds);
+    deadline == Some(DEADLINE_IN_THE_PAST)
+}
+
+/// Returns the phase of a Pod.
+pub(crate) fn phase(pod: &Pod) -> Option<&str> {
+    pod.status.as_ref()?.phase.as_deref()
+}
+
+/// How far a Pod of this controller has come.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Progress {
+    /// No container of the Pod runs that matters. Contains what it waits for, if a container says
+    /// so.
+    Starting(Option<WaitingContainer>),
+    /// The container `nodeop` runs.
+    Running,
+    /// The container `nodeop` has succeeded. Contains its termination message.
+    Succeeded(String),
+    /// A container or the whole Pod has failed. Contains the cause.
+    Failed(String),
+}
+
+/// A container that does not start.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct WaitingContainer {
+    /// True if its image cannot be pulled.
+    pub is_image: bool,
+    /// The reason and the message of the kubelet.
+    pub message: String,
+}
+
+/// Returns how far the Pod has come. Only our own containers count: a service mesh may have added
+/// one that never exits.
+pub(crate) fn progress(pod: &Pod) -> Progress {
+    let command = state(pod, CONTAINER_NAME);
+    let ended = command.and_then(|state| state.terminated.as_ref());
+    if let Some(failure) = failure(pod) {
+        return Progress::Failed(failure);
+    }
+    match ended {
+        Some(ended) => Progress::Succeeded(output(ended)),
+        None if phase(pod) == Some("Succeeded") => Progress::Succeeded(String::new()),
+        None if command.is_some_and(|state| state.running.is_some()) => Progress::Running,
+        None => Progress::Starting(waiting_container(pod)),
+    }
+}
+
+/// Reports whether the Pod failed for a reason that is not its own: the kubelet has given it up,
+/// for example because the node had no memory left, or another client has deleted it.
+pub(crate) fn is_lost(pod: &Pod) -> bool {
+    let restarts = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.restart_policy.as_deref());
+    let reason = failed_container(pod).and_then(|failed| failed.reason.as_deref());
+    let is_interrupted = reason.is_some_and(|reason| INTERRUPTED_REASONS.contains(&reason));
+    pod.status.as_ref().is_some_and(|status| {
+        if status.phase.as_deref() == Some("Failed") {
+            status.reason.is_some()
+                || is_interrupted
+                || restarts == Some("OnFailure")
+                || pod.metadata.deletion_timestamp.is_some()
+        } else {
+            // The kubelet may report the container before the phase.
+            is_interrupted && restarts != Some("OnFailure")
+        }
+    })
+}
+
+/// Returns the name of a running container that an admission webhook has added to the Pod. A native
+/// sidecar is an init container, and does not count: the kubelet stops it.
+pub(crate) fn running_sidecar(pod: &Pod) -> Option<&str> {
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let sidecar = containers.find(|container| {
+        let state = container.state.as_ref();
+        container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
+    })?;
+    Some(&sidecar.name)
+}
+
+fn failed_container(pod: &Pod) -> Option<&ContainerStateTerminated> {
+    let mut ended = containers(pod).filter_map(|found| found.state.as_ref()?.terminated.as_ref());
+    ended.find(|ended| ended.exit_code != 0)
+}
+
+/// Like [`failure`], but with the output of the command first, because that says what happened.
+/// `command` names the command, such as `preflight`.
+pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<String> {
+    let failure = failure(pod)?;
+    let output = failed_container(pod).map(output).unwrap_or_default();
+    Some(match failure.strip_suffix(&format!(": {output}")) {
+        Some(exit) => format!("{output} ({command} {exit})"),
+        None => format!("{command} {failure}"),
+    })
+}
+
+/// Returns the containers that this controller has put into the Pod.
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let all = pod.status.iter().flat_map(|status| {
+        let init = status.init_container_statuses.iter().flatten();
+        init.chain(status.container_statuses.iter().flatten())
+    });
+    all.filter(|found| {
+        let name = found.name.as_str();
+        [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
+            || name.starts_with(IMAGE_CONTAINER)
+    })
+}
+
+/// Returns the state of the container with this name.
+pub(crate) fn state<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerState> {
+    let mut containers = containers(pod);
+    let found = containers.find(|found| found.name == container)?;
+    found.state.as_ref()
+}
+
+/// Returns why the Pod has failed, if it has: the exit code and the last output of the container
+/// that failed, or the reason of the kubelet.
+pub(crate) fn failure(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    if let Some(reason) = &status.reason
+        && status.phase.as_deref() == Some("Failed")
+    {
+        return Some(explained(reason, status.message.as_deref()));
+    }
+    let failed = failed_container(pod)?;
+    let reason = match failed.reason.as_deref() {
+        None | Some("Error") => String::new(),
+        Some(reason) => format!(" ({reason})"),
+    };
+    let exited = format!("exited with {}{reason}", failed.exit_code);
+    let output = output(failed);
+    Some(if output.is_empty() {
+        exited
+    } else {
+        format!("{exited}: {output}")
+    })
+}
+
+/// Returns the end of the output of a container, without colors. A termination message has up to
+/// 4 KiB.
+fn output(ended: &ContainerStateTerminated) -> String {
+    let text = ended.message.as_deref().unwrap_or_default();
+    last_part(strip_ansi_codes(text).trim(), MAX_OUTPUT_BYTES)
+}
+
+/// Returns the last `max` bytes of a text, marked with `…` if something is missing.
+pub(crate) fn last_part(text: &str, max: usize) -> String {
+    const MARK: &str = "…";
+    if text.len() <= max {
+        return text.to_owned();
+    }
+    let start = text.ceil_char_boundary(text.len() - max + MARK.len());
+    format!("{MARK}{}", &text[start..])
+}
+
+/// Returns what a preflight Pod shows about the operation's image. Its first image container has
+/// that image, and is the main container if there is no other.
+pub(crate) fn pull(pod: &Pod) -> Pull<'_> {
+    let named = |name: &str| containers(pod).find(|found| found.name == name);
+    let Some(container) = named(&format!("{IMAGE_CONTAINER}0")).or_else(|| named(CONTAINER_NAME))
+    else {
+        return Pull::Pending;
+    };
+    let state = container.state.as_ref();
+    let reason = state.and_then(|state| state.waiting.as_ref()?.reason.as_deref());
+    if !container.image_id.is_empty() {
+        Pull::Done(&container.image_id)
+    } else if reason.is_some_and(|reason| IMAGE_REASONS.contains(&reason)) {
+        Pull::Failing
+    } else if state.is_some_and(|state| state.terminated.is_some()) {
+        Pull::Unnamed
+    } else {
+        Pull::Pending
+    }
+}
+
+/// Returns the CPU architecture of a node, such as `amd64`.
+pub(crate) fn architecture(node: &Node) -> &str {
+    info(node).map_or("", |info| &info.architecture)
+}
+
+/// Returns why the Pod does not start, if a container says so. `PodInitializing` and
+/// `ContainerCreating` do not count, because every Pod begins with them.
+fn waiting_container(pod: &Pod) -> Option<WaitingContainer> {
+    let waiting = containers(pod).filter_map(|found| found.state.as_ref()?.waiting.as_ref());
+    let mut reasons = waiting.filter_map(|waiting| Some((waiting.reason.as_deref()?, waiting)));
+    let (reason, waiting) =
+        reasons.find(|(reason, _)| !matches!(*reason, "PodInitializing" | "ContainerCreating"))?;
+    Some(WaitingContainer {
+        is_image: IMAGE_REASONS.contains(&reason),
+        message: explained(reason, waiting.message.as_deref()),
+    })
+}
+
+/// Returns «REASON: MESSAGE», or only the reason if there is no message.
+pub(crate) fn explained(reason: &str, message: Option<&str>) -> String {
+    match message.filter(|message| !message.is_empty()) {
+        Some(message) => format!("{reason}: {}", last_part(message, MAX_OUTPUT_BYTES)),
+        None => reason.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::slice;
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{node, parse};
+
+    /// Returns a Pod whose containers have these names and states.
+    fn pod(phase: &str, containers: &[(&str, Value)]) -> Pod {
+        let containers = containers.iter().map(|(name, state)| {
+            json!({"name": name, "state": state, "image": "", "imageID": "", "ready": false,
+                "restartCount": 0})
+        });
+        parse(&json!({"status": {"phase": phase,
+                "containerStatuses": containers.collect::<Vec<_>>()}}))
+    }
+
+    fn ended(code: i32, reason: &str, words: &str) -> Value {
+        json!({"terminated": {"exitCode": code, "reason": reason, "message": words}})
+    }
+
+    fn waiting(reason: &str) -> Value {
+        json!({"waiting": {"reason": reason, "message": "why"}})
+    }
+
+    #[test]
+    fn only_our_containers_say_how_far_a_pod_has_come() {
+        let seen = |phase: &str, containers: &[(&str, Value)]| {
+            let progress = progress(&pod(phase, containers));
+            format!("{progress:?}")
+        };
+        let creating = ("nodeop", waiting("ContainerCreating"));
+        assert_eq!(seen("Pending", &[]), "Starting(None)");
+        assert_eq!(
+            seen("Pending", slice::from_ref(&creating)),
+            "Starting(None)"
+        );
+        for (reason, is_image) in [("ErrImagePull", true), ("CreateContainerError", false)] {
+            let waits = seen("Pending", &[creating.clone(), ("image-1", waiting(reason))]);
+            let message = format!("{reason}: why");
+            let expected = Progress::Starting(Some(WaitingContainer { is_image, message }));
+            assert_eq!(waits, format!("{expected:?}"));
+        }
+        let running = json!({"running": {}});
+        let mesh = ("mesh", running.clone());
+        let broken_mesh = ("mesh", ended(1, "Error", "x"));
+        assert_eq!(
+            seen("Running", &[("nodeop", running), broken_mesh]),
+            "Running"
+        );
+        let done = ("nodeop", ended(0, "Completed", "\u{1b}[1mdone\u{1b}[0m\n"));
+        assert_eq!(seen("Running", &[done, mesh]), "Succeeded(\"done\")");
+        let failed = seen("Failed", &[("nodeop", ended(3, "Error", "no space"))]);
+        assert_eq!(failed, "Failed(\"exited with 3: no space\")");
+        let killed = seen("Failed", &[("agent", ended(137, "OOMKilled", ""))]);
+        assert_eq!(killed, "Failed(\"exited with 137 (OOMKilled)\")");
+    }
+
+    #[test]
+    fn a_pod_is_lost_only_if_its_own_containers_are_not_the_cause() {
+        let failed = pod("Failed", &[("nodeop", ended(1, "Error", "broken"))]);
+        assert!(!is_lost(&failed));
+        for changes in [
+            json!({"status": {"reason": "Evicted"}}),
+            json!({"spec": {"containers": [], "restartPolicy": "OnFailure"}}),
+            json!({"metadata": {"deletionTimestamp": "2027-01-15T08:00:00Z"}}),
+        ] {
+            let mut lost = serde_json::to_value(&failed).unwrap();
+            simulation::merge(&mut lost, &changes);
+            assert!(is_lost(&parse(&lost)), "{changes}");
+        }
+        let evicted: Pod = parse(
+            &json!({"status": {"phase": "Failed", "reason": "Evicted", "message": "disk full"}}),
+        );
+        assert_eq!(failure(&evicted).as_deref(), Some("Evicted: disk full"));
+    }
+
+    #[test]
+    fn a_job_has_a_result_when_no_pod_of_it_is_left() {
+        let job = |condition: &str, status: &str| -> Job {
+            let condition =
+                json!({"type": condition, "status": status, "reason": "R", "message": "m"});
+            parse(&json!({"status": {"conditions": [condition]}}))
+        };
+        let failed = JobResult::Failed {
+            reason: "R",
+            message: "m",
+        };
+        assert_eq!(
+            job_result(&job("Complete", "True")),
+            Some(JobResult::Succeeded)
+        );
+        assert_eq!(job_result(&job("Failed", "True")), Some(failed));
+        assert_eq!(job_result(&job("Failed", "False")), None);
+        assert_eq!(job_result(&job("FailureTarget", "True")), None);
+        assert_eq!(job_result(&Job::default()), None);
+    }
+
+    #[test]
+    fn a_control_plane_node_has_a_role_label_or_the_annotation_of_an_administrator() {
+        for (labels, expected) in [
+            (json!({"node-role.kubernetes.io/control-plane": ""}), true),
+            (json!({"node-role.kubernetes.io/master": "true"}), true),
+            (json!({"node.k0sproject.io/role": "control-plane"}), true),
+            (json!({"node.k0sproject.io/role": "worker"}), false),
+            (json!({}), false),
+        ] {
+            assert_eq!(is_control_plane(&node("a", &labels)), expected, "{labels}");
+        }
+        let annotations = json!({ANNOTATION_CONTROL_PLANE: "true"});
+        assert!(is_control_plane(&parse(
+            &json!({"metadata": {"annotations": annotations}})
+        )));
+    }
+
+    #[test]
+    fn a_node_without_a_vote_in_etcd_does_not_serve_the_control_plane() {
+        let server = |ready: &str, voter: Option<&str>| -> Result<(), String> {
+            let mut conditions =
+                vec![json!({"type": "Ready", "status": ready, "message": "It stopped."})];
+            conditions.extend(voter.map(|voter| json!({"type": "EtcdIsVoter", "status": voter})));
+            serves_control_plane(&parse(&json!({"status": {"conditions": conditions}})))
+        };
+        assert_eq!(server("True", None), Ok(()));
+        assert_eq!(server("True", Some("True")), Ok(()));
+        assert!(
+            server("True", Some("False"))
+                .unwrap_err()
+                .contains("no vote")
+        );
+        assert_eq!(
+            server("Unknown", Some("True")),
+            Err("It stopped".to_owned())
+        );
+        assert!(serves_control_plane(&Node::default()).is_err());
+    }
+
+    #[test]
+    fn the_end_of_a_long_output_is_kept() {
+        assert_eq!(last_part("short", 5), "short");
+        assert_eq!(last_part("0123456789", 7), "…6789");
+        assert_eq!(last_part("ääääää", 8), "…ää");
+    }
+}

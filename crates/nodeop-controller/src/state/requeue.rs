@@ -1,0 +1,148 @@
+//! Decides when an operation is reconciled next, if no watch event comes first. Pure functions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api_types::conditions::reasons;
+use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus, NodeStep, Phase};
+use k8s_openapi::jiff::{Timestamp, Zoned};
+use operator_runtime::reconcile::Next;
+
+use crate::health;
+use crate::state::blocker::Blocker;
+use crate::state::entry::{has_preflight, is_finished, is_in_progress};
+
+/// Delay after a conflict, and before a node that had to give up its slot gets another one.
+const SOON: Duration = Duration::from_secs(1);
+/// Delay if nothing is known to happen.
+const RESYNC: Duration = Duration::from_mins(5);
+/// Delay while nodes are in progress. Most of what they do is a watch event.
+const IN_PROGRESS: Duration = Duration::from_secs(15);
+/// Delay for waits that no watch reports the end of. `kubectl drain` retries evictions at this
+/// rate.
+const POLL: Duration = Duration::from_secs(5);
+/// First delay while evicted Pods terminate, and while volumes are detached.
+const SHORT_POLL: Duration = Duration::from_millis(200);
+
+/// Interval of the checks while a deletion waits.
+const DELETION_POLL: Duration = Duration::from_secs(2);
+
+/// How a reconcile has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The operation is gone, or has finished and was cleaned up.
+    Finished,
+    /// Only an edit or a new Node can give it work.
+    Idle,
+    /// The NodeOp has changed since it was read, or the reconcile has used up its passes.
+    Interrupted,
+    /// Its deletion waits for a Pod or a node.
+    Deleting,
+    /// Nothing is expected to happen before this time.
+    Waiting(Duration),
+}
+
+/// Returns when the operation is reconciled next. This is the only place that decides it.
+pub(crate) fn requeue(outcome: Outcome) -> Next {
+    match outcome {
+        Outcome::Finished => Next::OnChange,
+        Outcome::Idle => Next::After(RESYNC),
+        Outcome::Interrupted => Next::After(SOON),
+        Outcome::Deleting => Next::After(DELETION_POLL),
+        Outcome::Waiting(delay) => Next::After(delay),
+    }
+}
+
+/// The nodes whose reconcile has returned an error.
+#[derive(Debug)]
+pub(crate) struct NodeErrors {
+    /// Their names.
+    pub nodes: BTreeSet<String>,
+    /// The backoff until their next attempt.
+    pub delay: Duration,
+}
+
+/// Returns how the reconcile ends after the status has changed from `before` to `after`. `None` if
+/// it has recorded a step that another pass can act on immediately.
+pub(crate) fn after_pass(
+    spec: &NodeOpSpec,
+    before: &NodeOpStatus,
+    after: &NodeOpStatus,
+    blocker: Option<&Blocker>,
+    errors: Option<&NodeErrors>,
+    now: Timestamp,
+) -> Option<Outcome> {
+    if after.phase.is_some_and(Phase::is_terminal) {
+        return None;
+    }
+    let entries = after.node_statuses.iter();
+    let entries = entries.map(|(name, entry)| (before.node_statuses.get(name), entry));
+    let advanced = entries.filter(|(then, entry)| then.is_none_or(|then| then.step != entry.step));
+    let advanced: Vec<_> = advanced.collect();
+    let has_lost_slot = advanced.iter().any(|(then, entry)| {
+        then.is_some_and(is_in_progress) && !is_in_progress(entry) && !is_finished(entry)
+    });
+    // Otherwise the Jobs of a plain command that finish one by one would each get a status write.
+    let needs_action = advanced.iter().any(|(_, entry)| {
+        has_preflight(spec) || !matches!(entry.step, None | Some(NodeStep::Running))
+    });
+    if needs_action && !has_lost_slot && errors.is_none() {
+        return None;
+    }
+    if !advanced.is_empty() {
+        return Some(Outcome::Waiting(SOON));
+    }
+
+    let has_error = |name: &String| errors.is_some_and(|errors| errors.nodes.contains(name));
+    let unfinished = after.node_statuses.iter();
+    let unfinished = unfinished.filter(|(name, entry)| !is_finished(entry) && !has_error(name));
+    let of_nodes = unfinished.map(|(_, entry)| of_node(spec, entry, now));
+    let of_nodes = of_nodes.chain(errors.map(|errors| errors.delay));
+    let of_blocker = blocker.map(|blocker| match blocker.reason {
+        reasons::HEALTH_CHECK => health::INTERVAL,
+        reasons::PENDING => POLL,
+        reasons::PAUSED => Duration::from_mins(1),
+        reasons::WINDOW_CLOSED | reasons::INVALID_SPEC => RESYNC,
+        _ => IN_PROGRESS,
+    });
+    let rollout = after.rollout.as_ref();
+    let opening = rollout.and_then(|rollout| rollout.next_opening.as_ref()?.parse::<Zoned>().ok());
+    let until_opening = opening.and_then(|opening| until(opening.timestamp(), now));
+    let all = of_nodes.chain(of_blocker).chain(until_opening);
+    Some(Outcome::Waiting(all.fold(RESYNC, Duration::min)))
+}
+
+fn of_node(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
+    // The longer a wait has lasted, the less a few more seconds matter. The status rounds its start
+    // down to a whole second.
+    let since = entry.since.as_ref().map_or(now, |since| since.0);
+    let waited = Duration::try_from(now.duration_since(since)).unwrap_or_default();
+    let waited = waited.saturating_sub(Duration::from_secs(1));
+    let poll = match (entry.step, entry.reason) {
+        (_, Some(NodeReason::Draining | NodeReason::VolumesAttached)) => {
+            (waited / 2).clamp(SHORT_POLL, POLL)
+        }
+        (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
+        (Some(NodeStep::Draining | NodeStep::Starting | NodeStep::AwaitingReboot), None) => SOON,
+        (_, Some(NodeReason::ControlPlaneNotReady | NodeReason::ControlPlaneBusy)) => POLL,
+        (Some(NodeStep::Waiting), _) => RESYNC,
+        (Some(NodeStep::Soaking), None) => {
+            let required = i64::from(spec.rollout.min_ready_seconds.unwrap_or_default());
+            let end = entry
+                .soak
+                .as_ref()
+                .map(|soak| soak.since.0.as_second() + required);
+            let end = end.and_then(|end| Timestamp::from_second(end).ok());
+            end.and_then(|end| until(end, now)).unwrap_or(SOON)
+        }
+        _ => IN_PROGRESS,
+    };
+    let deadline = entry.deadline.as_ref().and_then(|time| until(time.0, now));
+    deadline.map_or(poll, |deadline| deadline.min(poll))
+}
+
+/// Returns the time until `time`, unless it has passed.
+fn until(time: Timestamp, now: Timestamp) -> Option<Duration> {
+    let remaining = Duration::try_from(time.duration_since(now)).ok()?;
+    Some(remaining.max(SHORT_POLL))
+}

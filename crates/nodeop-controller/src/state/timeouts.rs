@@ -1,0 +1,481 @@
+//! The timeout of every wait, and the timers that count against it. Pure functions.
+//!
+//! [`Timeouts::of`] maps each pair of step and reason to a deadline, "requested" or "queued". Each
+//! deadline has a timer whose seconds are kept in the node's entry, so neither a flapping condition
+//! nor a restart of the controller resets it. Only the controller's clock is used.
+
+use std::ops::Range;
+
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Timers};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use strum::AsRefStr;
+
+use crate::state::entry::{self, StepOutcome, is_finished};
+
+/// Time that a pull may take as long as it reports no error.
+const PULL_SECONDS: i64 = 2 * 3600;
+/// Time after which no Job is created any more: the first one may have run, and Kubernetes may have
+/// deleted it after its TTL, which is at least this long.
+pub(crate) const JOB_CREATION_SECONDS: i64 = 600;
+/// Time that a check Pod may take if the spec has no command for it.
+const DEFAULT_CHECK_SECONDS: i64 = 300;
+/// Maximum wait for the volumes of evicted Pods.
+const DETACH_SECONDS: i64 = 120;
+/// Time in which a sidecar may exit by itself after the command.
+const SIDECAR_SECONDS: i64 = 60;
+/// Time that the Pod of a command may take to terminate after its grace period.
+pub(crate) const TERMINATION_SECONDS: i64 = 600;
+/// Maximum time limit of a reboot Pod. It covers the five minutes before a forced reset.
+const MAX_REBOOT_LIMIT_SECONDS: i64 = 600;
+/// A running timer is saved once per period. A crash of the controller loses at most this much.
+const CHECKPOINT_SECONDS: i64 = 60;
+
+/// What bounds a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timeout {
+    /// The wait ends when the timer reaches these seconds.
+    Deadline(Timer, i64, Expiry),
+    /// The user requested the wait, or disabled the timeout.
+    Requested,
+    /// The node waits for another node or operation, whose own waits are bounded.
+    Queued,
+}
+
+/// Counts the time that a node spends in the waits of one timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr)]
+#[strum(serialize_all = "camelCase")]
+pub(crate) enum Timer {
+    /// An image is being pulled.
+    Pull,
+    /// A Pod is rejected or cannot start.
+    PodStart,
+    /// Another request is rejected or times out.
+    Request,
+    /// The preflight or the verification runs.
+    Check,
+    /// The node is not Ready.
+    NodeReady,
+    /// Another control-plane node is down.
+    ControlPlane,
+    /// Pods are being evicted.
+    Drain,
+    /// The Job is being created.
+    JobCreation,
+    /// The Pod of the command does not end.
+    Termination,
+    /// Volumes are still attached.
+    Detach,
+    /// The node is rebooting, or its Node is gone.
+    Reboot,
+    /// The node has to stay Ready.
+    Soak,
+}
+
+/// What happens at a deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expiry {
+    /// The node fails for this reason.
+    Fail(NodeReason),
+    /// The node proceeds to this step.
+    Next(NodeStep),
+    /// The step ends the Job. The node gets its result when no Pod can run the command any more.
+    EndJob,
+}
+
+/// Whether a node that has not started could start now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Position {
+    /// Only its own preflight keeps it from starting, or it has started.
+    Due,
+    /// It pulls its images ahead of time. A registry outage now is no reason to fail it.
+    Ahead,
+}
+
+/// The time in which this process has watched the cluster. No other time counts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observed {
+    /// How long this process has been the leader.
+    pub leads_for: SignedDuration,
+    /// When it could not reach the API server.
+    pub outages: Vec<Range<Timestamp>>,
+}
+
+impl Observed {
+    /// Returns the observed seconds between two times.
+    pub(crate) fn seconds(&self, from: Timestamp, now: Timestamp) -> i64 {
+        let now = now.as_second();
+        let from = from.as_second().max(now - self.leads_for.as_secs());
+        let overlap = |outage: &Range<Timestamp>| {
+            (outage.end.as_second().min(now) - outage.start.as_second().max(from)).max(0)
+        };
+        (now - from - self.outages.iter().map(overlap).sum::<i64>()).max(0)
+    }
+}
+
+/// The timeouts of one node of an operation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts<'a> {
+    /// The spec of the operation.
+    pub spec: &'a NodeOpSpec,
+    /// Seconds that a Pod may fail to start.
+    pub pod_start_seconds: i64,
+    /// The time that counts.
+    pub observed: &'a Observed,
+    /// Whether the node could start now.
+    pub position: Position,
+}
+
+impl Timeouts<'_> {
+    /// Returns what bounds a node in this step that waits for this reason. The matches have no
+    /// wildcard, so a new step or reason does not compile until it has a timeout.
+    pub(crate) fn of(&self, step: NodeStep, reason: Option<NodeReason>) -> Timeout {
+        use NodeReason as Reason;
+        use NodeStep as Step;
+        let Some(reason) = reason else {
+            return self.of_step(step);
+        };
+        let node_ready = self.spec.node_ready_timeout_seconds.into();
+        let fail = Expiry::Fail(reason);
+        match reason {
+            Reason::Paused | Reason::Protected | Reason::Retrying => Timeout::Requested,
+            Reason::NodeClaimed | Reason::ControlPlaneBusy => Timeout::Queued,
+            Reason::NodeNotReady => match step {
+                Step::Preflight
+                | Step::Waiting
+                | Step::Draining
+                | Step::Starting
+                | Step::AwaitingReboot => unless_zero(Timer::NodeReady, node_ready, fail),
+                Step::Running => unless_zero(Timer::NodeReady, node_ready, Expiry::EndJob),
+                Step::Rebooting | Step::Verifying | Step::Soaking => self.of_step(step),
+            },
+            Reason::ImagePullFailed | Reason::PodNotStarting | Reason::PodRejected => {
+                let seconds = self.pod_start_seconds;
+                match (step, self.position) {
+                    (Step::Preflight | Step::Waiting, Position::Ahead) => Timeout::Queued,
+                    (Step::Preflight | Step::Waiting, Position::Due)
+                    | (Step::Draining | Step::AwaitingReboot, Position::Due | Position::Ahead) => {
+                        Timeout::Deadline(Timer::PodStart, seconds, fail)
+                    }
+                    (Step::Running, Position::Due | Position::Ahead) => {
+                        Timeout::Deadline(Timer::PodStart, seconds, Expiry::EndJob)
+                    }
+                    // An admission webhook that is still starting says nothing about the node.
+                    (Step::Verifying, Position::Due | Position::Ahead)
+                        if reason == Reason::PodRejected =>
+                    {
+                        Timeout::Deadline(Timer::PodStart, seconds, fail)
+                    }
+                    (
+                        Step::Starting | Step::Rebooting | Step::Verifying | Step::Soaking,
+                        Position::Due | Position::Ahead,
+                    ) => self.of_step(step),
+                }
+            }
+            Reason::RequestRejected => match (step, self.position) {
+                (Step::Preflight | Step::Waiting, Position::Ahead) => Timeout::Queued,
+                // The reboot Pod may act until its own deadline.
+                (Step::Rebooting, Position::Due | Position::Ahead) => self.of_step(step),
+                (Step::Preflight | Step::Waiting, Position::Due)
+                | (
+                    Step::Draining
+                    | Step::Starting
+                    | Step::Running
+                    | Step::AwaitingReboot
+                    | Step::Verifying
+                    | Step::Soaking,
+                    Position::Due | Position::Ahead,
+                ) => Timeout::Deadline(Timer::Request, self.pod_start_seconds, fail),
+            },
+            Reason::Checking => {
+                let check = self.spec.preflight.as_ref();
+                let seconds = check.map(|check| check.active_deadline_seconds.into());
+                let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
+                Timeout::Deadline(Timer::Check, seconds, Expiry::Fail(Reason::PreflightFailed))
+            }
+            Reason::ControlPlaneNotReady => unless_zero(Timer::ControlPlane, node_ready, fail),
+            Reason::ControlPlaneNodeLost => {
+                let seconds = self.spec.reboot_timeout_seconds.into();
+                Timeout::Deadline(Timer::Reboot, seconds, fail)
+            }
+            Reason::Draining | Reason::DrainBlocked => self.of_step(Step::Draining),
+            Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
+            Reason::SidecarRunning => {
+                Timeout::Deadline(Timer::Termination, SIDECAR_SECONDS, Expiry::EndJob)
+            }
+            Reason::PodNotTerminating => {
+                Timeout::Deadline(Timer::Termination, TERMINATION_SECONDS, Expiry::EndJob)
+            }
+            Reason::VolumesAttached => {
+                let reboot = Expiry::Next(Step::Rebooting);
+                Timeout::Deadline(Timer::Detach, DETACH_SECONDS, reboot)
+            }
+            // Results and warnings. They do not change the timeout of the step.
+            Reason::Skipped
+            | Reason::PreflightFailed
+            | Reason::WrongArchitecture
+            | Reason::DrainForbidden
+            | Reason::DrainTimedOut
+            | Reason::CommandFailed
+            | Reason::Rebooted
+            | Reason::JobDeleted
+            | Reason::RebootTimedOut
+            | Reason::VerifyFailed
+            | Reason::NodeReplaced
+            | Reason::Replaced
+            | Reason::PodsKept
+            | Reason::RebootRequestFailed
+            | Reason::RebootForced
+            | Reason::Unknown => self.of_step(step),
+        }
+    }
+
+    /// Returns what bounds a step that is proceeding normally.
+    fn of_step(&self, step: NodeStep) -> Timeout {
+        let spec = self.spec;
+        let deadline =
+            |timer, seconds, reason| Timeout::Deadline(timer, seconds, Expiry::Fail(reason));
+        match step {
+            NodeStep::Preflight => deadline(Timer::Pull, PULL_SECONDS, NodeReason::ImagePullFailed),
+            // A node is in AwaitingReboot without a reason only until its next reconcile.
+            NodeStep::Waiting | NodeStep::AwaitingReboot => Timeout::Queued,
+            NodeStep::Draining => {
+                let options = spec.drain_options.clone().unwrap_or_default();
+                let expiry = Expiry::Fail(NodeReason::DrainTimedOut);
+                unless_zero(Timer::Drain, options.timeout_seconds.into(), expiry)
+            }
+            NodeStep::Starting => deadline(
+                Timer::JobCreation,
+                JOB_CREATION_SECONDS,
+                NodeReason::PodRejected,
+            ),
+            // The Job controller enforces spec.activeDeadlineSeconds, if it is set.
+            NodeStep::Running => Timeout::Requested,
+            NodeStep::Rebooting => {
+                let seconds = spec.reboot_timeout_seconds.into();
+                deadline(Timer::Reboot, seconds, NodeReason::RebootTimedOut)
+            }
+            NodeStep::Verifying => {
+                let check = spec.verify.as_ref();
+                let seconds = check.map(|check| check.active_deadline_seconds.into());
+                let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
+                deadline(Timer::Check, seconds, NodeReason::VerifyFailed)
+            }
+            NodeStep::Soaking if spec.node_ready_timeout_seconds == 0 => Timeout::Requested,
+            NodeStep::Soaking => {
+                let soak = i64::from(spec.rollout.min_ready_seconds.unwrap_or_default());
+                let seconds = soak + i64::from(spec.node_ready_timeout_seconds);
+                deadline(Timer::Soak, seconds, NodeReason::NodeNotReady)
+            }
+        }
+    }
+
+    /// Returns the seconds on a timer.
+    fn elapsed(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> i64 {
+        let Some(timers) = &entry.timers else {
+            return 0;
+        };
+        let saved = timers.elapsed_seconds.get(timer.as_ref());
+        let is_running = timers.running.as_deref() == Some(timer.as_ref());
+        let since_saved = is_running.then(|| self.observed.seconds(timers.updated.0, now));
+        let saved = saved.copied().unwrap_or_default();
+        saved.saturating_add(since_saved.unwrap_or_default())
+    }
+
+    /// Returns the seconds until a wait for this reason times out, which are negative after its
+    /// deadline. `None` if the wait has no deadline.
+    pub(crate) fn remaining(
+        &self,
+        entry: &NodeStatus,
+        reason: Option<NodeReason>,
+        now: Timestamp,
+    ) -> Option<i64> {
+        let Timeout::Deadline(timer, seconds, _) = self.of(entry.step?, reason) else {
+            return None;
+        };
+        let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
+        // An edit may shorten the timeout, but not the time in which the reboot Pod may act.
+        let not_after = entry.reboot_not_after.as_ref();
+        let not_after = not_after.filter(|_| timer == Timer::Reboot);
+        let pod_limit = not_after.map(|time| time.0.as_second() - now.as_second());
+        Some(pod_limit.map_or(remaining, |limit| limit.max(remaining)))
+    }
+
+    /// Returns the time limit for a reboot Pod that is created now. It leaves a third of the
+    /// remaining reboot timeout for the boot.
+    pub(crate) fn reboot_not_after(&self, entry: &NodeStatus, now: Timestamp) -> Timestamp {
+        let timeout = i64::from(self.spec.reboot_timeout_seconds);
+        let remaining = timeout.saturating_sub(self.elapsed(entry, Timer::Reboot, now));
+        let seconds = (remaining.max(0) * 2 / 3).min(MAX_REBOOT_LIMIT_SECONDS);
+        after(now, seconds).unwrap_or(now)
+    }
+
+    /// Returns `outcome`, or what follows from its deadline if that has passed.
+    pub(crate) fn apply(
+        &self,
+        entry: &NodeStatus,
+        outcome: StepOutcome,
+        now: Timestamp,
+    ) -> StepOutcome {
+        let (reason, cause) = match &outcome {
+            StepOutcome::InProgress => (None, String::new()),
+            StepOutcome::Wait(reason, message) => (Some(*reason), format!(": {message}")),
+            _ => return outcome,
+        };
+        let timeout = entry.step.map(|step| self.of(step, reason));
+        let Some(Timeout::Deadline(timer, seconds, expiry)) = timeout else {
+            return outcome;
+        };
+        if self.remaining(entry, reason, now) > Some(0) {
+            return outcome;
+        }
+        match expiry {
+            Expiry::EndJob => outcome,
+            Expiry::Next(step) => StepOutcome::Next(step),
+            Expiry::Fail(result) => {
+                let what = timed_out(timer, result);
+                StepOutcome::Failed(result, format!("{what} {seconds} s{cause}"))
+            }
+        }
+    }
+
+    /// Writes an outcome into the entry, and updates its timers and its deadline.
+    pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
+        let step_before = entry.step;
+        entry::apply(entry, outcome, now);
+        let Some(step) = entry.step.filter(|_| !is_finished(entry)) else {
+            return;
+        };
+        if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
+            entry.timers = None;
+        }
+        let timer = match self.of(step, entry.reason) {
+            Timeout::Deadline(timer, ..) => Some(timer),
+            Timeout::Requested | Timeout::Queued => None,
+        };
+        entry.timers = self.switch_timer(entry.timers.take(), timer, now);
+        if step == NodeStep::Rebooting && step_before != entry.step {
+            entry.reboot_not_after = Some(Time(self.reboot_not_after(entry, now)));
+        }
+        let remaining = self.remaining(entry, entry.reason, now);
+        let deadline = match remaining {
+            // The Job is being ended, and the deadline stays in the past.
+            Some(..0) => entry.deadline.as_ref().map(|time| time.0),
+            Some(seconds) => after(now, seconds),
+            None => self.job_deadline(entry),
+        };
+        entry.deadline = deadline.map(Time);
+    }
+
+    /// Returns when the Job controller will end the command.
+    fn job_deadline(&self, entry: &NodeStatus) -> Option<Timestamp> {
+        let since = entry.since.as_ref()?.0;
+        let seconds = self.spec.active_deadline_seconds?;
+        after(since, seconds.into()).filter(|_| entry.step == Some(NodeStep::Running))
+    }
+
+    /// Returns the timers with `timer` running. They change only if another timer was running or a
+    /// checkpoint is due, because each change is a status write.
+    fn switch_timer(
+        &self,
+        timers: Option<Timers>,
+        timer: Option<Timer>,
+        now: Timestamp,
+    ) -> Option<Timers> {
+        let running = timer.map(|timer| timer.as_ref().to_owned());
+        let updated = Time(after(now, 0)?);
+        let Some(mut timers) = timers else {
+            return running.is_some().then(|| Timers {
+                running,
+                updated,
+                elapsed_seconds: [].into(),
+            });
+        };
+        // All nodes of an operation reach a checkpoint in the same write.
+        let period = |time: Timestamp| time.as_second() / CHECKPOINT_SECONDS;
+        let seconds = self.observed.seconds(timers.updated.0, now);
+        let is_checkpoint = period(timers.updated.0) != period(now)
+            || seconds != now.as_second() - timers.updated.0.as_second();
+        if timers.running == running && (running.is_none() || !is_checkpoint) {
+            return Some(timers);
+        }
+        if let Some(name) = timers.running.filter(|_| seconds > 0) {
+            let saved = timers.elapsed_seconds.entry(name).or_default();
+            *saved = saved.saturating_add(seconds);
+        }
+        let is_needed = running.is_some() || !timers.elapsed_seconds.is_empty();
+        is_needed.then_some(Timers {
+            running,
+            updated,
+            elapsed_seconds: timers.elapsed_seconds,
+        })
+    }
+}
+
+/// Resets the timers for a preflight that runs again. A node that keeps rebooting still times out.
+pub(crate) fn restart_preflight(entry: &mut NodeStatus) {
+    if let Some(timers) = &mut entry.timers {
+        for timer in [Timer::Pull, Timer::Check] {
+            timers.elapsed_seconds.remove(timer.as_ref());
+        }
+    }
+}
+
+/// Resets the timer of a drain that has not started.
+pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
+    if let Some(timers) = &mut entry.timers {
+        timers.elapsed_seconds.remove(Timer::Drain.as_ref());
+        if timers.running.as_deref() == Some(Timer::Drain.as_ref()) {
+            timers.updated = Time(after(now, 0).unwrap_or(now));
+        }
+    }
+}
+
+/// A node can move back and forth between some steps. Those share their timers, so that such a loop
+/// cannot reset a timeout.
+fn first_step_of_loop(step: NodeStep) -> NodeStep {
+    match step {
+        NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting => {
+            NodeStep::Preflight
+        }
+        NodeStep::AwaitingReboot | NodeStep::Rebooting => NodeStep::AwaitingReboot,
+        NodeStep::Running | NodeStep::Verifying | NodeStep::Soaking => step,
+    }
+}
+
+/// In the spec, a timeout of 0 means none.
+fn unless_zero(timer: Timer, seconds: i64, expiry: Expiry) -> Timeout {
+    if seconds == 0 {
+        Timeout::Requested
+    } else {
+        Timeout::Deadline(timer, seconds, expiry)
+    }
+}
+
+/// Adds seconds to a time, in the whole seconds that a status can store.
+fn after(time: Timestamp, seconds: i64) -> Option<Timestamp> {
+    Timestamp::from_second(time.as_second().checked_add(seconds)?).ok()
+}
+
+/// Returns the start of the message about a timeout. A number of seconds follows it.
+fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
+    match (timer, result) {
+        (Timer::Pull, _) | (_, NodeReason::ImagePullFailed) => "an image was not pulled within",
+        (Timer::PodStart, _) => "no Pod of the operation started within",
+        (Timer::Request, _) => "the API server rejected or did not answer a request for",
+        (Timer::Check, NodeReason::PreflightFailed) => "the preflight did not finish within",
+        (Timer::Check, _) => "no Pod succeeded on the node within",
+        (Timer::NodeReady, _) => "the node was not Ready for",
+        (Timer::ControlPlane, _) => "another control-plane node was down for",
+        (Timer::Drain, _) => "the drain exceeded drainOptions.timeoutSeconds,",
+        (Timer::JobCreation, _) => "the Job of the command was not created within",
+        (Timer::Termination, _) => "the Pod of the command did not end within",
+        (Timer::Detach, _) => "volumes were not detached within",
+        (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "no replacement joined within",
+        (Timer::Reboot, _) => "the node was not Ready with a new boot ID within",
+        (Timer::Soak, _) => "the node did not stay Ready for minReadySeconds within",
+    }
+}
+
+#[cfg(test)]
+mod tests;

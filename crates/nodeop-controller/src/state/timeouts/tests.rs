@@ -1,0 +1,303 @@
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::state::entry::new_entry;
+use crate::testing::{at, node_op, parse};
+
+/// The spec of an operation, and the time that its controller has observed.
+struct Case {
+    spec: NodeOpSpec,
+    observed: Observed,
+    position: Position,
+}
+
+impl Case {
+    fn new(spec: &Value) -> Self {
+        Self {
+            spec: node_op(spec).spec,
+            observed: Observed {
+                leads_for: SignedDuration::from_hours(1000),
+                outages: Vec::new(),
+            },
+            position: Position::Due,
+        }
+    }
+
+    fn timeouts(&self) -> Timeouts<'_> {
+        Timeouts {
+            spec: &self.spec,
+            pod_start_seconds: 600,
+            observed: &self.observed,
+            position: self.position,
+        }
+    }
+
+    /// Returns an entry that has had this outcome since second 0.
+    fn entry(&self, step: NodeStep, outcome: &StepOutcome) -> NodeStatus {
+        let mut entry = new_entry(step, None, at(0));
+        self.timeouts().record(&mut entry, outcome.clone(), at(0));
+        entry
+    }
+
+    /// Returns what ends a step that always has this outcome, and after how many seconds.
+    fn end(&self, step: NodeStep, outcome: &StepOutcome) -> Option<(i64, StepOutcome)> {
+        let entry = self.entry(step, outcome);
+        let mut seconds = (1..=10_000).chain([1_000_000]);
+        seconds.find_map(|second| {
+            let after = self.timeouts().apply(&entry, outcome.clone(), at(second));
+            (after != *outcome).then_some((second, after))
+        })
+    }
+}
+
+/// Parses a cell of one of the tables below.
+fn cell<T: DeserializeOwned>(text: &str) -> Option<T> {
+    (text != "-").then(|| parse(&json!(text)))
+}
+
+fn wait(reason: NodeReason) -> StepOutcome {
+    StepOutcome::Wait(reason, "the cause".to_owned())
+}
+
+fn deadline(entry: &NodeStatus) -> Option<Timestamp> {
+    entry.deadline.as_ref().map(|time| time.0)
+}
+
+fn all_timeouts() -> Value {
+    let check = |seconds| json!({"command": ["true"], "activeDeadlineSeconds": seconds});
+    json!({"command": ["true"], "drainOptions": {"enabled": true, "timeoutSeconds": 70},
+        "preflight": check(20), "verify": check(30), "rebootTimeoutSeconds": 40,
+        "nodeReadyTimeoutSeconds": 50})
+}
+
+#[test]
+fn each_situation_that_can_last_has_one_timeout() {
+    let case = Case::new(&all_timeouts());
+    let timeouts = "
+        Preflight      -                    7200 ImagePullFailed
+        Preflight      Checking             20   PreflightFailed
+        Preflight      NodeNotReady         50   NodeNotReady
+        Preflight      ImagePullFailed      600  ImagePullFailed
+        Preflight      PodRejected           600  PodRejected
+        Draining       Draining             70   DrainTimedOut
+        Draining       DrainBlocked         70   DrainTimedOut
+        Draining       ControlPlaneNotReady 50   ControlPlaneNotReady
+        Draining       NodeNotReady         50   NodeNotReady
+        Draining       PodRejected           600  PodRejected
+        Starting       PodRejected           600  PodRejected
+        AwaitingReboot ControlPlaneNotReady 50   ControlPlaneNotReady
+        AwaitingReboot NodeNotReady         50   NodeNotReady
+        AwaitingReboot DrainBlocked         70   DrainTimedOut
+        Rebooting      -                    40   RebootTimedOut
+        Rebooting      RebootRequestFailed  40   RebootTimedOut
+        Rebooting      ControlPlaneNodeLost 40   ControlPlaneNodeLost
+        Verifying      -                    30   VerifyFailed
+        Verifying      NodeNotReady         30   VerifyFailed
+        Verifying      PodNotStarting       30   VerifyFailed
+        Verifying      PodRejected           600  PodRejected
+        Soaking        NodeNotReady         50   NodeNotReady";
+    for line in timeouts.lines().skip(1) {
+        let cells: Vec<&str> = line.split_whitespace().collect();
+        let reason: Option<NodeReason> = cell(cells[1]);
+        let outcome = reason.map_or(StepOutcome::InProgress, wait);
+        let step = cell(cells[0]).unwrap();
+        let (seconds, end) = case.end(step, &outcome).unwrap();
+        let StepOutcome::Failed(result, message) = end else {
+            panic!("{line} ends with {end:?}");
+        };
+        assert_eq!(seconds.to_string(), cells[2], "{line}");
+        assert_eq!(Some(result), cell(cells[3]), "{line}");
+        assert!(message.contains(&format!(" {seconds} s")), "{message}");
+        let has_cause = message.ends_with(": the cause");
+        assert_eq!(has_cause, reason.is_some(), "{message}");
+        assert_eq!(deadline(&case.entry(step, &outcome)), Some(at(seconds)));
+    }
+    let detach = wait(NodeReason::VolumesAttached);
+    let reboots = Some((120, StepOutcome::Next(NodeStep::Rebooting)));
+    assert_eq!(case.end(NodeStep::AwaitingReboot, &detach), reboots);
+}
+
+#[test]
+fn a_job_that_cannot_finish_has_a_deadline_that_its_step_enforces() {
+    let mut case = Case::new(&all_timeouts());
+    for (reason, seconds) in [
+        (NodeReason::NodeNotReady, 50),
+        (NodeReason::ImagePullFailed, 600),
+        (NodeReason::PodStarting, 7200),
+        (NodeReason::SidecarRunning, 60),
+        (NodeReason::PodNotTerminating, 600),
+    ] {
+        let mut entry = case.entry(NodeStep::Running, &wait(reason));
+        assert_eq!(case.end(NodeStep::Running, &wait(reason)), None);
+        case.timeouts().record(&mut entry, wait(reason), at(8000));
+        assert_eq!(deadline(&entry), Some(at(seconds)), "{reason:?}");
+        let remaining = case.timeouts().remaining(&entry, Some(reason), at(8000));
+        assert_eq!(remaining, Some(seconds - 8000), "{reason:?}");
+    }
+    case.spec.active_deadline_seconds = Some(90);
+    let outcome = StepOutcome::InProgress;
+    assert_eq!(
+        deadline(&case.entry(NodeStep::Running, &outcome)),
+        Some(at(90))
+    );
+    assert_eq!(deadline(&case.entry(NodeStep::Waiting, &outcome)), None);
+}
+
+#[test]
+fn what_an_administrator_or_another_operation_decides_has_no_timeout() {
+    let mut case = Case::new(&json!({"command": ["true"], "nodeReadyTimeoutSeconds": 0,
+        "drainOptions": {"enabled": true, "timeoutSeconds": 0}}));
+    case.position = Position::Ahead;
+    let unlimited = "
+        Preflight      ImagePullFailed
+        Preflight      NodeClaimed
+        Waiting        -
+        Running        -
+        Running        Retrying
+        AwaitingReboot Paused
+        AwaitingReboot Protected
+        Soaking        -
+        Draining       DrainBlocked
+        Draining       ControlPlaneBusy
+        Soaking        NodeNotReady";
+    for line in unlimited.lines().skip(1) {
+        let cells: Vec<&str> = line.split_whitespace().collect();
+        let outcome = cell(cells[1]).map_or(StepOutcome::InProgress, wait);
+        let step = cell(cells[0]).unwrap();
+        assert_eq!(case.end(step, &outcome), None, "{line}");
+        assert_eq!(case.entry(step, &outcome).deadline, None, "{line}");
+    }
+}
+
+#[test]
+fn the_time_of_a_wait_adds_up_until_the_node_leaves_its_loop_of_steps() {
+    let case = Case::new(&all_timeouts());
+    let mut entry = new_entry(NodeStep::Draining, None, at(0));
+    for (second, outcome, expected) in [
+        (0, wait(NodeReason::Draining), Some(70)),
+        (5, wait(NodeReason::DrainBlocked), Some(70)),
+        // Another timer runs, and then none.
+        (10, wait(NodeReason::NodeNotReady), Some(60)),
+        (15, wait(NodeReason::ControlPlaneBusy), None),
+        (1000, wait(NodeReason::Draining), Some(1060)),
+        (1010, wait(NodeReason::NodeNotReady), Some(1055)),
+        (1011, StepOutcome::Next(NodeStep::Starting), Some(1611)),
+        (1012, StepOutcome::Next(NodeStep::Draining), Some(1062)),
+        (1013, StepOutcome::Next(NodeStep::Running), None),
+        (1014, wait(NodeReason::NodeNotReady), Some(1064)),
+    ] {
+        case.timeouts()
+            .record(&mut entry, outcome.clone(), at(second));
+        assert_eq!(deadline(&entry), expected.map(at), "{second}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_running_timer_changes_the_status_once_a_minute() {
+    let case = Case::new(&json!({"command": ["true"]}));
+    let outcome = StepOutcome::InProgress;
+    let mut entry = case.entry(NodeStep::Rebooting, &outcome);
+    let mut writes = 0;
+    for second in 1..=180 {
+        let before = entry.clone();
+        case.timeouts()
+            .record(&mut entry, outcome.clone(), at(second));
+        writes += usize::from(entry != before);
+        assert_eq!(deadline(&entry), Some(at(1800)));
+    }
+    assert_eq!(writes, 3);
+}
+
+#[test]
+fn time_that_nobody_watched_does_not_count() {
+    let mut case = Case::new(&json!({"command": ["true"], "rebootTimeoutSeconds": 60}));
+    let entry = case.entry(NodeStep::Rebooting, &StepOutcome::InProgress);
+    for (leads_for, outages, has_finished) in [
+        (59, vec![], false),
+        (60, vec![], true),
+        (70, vec![at(4940)..at(4951)], false),
+        (70, vec![at(4940)..at(4950)], true),
+        // Only the part of an outage that would have counted is subtracted.
+        (70, vec![at(0)..at(100), at(200)..at(4940)], true),
+    ] {
+        let leads_for = SignedDuration::from_secs(leads_for);
+        case.observed = Observed { leads_for, outages };
+        let outcome = case
+            .timeouts()
+            .apply(&entry, StepOutcome::InProgress, at(5000));
+        assert_eq!(outcome.is_final(), has_finished, "{:?}", case.observed);
+    }
+}
+
+#[test]
+fn a_reboot_pod_gets_two_thirds_of_the_remaining_timeout_and_at_most_ten_minutes() {
+    for (timeout, limit, second_limit) in [(1800, 600, 600), (90, 60, 40)] {
+        let case = Case::new(&json!({"command": ["true"], "rebootTimeoutSeconds": timeout}));
+        let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
+        let mut enter = |step, second| {
+            case.timeouts()
+                .record(&mut entry, StepOutcome::Next(step), at(second));
+            entry.reboot_not_after.clone().unwrap().0
+        };
+        assert_eq!(enter(NodeStep::Rebooting, 0), at(limit));
+        enter(NodeStep::AwaitingReboot, 30);
+        assert_eq!(enter(NodeStep::Rebooting, 1000), at(1000 + second_limit));
+    }
+}
+
+#[test]
+fn a_repeated_preflight_has_its_full_time_but_a_node_that_is_down_does_not() {
+    let case = Case::new(&all_timeouts());
+    let mut entry = case.entry(NodeStep::Preflight, &wait(NodeReason::Checking));
+    let timeouts = case.timeouts();
+    timeouts.record(&mut entry, wait(NodeReason::NodeNotReady), at(10));
+    timeouts.record(&mut entry, StepOutcome::InProgress, at(20));
+    restart_preflight(&mut entry);
+    let remaining = |reason| timeouts.remaining(&entry, Some(reason), at(20));
+    assert_eq!(remaining(NodeReason::Checking), Some(20));
+    assert_eq!(remaining(NodeReason::NodeNotReady), Some(40));
+}
+
+#[test]
+fn a_shortened_reboot_timeout_does_not_end_while_the_reboot_pod_may_act() {
+    let mut case = Case::new(&all_timeouts());
+    case.spec.reboot_timeout_seconds = 1800;
+    let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
+    let reboot = StepOutcome::Next(NodeStep::Rebooting);
+    case.timeouts().record(&mut entry, reboot, at(0));
+    case.spec.reboot_timeout_seconds = 60;
+    assert_eq!(case.timeouts().remaining(&entry, None, at(100)), Some(500));
+    // The limit of the Pod extends no other timeout.
+    let verify = StepOutcome::Next(NodeStep::Verifying);
+    case.timeouts().record(&mut entry, verify, at(100));
+    assert_eq!(deadline(&entry), Some(at(130)));
+}
+
+#[test]
+fn a_timer_that_has_not_counted_a_second_leaves_nothing_in_the_status() {
+    let case = Case::new(&all_timeouts());
+    let mut entry = case.entry(NodeStep::Draining, &wait(NodeReason::Draining));
+    let queued = wait(NodeReason::ControlPlaneBusy);
+    case.timeouts().record(&mut entry, queued, at(0));
+    assert_eq!(entry.timers, None);
+}
+
+#[test]
+fn a_drain_that_has_not_started_has_its_full_time_but_a_node_that_is_down_does_not() {
+    let case = Case::new(&all_timeouts());
+    let timeouts = case.timeouts();
+    for (running, node_ready_seconds) in
+        [(NodeReason::Draining, 50), (NodeReason::NodeNotReady, 10)]
+    {
+        let mut entry = case.entry(NodeStep::Draining, &StepOutcome::InProgress);
+        timeouts.record(&mut entry, wait(running), at(60));
+        restart_drain(&mut entry, at(100));
+        let remaining = |reason| timeouts.remaining(&entry, Some(reason), at(100));
+        assert_eq!(remaining(NodeReason::Draining), Some(70), "{running:?}");
+        assert_eq!(
+            remaining(NodeReason::NodeNotReady),
+            Some(node_ready_seconds)
+        );
+    }
+}

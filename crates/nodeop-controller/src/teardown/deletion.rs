@@ -1,0 +1,298 @@
+//! Stops a deleted operation, and releases each of its nodes as soon as nothing can run there.
+//!
+//! The cordons of nodes that have failed are left to the [sweep](crate::teardown::sweep), as for a finished
+//! operation. So they survive when a new NodeOp of the same name takes the place of this one.
+
+use std::collections::BTreeMap;
+
+use api_types::names::{LABEL_NODE, LABEL_OPERATION};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{DeleteParams, ListParams, PropagationPolicy};
+use kube::{Resource as _, ResourceExt as _};
+use operator_runtime::api::{ApiError, Result};
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::report::Report;
+use operator_runtime::stored::{self, Stored};
+use serde_json::{Value, json};
+
+use crate::cluster::claims::{self, Cordon, Owner, claimed_by};
+use crate::cluster::cleanup::{self, is_reboot_pod};
+use crate::cluster::context::{Context, WatchedNodeOp};
+use crate::node::control_plane;
+use crate::node::preconditions::has_rebooted;
+use crate::objects::label_value;
+use crate::state::entry::{is_disrupted, role};
+use crate::state::observed::{job_result, label, phase, readiness};
+use crate::state::requeue::Outcome;
+
+/// Time after its grace period for which a Pod is waited for, such as on a node that is down. With
+/// the grace period of a reboot Pod, this exceeds that Pod's time limit.
+const MAX_POD_WAIT: SignedDuration = SignedDuration::from_mins(5);
+/// Time after which a node whose patch is rejected is left to the sweep.
+const MAX_RELEASE_WAIT: SignedDuration = SignedDuration::from_mins(10);
+/// Time after the limit of its reboot Pod by which a node that has gone down is no longer Ready.
+const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
+
+/// The nodes that cannot be released yet, each with what it waits for.
+type Waits = BTreeMap<String, String>;
+
+/// Reconciles a NodeOp that is being deleted.
+pub(crate) async fn delete(context: &Context, watched: &WatchedNodeOp) -> Result<Outcome> {
+    if watched.finalizers().is_empty() {
+        return Ok(Outcome::Finished);
+    }
+    let outcome = stop_and_release(context, watched).await;
+    if let Err(error) = &outcome
+        && matches!(error.rejection(), Some((400 | 403 | 422, _)))
+    {
+        let note = format!(
+            "{error}; check the controller's RBAC permissions and any admission policies, or \
+             uncordon the nodes and remove the finalizer yourself"
+        );
+        publish(context, watched, Report::warning("ReleaseFailed", note)).await;
+    }
+    outcome
+}
+
+async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<Outcome> {
+    let Some(stored) = stored::read_again::<NodeOp>(&context.requests, watched).await? else {
+        return Ok(Outcome::Finished);
+    };
+    let now = context.requests.now();
+    let deleted = watched.metadata.deletion_timestamp.as_ref();
+    let deleted = deleted.map_or(now, |time| time.0);
+
+    let mut waits = stop_work(context, watched, now).await?;
+    if let Stored::Readable(node_op) = &stored {
+        waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
+    }
+    if let Some(error) = release_nodes(context, &Owner::of(watched), &waits).await?
+        && now.duration_since(deleted) < MAX_RELEASE_WAIT
+    {
+        return Err(error);
+    }
+    if let Some((node, what)) = waits.first_key_value() {
+        let note = format!("the deletion waits on {node} for {what}");
+        show_in_status(context, &stored, &note).await;
+        publish(context, watched, Report::normal("WaitingForPods", note)).await;
+        return Ok(Outcome::Deleting);
+    }
+    let is_removed = match cleanup::remove_finalizers(context, watched, None).await {
+        // The CRD rejects every update of an object that was stored under an earlier schema.
+        Err(error) if matches!(error.rejection(), Some((422, _))) => {
+            cleanup::remove_finalizers(context, watched, Some(valid_spec(&stored))).await?
+        }
+        is_removed => is_removed?,
+    };
+    Ok(if is_removed {
+        Outcome::Finished
+    } else {
+        Outcome::Deleting
+    })
+}
+
+/// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
+/// run.
+async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -> Result<Waits> {
+    let owner = Owner::of(node_op);
+    let mut waits = Waits::new();
+    let mut jobs = cleanup::list::<Job>(context, &owner).await?;
+    jobs.retain(|job| is_controlled_by(job, node_op));
+    for job in jobs
+        .iter()
+        .filter(|job| job.metadata.deletion_timestamp.is_none())
+    {
+        let params = DeleteParams {
+            propagation_policy: Some(PropagationPolicy::Foreground),
+            ..DeleteParams::default()
+        };
+        let name = job.name_any();
+        let uid = job.uid();
+        let requests = &context.requests;
+        requests
+            .delete::<Job>(&owner.namespace, &name, uid.as_deref(), params)
+            .await?;
+        // The Job controller may be creating a Pod right now.
+        if let Some(node) = label(job, LABEL_NODE).filter(|_| job_result(job).is_none()) {
+            waits.insert(node.to_owned(), format!("the end of Job {name}"));
+        }
+    }
+    for pod in cleanup::list::<Pod>(context, &owner).await? {
+        let is_of_job = jobs.iter().any(|job| is_controlled_by(&pod, job));
+        if !is_of_job && !is_controlled_by(&pod, node_op) {
+            continue;
+        }
+        cleanup::delete_pod(context, &pod).await?;
+        let has_finished = matches!(phase(&pod), Some("Succeeded" | "Failed"));
+        let can_disrupt = is_reboot_pod(&pod) || (is_of_job && !has_finished);
+        let gone_by = pod.metadata.deletion_timestamp.as_ref();
+        let is_overdue = gone_by.is_some_and(|time| now.duration_since(time.0) >= MAX_POD_WAIT);
+        if let Some(node) = label(&pod, LABEL_NODE).filter(|_| can_disrupt && !is_overdue) {
+            let what = format!(
+                "the end of Pod {}, until five minutes after its grace period",
+                pod.name_any()
+            );
+            waits.insert(node.to_owned(), what);
+        }
+    }
+    Ok(waits)
+}
+
+/// Returns the control-plane nodes that may be down without other operations seeing it. The lock of
+/// the control plane lasts only as long as this NodeOp exists.
+async fn control_plane_waits(
+    context: &Context,
+    node_op: &NodeOp,
+    deleted: Timestamp,
+    now: Timestamp,
+) -> Result<Waits> {
+    let mut waits = Waits::new();
+    let node_op = &crate::rollout::status::with_scope(node_op.clone());
+    let nodes = context.nodes();
+    let entries = node_op
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses);
+    for (name, entry) in entries.filter(|(_, entry)| is_disrupted(entry)) {
+        let role = role(entry, nodes.get(name).map(AsRef::as_ref));
+        let deadline = reboot_deadline(node_op, entry, deleted);
+        if !control_plane::is_serialized(&node_op.spec, role) || now >= deadline {
+            continue;
+        }
+        let node = claims::read(context, name).await?;
+        let what = match node.filter(|node| claims::is_same(node, entry)) {
+            None if control_plane::has_replacement(&nodes, name, entry) => continue,
+            None => "a replacement of this control-plane node",
+            Some(node) if may_be_rebooting(&node, entry, now) => {
+                "this control-plane node to reboot"
+            }
+            Some(_) => continue,
+        };
+        waits.insert(name.clone(), format!("{what}, until {deadline}"));
+    }
+    Ok(waits)
+}
+
+/// Returns when the reboot timeout of a node expires. Its entry is no longer updated.
+fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> Timestamp {
+    let is_counting = entry.step == Some(NodeStep::Rebooting)
+        || entry.reason == Some(NodeReason::ControlPlaneNodeLost);
+    let recorded = entry.deadline.as_ref().filter(|_| is_counting);
+    let timeout = SignedDuration::from_secs(node_op.spec.reboot_timeout_seconds.into());
+    recorded.map_or_else(
+        || deleted.checked_add(timeout).unwrap_or(deleted),
+        |time| time.0,
+    )
+}
+
+fn may_be_rebooting(node: &Node, entry: &NodeStatus, now: Timestamp) -> bool {
+    let not_after = entry.reboot_not_after.as_ref();
+    let would_be_down = not_after.is_none_or(|time| now.duration_since(time.0) >= MAX_REPORT_DELAY);
+    entry.step == Some(NodeStep::Rebooting)
+        && !has_rebooted(node, entry)
+        && (readiness(node).is_err() || !would_be_down)
+}
+
+/// Releases the claimed nodes that do not wait. One failure does not stop the others, and is
+/// returned.
+async fn release_nodes(
+    context: &Context,
+    owner: &Owner,
+    waits: &Waits,
+) -> Result<Option<ApiError>> {
+    // The cache may not show the last claim yet, and the label may have been removed.
+    let selector = format!("{LABEL_OPERATION}={}", label_value(&owner.name));
+    let labeled = context
+        .list::<Node>(&ListParams::default().labels(&selector))
+        .await?;
+    let cached = context.caches.nodes.state();
+    let all = labeled.iter().chain(cached.iter().map(AsRef::as_ref));
+    let claimed = all.filter(|node| claimed_by(node).as_ref() == Some(owner));
+    let mut names: Vec<String> = claimed.map(Node::name_any).collect();
+    names.sort_unstable();
+    names.dedup();
+    let mut failure = None;
+    for name in names.iter().filter(|name| !waits.contains_key(*name)) {
+        if let Err(error) = claims::release(context, name, owner, Cordon::RemoveOwn).await {
+            tracing::warn!(node = name, %error, "failed to release a node of a deleted nodeop");
+            failure = Some(error);
+        }
+    }
+    Ok(failure)
+}
+
+/// Returns the merge patch that replaces the stored spec by a valid one. Nothing runs it any more.
+fn valid_spec(stored: &Stored<NodeOp>) -> Value {
+    let stored = match stored {
+        Stored::Readable(node_op) => json!(node_op.spec),
+        Stored::Unreadable(unreadable) => unreadable.object.data["spec"].clone(),
+    };
+    let fields = stored.as_object().into_iter().flatten();
+    let mut spec: Value = fields
+        .map(|(name, _)| (name.clone(), Value::Null))
+        .collect();
+    spec["command"] = json!(["true"]);
+    spec
+}
+
+/// Replaces the message of the status. A failure must not delay the deletion.
+async fn show_in_status(context: &Context, stored: &Stored<NodeOp>, message: &str) {
+    if let Stored::Readable(node_op) = stored
+        && let Some(before) = &node_op.status
+        && before.message.as_deref() != Some(message)
+    {
+        let after = NodeOpStatus {
+            message: Some(message.to_owned()),
+            ..before.clone()
+        };
+        if let Err(error) = context.requests.write_status(node_op, &after).await {
+            tracing::warn!(%error, "failed to show in the status what a deletion waits for");
+        }
+    }
+}
+
+async fn publish(context: &Context, node_op: &WatchedNodeOp, report: Report) {
+    let regarding = node_op.object_ref(&());
+    context.requests.publish(regarding, "Delete", report).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+    use super::*;
+    use crate::state::entry::new_entry;
+    use crate::testing::{at, node_op};
+
+    #[test]
+    fn a_recorded_deadline_counts_only_if_it_is_that_of_the_reboot() {
+        let node_op = node_op(&json!({"command": ["true"], "rebootTimeoutSeconds": 900}));
+        for (step, reason, expected) in [
+            (NodeStep::Rebooting, None, 70),
+            (
+                NodeStep::Running,
+                Some(NodeReason::ControlPlaneNodeLost),
+                70,
+            ),
+            (NodeStep::Running, None, 910),
+        ] {
+            let entry = NodeStatus {
+                reason,
+                deadline: Some(Time(at(70))),
+                ..new_entry(step, None, at(0))
+            };
+            assert_eq!(reboot_deadline(&node_op, &entry, at(10)), at(expected));
+        }
+    }
+
+    #[test]
+    fn a_valid_spec_replaces_every_stored_field() {
+        let node_op = node_op(&json!({"command": ["reboot"], "image": "a"}));
+        let mut spec = json!(node_op.spec);
+        simulation::merge(&mut spec, &valid_spec(&Stored::Readable(node_op)));
+        assert_eq!(spec, json!({"command": ["true"]}));
+    }
+}

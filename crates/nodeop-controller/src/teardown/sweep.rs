@@ -1,0 +1,129 @@
+//! Removes the claims and cordons of operations that are gone or have finished.
+//!
+//! They remain after the deletion of an operation with failed nodes, after a forced deletion, and
+//! after a late write by a previous leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::time::Duration;
+
+use api_types::conditions::has_finished;
+use api_types::names::ANNOTATION_CORDONED_BY;
+use api_types::nodeop::{NodeOp, NodePhase};
+use api_types::nodeopupgrade::NodeOpUpgrade;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+use operator_runtime::stored::Stored;
+use operator_runtime::{stored, untrusted};
+use tokio::time::Instant;
+
+use crate::cluster::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
+use crate::cluster::cleanup::has_finalizer;
+use crate::cluster::context::Context;
+use crate::state::observed::annotation;
+
+/// Interval of the sweep. A sweep that finds nothing sends no request.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which a claim or cordon must have had no owner before it is removed, so that a NodeOp
+/// can be deleted and created again. Also the delay after a failure.
+const MIN_AGE: Duration = Duration::from_mins(1);
+
+/// Sweeps for as long as the controller runs.
+pub(crate) async fn sweep_forever(context: Weak<Context>) {
+    let mut found_since = BTreeMap::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(context) = context.upgrade() else {
+            return;
+        };
+        let node_ops = context.caches.node_ops.state();
+        let existing = node_ops.iter().filter_map(|known| known.uid()).collect();
+        context.pacing.retain(&existing);
+        context.metrics.operations.retain(&existing);
+        let found = leftovers(&context);
+        found_since.retain(|known, _| found.contains(known));
+        for (node, owner) in found {
+            let since = found_since.entry((node.clone(), owner.clone()));
+            let since = since.or_insert_with(Instant::now);
+            if since.elapsed() < MIN_AGE {
+                continue;
+            }
+            *since = Instant::now();
+            if let Err(error) = sweep(&context, &node, &owner).await {
+                tracing::warn!(node, %error, "failed to remove a leftover claim or cordon; \
+                    retrying");
+            }
+        }
+    }
+}
+
+/// Returns the nodes with a claim or cordon that no operation seems to need, each with the NodeOp
+/// that it names.
+fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
+    let node_ops = context.caches.node_ops.state();
+    let is_active = |owner: &Owner| {
+        let mut known = node_ops.iter();
+        known.any(|known| Owner::of(&**known) == *owner && has_finalizer(&**known))
+    };
+    let exists_by_name = |owner: &Owner| {
+        let mut known = node_ops.iter();
+        known.any(|known| Owner::of(&**known).has_same_name(owner))
+    };
+    let mut found = BTreeSet::new();
+    for node in context.caches.nodes.state() {
+        if untrusted::unreadable_reason(&*node).is_some() {
+            continue;
+        }
+        let leftover = match (claimed_by(&node), cordoned_by(&node)) {
+            // The operation with the claim takes care of the cordon too.
+            (Some(owner), _) => Some(owner).filter(|owner| !is_active(owner)),
+            (None, Some(owner)) => Some(owner).filter(|owner| !exists_by_name(owner)),
+            (None, None) => annotation(&*node, ANNOTATION_CORDONED_BY).and_then(Owner::parse),
+        };
+        found.extend(leftover.map(|owner| (node.name_any(), owner)));
+    }
+    found
+}
+
+/// Releases a node, if the API server confirms that the operation does not work there.
+async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
+    let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
+    let cordon = match found {
+        None if awaits_successor(context, owner).await? => Cordon::Keep,
+        None => Cordon::RemoveOwn,
+        Some(Stored::Readable(node_op)) if Owner::of(&node_op) == *owner => {
+            if has_finalizer(&node_op) {
+                return claims::forget_cordon(context, node, owner).await;
+            }
+            let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
+            let entry = entries.and_then(|entries| entries.get(node));
+            let has_left_it = entry.is_some_and(|entry| entry.phase == NodePhase::Failed);
+            if has_left_it {
+                Cordon::Keep
+            } else {
+                Cordon::RemoveOwn
+            }
+        }
+        // Its successor inherits the cordon.
+        Some(_) => Cordon::Keep,
+    };
+    claims::release(context, node, owner, cordon).await?;
+    let nodeop = owner.display();
+    tracing::debug!(node, nodeop, ?cordon, "swept a node");
+    Ok(())
+}
+
+/// Reports whether an upgrade is going to create another NodeOp of this name. That can take long,
+/// if its controller is down or a policy rejects the NodeOp.
+async fn awaits_successor(context: &Context, owner: &Owner) -> Result<bool> {
+    let found = stored::read::<NodeOpUpgrade>(&context.requests, &owner.namespace, &owner.name);
+    Ok(match found.await? {
+        Some(Stored::Readable(upgrade)) => {
+            let status = upgrade.status.as_ref();
+            upgrade.metadata.deletion_timestamp.is_none()
+                && !status.is_some_and(|status| has_finished(&status.conditions))
+        }
+        Some(Stored::Unreadable(upgrade)) => upgrade.object.metadata.deletion_timestamp.is_none(),
+        None => false,
+    })
+}
