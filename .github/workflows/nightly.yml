@@ -60,8 +60,8 @@ jobs:
         persist-credentials: false
     - run: cargo xtask test --unit
       env:
-        SIMULATION_TIMES: 40
-        SIMULATION_SEED: ${{ github.run_number }}000000
+        MODEL_TIMES: 40
+        MODEL_SEED: ${{ github.run_number }}000000
   guarantees:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -73,7 +73,7 @@ jobs:
         persist-credentials: false
     - run: cargo test -p cluster-model --test guarantees
       env:
-        SIMULATION_TABLE: full
+        MODEL_TABLE: full
   mutants:
     runs-on: ubuntu-24.04
     timeout-minutes: 180

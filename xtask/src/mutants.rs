@@ -17,17 +17,17 @@ const VERSION: &str = "27.1.0";
 /// Exit codes of cargo-mutants after it has tested every mutant: all were caught, some were missed,
 /// or some made the tests hang. <https://mutants.rs/exit-codes.html>
 const COMPLETE: [i32; 3] = [0, 2, 3];
-/// Number of scenarios that the simulation runs for a mutant, unless one of them fails first.
+/// Number of scenarios that the model runs for a mutant, unless one of them fails first.
 const SCENARIOS: &str = "200";
 /// The arguments of cargo-mutants for each pass. A pass gets only the mutants that have survived
 /// so far, so the cheap one comes first.
 const PASSES: [(&str, &[&str]); 2] = [
     (
         "the unit tests",
-        &["--cargo-arg=--lib", "--", "--", "--skip=simulation::"],
+        &["--cargo-arg=--lib", "--", "--", "--skip=fault_injection::"],
     ),
     (
-        "the simulation",
+        "the model",
         // `--test-package` would not apply to the run without a mutant. A simulation that always
         // fails would then seem to catch everything.
         &[
@@ -40,7 +40,7 @@ const PASSES: [(&str, &[&str]); 2] = [
 /// Check that tests notice bugs in the precondition check, node selection, cordons and timeouts.
 ///
 /// cargo-mutants changes one expression at a time in a copy of the files that .cargo/mutants.toml
-/// names. The unit tests run first, and a sample of the simulation only for their survivors. A
+/// names. The unit tests run first, and a sample of the model only for their survivors. A
 /// mutant that was caught is not tested again until one of those files changes, so an interrupted
 /// run resumes. Delete target/mutants/results to start over, for example after removing a test.
 #[derive(Debug, clap::Args)]
@@ -87,8 +87,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             .env("CARGO_TARGET_DIR", directory.join("build"))
             .envs([
                 ("RUST_BACKTRACE", "0"),
-                ("SIMULATION_FAIL_FAST", "1"),
-                ("SIMULATION_LIMIT", SCENARIOS),
+                ("MODEL_FAIL_FAST", "1"),
+                ("MODEL_LIMIT", SCENARIOS),
             ])
             .status()
             .with_context(|| format!("failed to start {}", binary.display()))?;

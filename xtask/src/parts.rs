@@ -10,7 +10,7 @@ pub(crate) enum Part {
     Unit,
     /// An API server without nodes: `e2e/tests/api_*` and `cluster`.
     Api,
-    /// Simulated nodes: `e2e/tests/sim_*`.
+    /// Simulated nodes: `e2e/tests/kwok_*`.
     Sim,
     /// Real nodes: `e2e/tests/node_*`.
     Nodes,
@@ -36,7 +36,7 @@ pub(crate) const UNIT: &str = "unit";
 /// The test files that take minutes, the longest first, so that none runs alone at the end. Those
 /// with real nodes mostly wait, and the others need the CPUs, so they alternate.
 const LONG_TESTS: [&str; 13] = [
-    "sim_nodeop",
+    "kwok_nodeop",
     "artifact_build",
     "chart_documents",
     "node_upgrade",
@@ -45,7 +45,7 @@ const LONG_TESTS: [&str; 13] = [
     "node_reboot",
     "guarantees",
     "node_kairos",
-    "sim_crash",
+    "kwok_crash",
     "node_single",
     "node_network",
     "node_labeller",
@@ -124,7 +124,7 @@ impl Part {
         let prefixes = [
             ("api_", Self::Api),
             ("cluster", Self::Api),
-            ("sim_", Self::Sim),
+            ("kwok_", Self::Sim),
             ("node_", Self::Nodes),
             ("artifact_", Self::Artifact),
             ("observe_", Self::Observe),
@@ -163,7 +163,7 @@ pub(crate) fn misnamed(workspace: &Workspace) -> Vec<String> {
         .map(|(package, test)| {
             format!(
                 "{package}/tests/{test}.rs: belongs to no part of the tests, so nothing runs it; \
-                 start its name with api_, sim_, node_, artifact_, observe_, chart_, kairos_ or vm_"
+                 start its name with api_, kwok_, node_, artifact_, observe_, chart_, kairos_ or vm_"
             )
         })
         .collect()

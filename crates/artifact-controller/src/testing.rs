@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use api_types::osartifact::{OSArtifact, OSArtifactStatus};
 use clap::Parser as _;
+use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Requests;
 use operator_runtime::reconcile::Next;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
-use simulation::{ApiServer, Call, Objects, Reply};
 
 use crate::args::{Args, Settings};
 use crate::context::Context;
@@ -172,7 +172,7 @@ impl World {
     /// Sets or removes an annotation of the artifact.
     pub(crate) fn annotate(&self, key: &str, value: Option<&str>) {
         let patch = json!({"metadata": {"annotations": {key: value}}});
-        self.edit(|artifact| simulation::merge(artifact, &patch));
+        self.edit(|artifact| fake_apiserver::merge(artifact, &patch));
     }
 
     /// Stores or changes the object with this path, as another client would.

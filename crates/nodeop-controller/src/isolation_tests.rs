@@ -1,9 +1,9 @@
 //! Forged objects must not count as those of an operation, and unreadable or countless ones must
 //! not hold it forever.
 
-use ::simulation::{ApiServer, cache};
 use api_types::names::{LABEL_NODE, LABEL_NODEOP};
 use api_types::nodeop::{CordonOwner, NodePhase, NodeReason, NodeStep, Phase};
+use fake_apiserver::{ApiServer, cache};
 use serde_json::{Value, json};
 
 use crate::cluster::claims::Owner;

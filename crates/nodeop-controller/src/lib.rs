@@ -31,8 +31,8 @@ mod state;
 mod teardown;
 
 #[cfg(test)]
-mod isolation_tests;
+mod fault_injection;
 #[cfg(test)]
-mod simulation;
+mod isolation_tests;
 #[cfg(test)]
 mod testing;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ::simulation::{ApiServer, Call, Objects, Reply, merge};
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus, NodeStep};
+use fake_apiserver::{ApiServer, Call, Objects, Reply, merge};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

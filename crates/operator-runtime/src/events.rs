@@ -194,7 +194,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use simulation::{ApiServer, Objects, Reply};
+    use fake_apiserver::{ApiServer, Objects, Reply};
 
     use super::*;
 

@@ -26,9 +26,9 @@ pub fn difference(before: &Value, after: &Value) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::merge;
     use proptest::prelude::*;
     use serde_json::json;
-    use simulation::merge;
 
     use super::*;
 

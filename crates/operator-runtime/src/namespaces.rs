@@ -61,11 +61,11 @@ impl Namespaces {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use fake_apiserver::{ApiServer, Reply};
     use futures::TryStreamExt as _;
     use k8s_openapi::api::batch::v1::Job;
     use kube::ResourceExt as _;
     use serde_json::json;
-    use simulation::{ApiServer, Reply};
 
     use super::*;
 

@@ -86,12 +86,12 @@ pub async fn run_controller<K, F>(
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::ApiServer;
     use futures::stream;
     use k8s_openapi::api::core::v1::Node;
     use kube::core::Status;
     use prometheus_client::registry::Registry;
     use serde_json::json;
-    use simulation::ApiServer;
     use tokio::time::Instant;
 
     use super::*;
@@ -128,7 +128,7 @@ mod tests {
         let times = Mutex::new(Vec::new());
 
         let node: Node = serde_json::from_value(json!({"metadata": {"name": "a"}})).unwrap();
-        let store = simulation::cache([node.clone()]);
+        let store = fake_apiserver::cache([node.clone()]);
         let changes = stream::iter([Ok(node)]).chain(stream::pending());
         let metrics = ReconcileMetrics::register(&mut Registry::default(), [1.0]);
         let controller = Controller::for_stream(changes, store);

@@ -99,9 +99,9 @@ impl Requests {
 mod tests {
     use std::time::Duration;
 
+    use fake_apiserver::ApiServer;
     use k8s_openapi::api::core::v1::Node;
     use kube::Resource as _;
-    use simulation::ApiServer;
 
     use super::*;
 

@@ -170,9 +170,9 @@ impl<K> Drop for Watcher<K> {
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::{ApiServer, Reply};
     use k8s_openapi::api::batch::v1::Job;
     use serde_json::json;
-    use simulation::{ApiServer, Reply};
 
     use super::*;
 

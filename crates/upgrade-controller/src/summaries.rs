@@ -133,8 +133,8 @@ fn last_progress(entry: &NodeStatus) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::cache;
     use serde_json::json;
-    use simulation::cache;
 
     use super::*;
     use crate::testing::upgrade;

@@ -67,7 +67,7 @@ pub(crate) async fn run(mut command: Command) -> Output {
 }
 
 /// Lets Pods succeed that pull images, which the default stages of the simulator do not cover.
-const STAGES: &str = include_str!("../sim_nodeop/stages.yaml");
+const STAGES: &str = include_str!("../kwok_nodeop/stages.yaml");
 
 impl Fixture {
     pub(crate) async fn new() -> Self {

@@ -369,7 +369,7 @@ fn no_page_is_left_out() {
 #[test]
 fn each_command_that_another_test_runs_names_an_existing_test() {
     let mut sources = String::new();
-    for directory in ["chart_cluster", "sim_nodeop"] {
+    for directory in ["chart_cluster", "kwok_nodeop"] {
         for entry in std::fs::read_dir(chart::root().join("e2e/tests").join(directory)).unwrap() {
             let path = entry.unwrap().path();
             if path.is_file() {

@@ -1,5 +1,5 @@
-//! Tests upgrades of three real nodes, including reboots, with fake Kairos images. `sim_nodeop`
-//! tests edits and node ordering, and `sim_crash` tests controller crashes.
+//! Tests upgrades of three real nodes, including reboots, with fake Kairos images. `kwok_nodeop`
+//! tests edits and node ordering, and `kwok_crash` tests controller crashes.
 
 #![allow(
     clippy::panic,

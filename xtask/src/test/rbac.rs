@@ -25,7 +25,7 @@ const DIRECTORY_VARIABLE: &str = "KAIROS_E2E_REQUESTS";
 
 /// Permissions that appear in no request, because the API server checks them internally.
 const CHECKED_BY_THE_API_SERVER: [&str; 1] = [
-    // Checked by the admission plugin OwnerReferencesPermissionEnforcement, which sim_nodeop
+    // Checked by the admission plugin OwnerReferencesPermissionEnforcement, which kwok_nodeop
     // enables.
     "upgrade-controller update nodeopupgrades/finalizers.operator.kairos.io",
 ];

@@ -130,7 +130,7 @@ mod tests {
         let row = |name, passed| Row::ran(name, Counts::new(passed, 0), Duration::ZERO);
         Report {
             checks: vec![row("tidy", 9), row("rbac", 86)],
-            tests: vec![row("unit", 600), row("sim_nodeop", 50)],
+            tests: vec![row("unit", 600), row("kwok_nodeop", 50)],
             not_run: vec!["tests with auroraboot".to_owned()],
             required_but_not_run: Vec::new(),
         }

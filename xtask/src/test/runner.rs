@@ -267,7 +267,7 @@ mod tests {
             ("node_reboot", true),
             ("artifact_build", true),
             ("vm_upgrade", true),
-            ("sim_nodeop", false),
+            ("kwok_nodeop", false),
             ("process", false),
             (parts::UNIT, false),
         ] {

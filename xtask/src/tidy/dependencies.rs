@@ -7,7 +7,7 @@ const FOUNDATION: [&str; 2] = ["api-types", "operator-runtime"];
 /// The crate of the foundation that a leaf crate can use.
 const WIRE_NAMES: &str = "api-types";
 /// The crate that only tests of controllers use. It depends on no crate of this workspace either.
-const SIMULATION: &str = "simulation";
+const FAKE_API_SERVER: &str = "fake-apiserver";
 /// The model of a cluster. It knows only the API, and only its tests depend on controllers.
 const MODEL: &str = "cluster-model";
 
@@ -28,9 +28,10 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
             .dependencies
             .iter()
             .filter(|dependency| dependency.path.is_some())
-            .filter(|dependency| dependency.name != SIMULATION || !dependency.is_for_tests())
+            .filter(|dependency| dependency.name != FAKE_API_SERVER || !dependency.is_for_tests())
             .filter(|dependency| {
-                package.name != MODEL || dependency.name != SIMULATION && !dependency.is_for_tests()
+                package.name != MODEL
+                    || dependency.name != FAKE_API_SERVER && !dependency.is_for_tests()
             })
             .map(|dependency| dependency.name.clone())
             .collect(),
@@ -46,7 +47,7 @@ fn is_leaf(layers: &[Layer], name: &str) -> bool {
     let dependencies = |name: &str| {
         let found = layers.iter().find(|layer| layer.name == name);
         found
-            .filter(|_| ![SIMULATION, MODEL].contains(&name))
+            .filter(|_| ![FAKE_API_SERVER, MODEL].contains(&name))
             .map(|layer| &layer.depends_on)
     };
     let is_allowed = |name: &String| {
@@ -59,7 +60,7 @@ fn is_leaf(layers: &[Layer], name: &str) -> bool {
 pub(super) fn check(layers: &[Layer]) -> Vec<String> {
     let mut findings = Vec::new();
     for layer in layers {
-        let is_foundation = layer.name == SIMULATION || FOUNDATION.contains(&&*layer.name);
+        let is_foundation = layer.name == FAKE_API_SERVER || FOUNDATION.contains(&&*layer.name);
         for dependency in &layer.depends_on {
             if !is_foundation
                 && (FOUNDATION.contains(&&**dependency) || is_leaf(layers, dependency))

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use api_types::names::LABEL_ARTIFACT;
 use api_types::osartifact::{ExporterStatus, OSArtifactStatus};
+use fake_apiserver::{hostile, places};
 use k8s_openapi::api::batch::v1::Job;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use simulation::{hostile, places};
 
 use super::exporter::exporter_job;
 use super::*;

@@ -1,7 +1,7 @@
 //! Tests builds from their first reconcile to their files, with a simulated API server.
 
+use fake_apiserver::Reply;
 use serde_json::{Value, json};
-use simulation::Reply;
 
 use super::*;
 use crate::status;

@@ -1,12 +1,12 @@
 use std::sync::Arc;
 
 use clap::Parser as _;
+use fake_apiserver::{ApiServer, Call, Objects, Reply, cache, merge};
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
-use simulation::{ApiServer, Call, Objects, Reply, cache, merge};
 
 use super::*;
 use crate::args::Args;

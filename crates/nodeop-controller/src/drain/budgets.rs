@@ -162,7 +162,7 @@ mod tests {
             "status": {"observedGeneration": 2, "expectedPods": 3, "desiredHealthy": 3,
             "currentHealthy": 3,
                 "disruptionsAllowed": 0}});
-        simulation::merge(&mut budget, changes);
+        fake_apiserver::merge(&mut budget, changes);
         parse(&budget)
     }
 

@@ -46,7 +46,7 @@ fn pod(changes: &Value) -> Pod {
         "controller": true}]);
     let mut pod = json!({"metadata": {"name": "web", "namespace": "shop", "ownerReferences": owner},
         "spec": {"containers": []}, "status": {"phase": "Running"}});
-    simulation::merge(&mut pod, changes);
+    fake_apiserver::merge(&mut pod, changes);
     parse(&pod)
 }
 
@@ -175,7 +175,7 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
     let with_b = |changes: &Value| {
         let mut all = nodes(&["a"]);
         let mut node = serde_json::to_value(&*two["b"]).unwrap();
-        simulation::merge(&mut node, changes);
+        fake_apiserver::merge(&mut node, changes);
         all.insert("b".to_owned(), Arc::new(parse(&node)));
         all
     };
@@ -231,7 +231,7 @@ fn a_pod_that_does_not_end_is_explained() {
     let ending = |gone_by: i64, changes: Value| {
         let mut metadata = json!({"metadata": {"deletionTimestamp": at(gone_by),
             "deletionGracePeriodSeconds": 30}});
-        simulation::merge(&mut metadata, &changes);
+        fake_apiserver::merge(&mut metadata, &changes);
         pod(&metadata)
     };
     let fate = |pod: &Pod, reboots| self::fate(pod, &rules(&options, &nodes, reboots));

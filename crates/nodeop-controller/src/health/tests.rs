@@ -1,7 +1,7 @@
 use api_types::names::LABEL_HEALTH_CHECKS;
+use fake_apiserver::{ApiServer, Call, Reply};
 use k8s_openapi::api::rbac::v1::ClusterRole;
 use serde_json::{Value, json};
-use simulation::{ApiServer, Call, Reply};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 use api_types::nodeop::NodeStep;
+use fake_apiserver::{hostile, places};
 use serde_json::{Value, json};
-use simulation::{hostile, places};
 
 use super::*;
 use crate::testing::{World, node, node_op, parse, settings};

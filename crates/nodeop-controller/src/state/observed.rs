@@ -563,7 +563,7 @@ mod tests {
             json!({"metadata": {"deletionTimestamp": "2027-01-15T08:00:00Z"}}),
         ] {
             let mut lost = serde_json::to_value(&failed).unwrap();
-            simulation::merge(&mut lost, &changes);
+            fake_apiserver::merge(&mut lost, &changes);
             assert!(is_lost(&parse(&lost)), "{changes}");
         }
         let evicted: Pod = parse(

@@ -292,7 +292,7 @@ mod tests {
     fn a_valid_spec_replaces_every_stored_field() {
         let node_op = node_op(&json!({"command": ["reboot"], "image": "a"}));
         let mut spec = json!(node_op.spec);
-        simulation::merge(&mut spec, &valid_spec(&Stored::Readable(node_op)));
+        fake_apiserver::merge(&mut spec, &valid_spec(&Stored::Readable(node_op)));
         assert_eq!(spec, json!({"command": ["true"]}));
     }
 }

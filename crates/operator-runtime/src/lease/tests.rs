@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use fake_apiserver::{ApiServer, Objects, Reply};
 use serde_json::Value;
-use simulation::{ApiServer, Objects, Reply};
 use tokio::time::{sleep, timeout};
 
 use super::*;

@@ -3,7 +3,7 @@ use std::time::Duration;
 use k8s_openapi::api::batch::v1::Job;
 
 use super::*;
-use simulation::{ApiServer, Objects, Reply};
+use fake_apiserver::{ApiServer, Objects, Reply};
 
 const LIMIT: Duration = Duration::from_secs(5);
 

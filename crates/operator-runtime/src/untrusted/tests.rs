@@ -1,3 +1,4 @@
+use fake_apiserver::{ApiServer, Reply, merge};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -7,7 +8,6 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use kube::core::{ApiResource, PartialObjectMeta};
 use serde_json::{Value, json};
-use simulation::{ApiServer, Reply, merge};
 
 use super::*;
 use crate::client::describe;

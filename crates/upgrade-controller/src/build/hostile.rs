@@ -1,8 +1,8 @@
 //! Tests that hostile user input stays in the NodeOp field that it belongs to. The node-agent's
 //! `tests/upgrade` checks that such input reaches kairos-agent unchanged.
 
+use fake_apiserver::{hostile, places};
 use serde_json::json;
-use simulation::{hostile, places};
 
 use super::BuildSettings;
 use super::node_op::node_op;

@@ -66,7 +66,7 @@ impl Fixture {
                 Plan::Act(Action::Patch { name, patch }) => {
                     let (stored, which) = self.stored(&name);
                     let mut node_op = json!(stored);
-                    simulation::merge(&mut node_op, &patch);
+                    fake_apiserver::merge(&mut node_op, &patch);
                     *stored = serde_json::from_value(node_op).unwrap();
                     let spec = patch.get("spec").map(Value::to_string);
                     requests.push(spec.unwrap_or_else(|| "replaced".to_owned()) + which);

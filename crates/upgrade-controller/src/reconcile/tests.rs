@@ -1,6 +1,6 @@
 use std::sync::{Arc, Mutex};
 
-use ::simulation::{ApiServer, Objects, cache};
+use fake_apiserver::{ApiServer, Objects, cache};
 use kube::ResourceExt as _;
 use operator_runtime::api::Requests;
 use prometheus_client::registry::Registry;
@@ -52,7 +52,7 @@ impl Fixture {
     /// Changes an object as another client would.
     fn change(&self, path: &str, change: &serde_json::Value) {
         let mut objects = self.objects.lock().unwrap();
-        ::simulation::merge(objects.objects.get_mut(path).unwrap(), change);
+        fake_apiserver::merge(objects.objects.get_mut(path).unwrap(), change);
     }
 
     /// Reconciles the upgrade, and returns the writes, except Events.

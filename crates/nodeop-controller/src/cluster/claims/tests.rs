@@ -1,4 +1,4 @@
-use simulation::merge;
+use fake_apiserver::merge;
 
 use super::*;
 use crate::state::observed::trim_node;

@@ -17,7 +17,7 @@ const OTHER_NODE_OP: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/shop/n
 
 /// Returns `spec` with these further fields.
 fn with(mut spec: Value, fields: &Value) -> Value {
-    ::simulation::merge(&mut spec, fields);
+    fake_apiserver::merge(&mut spec, fields);
     spec
 }
 

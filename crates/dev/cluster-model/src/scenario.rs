@@ -124,7 +124,7 @@ pub(crate) struct Event {
     pub(crate) disturbance: Disturbance,
 }
 
-/// One run of the simulation.
+/// One run of the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scenario {
     pub(crate) shape: Shape,
@@ -222,7 +222,7 @@ impl Scenario {
     }
 }
 
-/// Prints the name by which `SIMULATION_CASE` selects a scenario.
+/// Prints the name by which `MODEL_CASE` selects a scenario.
 impl fmt::Display for Scenario {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -1,5 +1,5 @@
 //! Runs the nodeop-controller and the upgrade-controller against the model of a cluster.
-//! `docs/decisions/simulation.md` describes the environment variables.
+//! `docs/decisions/cluster-model.md` describes the environment variables.
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
 
@@ -13,11 +13,11 @@ use cluster_model::{Coverage, Scenario, SearchResult, Violation, random, search,
 use controllers::controllers;
 
 const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
-/// Number of random scenarios, unless `SIMULATION_TIMES` multiplies it.
+/// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 100;
 
 fn variable(name: &str) -> Option<String> {
-    env::var(format!("SIMULATION_{name}")).ok()
+    env::var(format!("MODEL_{name}")).ok()
 }
 
 fn number(name: &str) -> Option<u64> {
@@ -53,7 +53,7 @@ fn scenarios() -> Vec<Scenario> {
     if let Some(limit) = number("LIMIT") {
         scenarios.truncate(limit.try_into().unwrap());
     }
-    assert!(!scenarios.is_empty(), "no case matches SIMULATION_CASE");
+    assert!(!scenarios.is_empty(), "no case matches MODEL_CASE");
     scenarios
 }
 

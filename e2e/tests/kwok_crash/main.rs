@@ -1,5 +1,5 @@
 //! Kills or freezes controllers while they work. No action may be repeated, and the work must
-//! succeed. The nodeop-controller's `simulation` module covers far more crashes, without a real API
+//! succeed. The nodeop-controller's `fault_injection` module covers far more crashes, without a real API
 //! server.
 
 #![allow(
@@ -12,4 +12,4 @@ mod leaders;
 mod writes;
 
 /// kwok stages for Pods on simulated nodes: a Pod's image determines its outcome.
-const STAGES: &str = include_str!("../sim_nodeop/stages.yaml");
+const STAGES: &str = include_str!("../kwok_nodeop/stages.yaml");

@@ -154,7 +154,7 @@ impl World {
     ) -> Option<Object> {
         let before = self.store.get(kind, name)?;
         let mut value = before.to_value();
-        simulation::merge(&mut value, patch);
+        fake_apiserver::merge(&mut value, patch);
         Some(self.update(kind, &before, value, actor))
     }
 

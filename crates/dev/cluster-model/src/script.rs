@@ -288,7 +288,7 @@ impl World {
             return;
         };
         let mut after = before.to_value();
-        simulation::merge(&mut after, patch);
+        fake_apiserver::merge(&mut after, patch);
         if kind != Kind::Node {
             admission::apply_defaults(kind, &mut after);
             if let Err(message) = admission::validate_edit(&before, &after) {

@@ -29,7 +29,7 @@ pub(crate) fn add_copy(store: &mut Store, rng: &mut Rng, number: usize) {
     let plural = collection.rsplit('/').next().unwrap().to_owned();
     object["metadata"]["name"] = json!(format!("{HOSTILE}{number}"));
     object["metadata"]["finalizers"] = json!([]);
-    simulation::merge(&mut object, &disguise(&plural));
+    fake_apiserver::merge(&mut object, &disguise(&plural));
 
     // The owner reference is right in all but one of namespace, kind, name and UID.
     let owner = object.pointer_mut("/metadata/ownerReferences/0");
@@ -99,7 +99,7 @@ fn distort(object: &mut Value, rng: &mut Rng) {
     *leaf = match leaf {
         Value::String(time) if time.ends_with('Z') => json!(rng.choice(TIMES)),
         Value::String(_) if rng.bool() => json!("é".repeat(50_000)),
-        Value::String(_) => json!(simulation::hostile("field")),
+        Value::String(_) => json!(fake_apiserver::hostile("field")),
         Value::Bool(flag) => json!(!*flag),
         _ => json!(rng.choice([i64::MIN, i32::MIN.into(), -1, i32::MAX.into(), i64::MAX])),
     };

@@ -93,7 +93,7 @@ mod tests {
         apply_defaults(Kind::NodeOp, &mut before);
         let accepts = |before: &Value, spec: Value| {
             let mut after = before.clone();
-            simulation::merge(&mut after["spec"], &spec);
+            fake_apiserver::merge(&mut after["spec"], &spec);
             validate_edit(before, &after).is_ok()
         };
         assert!(accepts(&before, json!({"command": ["false"]})));

@@ -303,9 +303,9 @@ impl World {
         assert!(call.body.is_object(), "only merge patches are supported");
         let mut value = object.to_value();
         if call.subresource.is_some() {
-            simulation::merge(&mut value["status"], &call.body["status"]);
+            fake_apiserver::merge(&mut value["status"], &call.body["status"]);
         } else {
-            simulation::merge(&mut value, &call.body);
+            fake_apiserver::merge(&mut value, &call.body);
             if call.kind == Kind::NodeOp
                 && call.body["spec"].is_object()
                 && let Err(message) = admission::validate_edit(object, &value)

@@ -1,5 +1,5 @@
 //! Runs each controller with its watches while a tenant creates hostile objects. An ordinary
-//! operation must still succeed (guarantee G7). `SIMULATION_TIMES` multiplies the number of seeds.
+//! operation must still succeed (guarantee G7). `MODEL_TIMES` multiplies the number of seeds.
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
 
@@ -48,7 +48,7 @@ struct Case {
 /// Runs the case with each seed. The controller restarts once, so that it also lists what it has
 /// first seen in a watch.
 async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime) -> T) {
-    let times = env::var("SIMULATION_TIMES").map_or(1, |times| times.parse().unwrap());
+    let times = env::var("MODEL_TIMES").map_or(1, |times| times.parse().unwrap());
     for seed in 0..SEEDS * times {
         println!("seed {seed}");
         let mut rng = Rng::with_seed(seed);

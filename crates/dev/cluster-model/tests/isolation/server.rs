@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fake_apiserver::{Call, Objects};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use k8s_openapi::jiff::Timestamp;
@@ -13,7 +14,6 @@ use kube::Client;
 use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use simulation::{Call, Objects};
 
 /// The kinds that a controller lists or watches.
 const PLURALS: [&str; 10] = [

@@ -1,10 +1,10 @@
-//! Compares the state diagram in ARCHITECTURE.md with the transitions that the simulation observes.
+//! Compares the state diagram in ARCHITECTURE.md with the transitions that the model observes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_model::Transition;
 
-const ARCHITECTURE: &str = include_str!("../../../../ARCHITECTURE.md");
+const ARCHITECTURE: &str = include_str!("../../../../../ARCHITECTURE.md");
 
 /// Returns the edges of the diagram, without their labels.
 fn edges() -> BTreeSet<&'static str> {

@@ -1,6 +1,6 @@
 //! Runs one or two leaders against a cluster in which kubelets, Jobs and administrators act at
 //! random moments. Processes crash between any two requests, and their caches are stale. See
-//! docs/decisions/simulation.md.
+//! docs/decisions/cluster-model.md.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use ::simulation::{ApiServer, Call, Objects, Reply};
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, CONTAINER_NAME, LABEL_NODE};
 use api_types::nodeop::{NodeOp, NodePhase};
+use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use fastrand::Rng;
 use futures::future::{join_all, select};
 use kube::{Client, ResourceExt as _};
@@ -30,7 +30,7 @@ use crate::testing::{
     Watches, answer, context, list, node, node_path, parse, requests, time_since,
 };
 
-/// Number of schedules if `SIMULATION_TIMES` does not multiply it.
+/// Number of schedules if `MODEL_TIMES` does not multiply it.
 const SCHEDULES: u64 = 100;
 /// Number of schedules that run concurrently.
 const THREADS: usize = 2;
@@ -522,8 +522,8 @@ fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn no_schedule_breaks_a_rule() {
-    let first = number("SIMULATION_SEED", 1);
-    let seeds = first..first + SCHEDULES * number("SIMULATION_TIMES", 1);
+    let first = number("MODEL_SEED", 1);
+    let seeds = first..first + SCHEDULES * number("MODEL_TIMES", 1);
     thread::scope(|scope| {
         for part in 0..THREADS {
             let seeds = seeds.clone().skip(part).step_by(THREADS);

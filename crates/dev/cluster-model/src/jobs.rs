@@ -74,7 +74,7 @@ impl World {
                 }],
             });
             let identity = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata});
-            simulation::merge(&mut pod, &identity);
+            fake_apiserver::merge(&mut pod, &identity);
             self.create(Kind::Pod, pod, Actor::Kubernetes);
         }
     }

@@ -10,7 +10,7 @@
 //!                            guarantees ──▶ Violation, with a story
 //! ```
 //!
-//! `docs/decisions/simulation.md` explains how to run and extend it.
+//! `docs/decisions/cluster-model.md` explains how to run and extend it.
 
 #![allow(
     clippy::expect_used,
