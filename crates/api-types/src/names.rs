@@ -1,5 +1,6 @@
-//! Labels, annotations, finalizers and fixed names of objects. Names marked "New" are ours. All
-//! others come from the Go operator and must stay, because users select by them.
+//! Labels, annotations, finalizers and fixed names of objects.
+
+// These names come from the Go operator and must stay, because users select by them.
 
 /// Label on Jobs and Pods: the NodeOp that they belong to. A name over 63 characters is cut and
 /// ends in a hash; an annotation with the same key has the full name.
@@ -25,7 +26,7 @@ pub const LABEL_ARTIFACT: &str = "build.kairos.io/artifact";
 pub const ANNOTATION_DISK_PREFIX: &str = "build.kairos.io/disk.";
 
 /// Label on nodes that run Kairos, set to [`VALUE_TRUE`] by the node-labeller. If an administrator
-/// sets it to [`VALUE_FALSE`], the node-labeller leaves the Node alone; this value is new.
+/// sets it to [`VALUE_FALSE`], the node-labeller leaves the Node alone.
 pub const LABEL_MANAGED: &str = "kairos.io/managed";
 
 /// Value of labels that mean yes.
@@ -37,67 +38,8 @@ pub const VALUE_FALSE: &str = "false";
 /// Annotation on a Node: the NodeOp that made the node unschedulable, as `namespace/name@uid`.
 pub const ANNOTATION_CORDONED_BY: &str = "operator.kairos.io/cordoned-by";
 
-/// Annotation on a Node: the NodeOp that may cordon, drain and reboot the node now, as
-/// `namespace/name@uid`. New.
-pub const ANNOTATION_CLAIMED_BY: &str = "operator.kairos.io/claimed-by";
-
-/// Label on a Node while an operation works on it: the name of the NodeOp, cut like
-/// [`LABEL_NODEOP`]. Tools that repair nodes can select by it. New.
-pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
-
-/// Annotation on a Node, set by users: with [`VALUE_TRUE`], no operation cordons, drains or
-/// reboots the node. New.
-pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
-
-/// Annotation on a NodeOpUpgrade, set by users: any new value lets the nodes that did not succeed
-/// try again. New.
-pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
-
-/// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place.
-/// It starts no further node, permits no reboot, finishes as soon as it can, and leaves its cordons
-/// for the new NodeOp. New.
-pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
-
-/// Annotation on a NodeOp, set by the controller that owns it: how to retry it. The message of a
-/// failed NodeOp ends with this text instead of the advice to create another one. New.
-pub const ANNOTATION_RETRY_ADVICE: &str = "operator.kairos.io/retry-advice";
-
-/// Annotation on a Node, set by users: with [`VALUE_TRUE`], the node belongs to the control plane,
-/// although it has no role label that says so. New.
-pub const ANNOTATION_CONTROL_PLANE: &str = "operator.kairos.io/control-plane";
-
-/// Label on a ClusterRole, set by users: with [`VALUE_TRUE`], the nodeop-controller gets its
-/// rules, to read the objects of health checks. New.
-pub const LABEL_HEALTH_CHECKS: &str = "operator.kairos.io/health-checks";
-
 /// Annotation on an exporter Job: the index of the exporter in `spec.exporters`, from 0.
 pub const ANNOTATION_EXPORT_INDEX: &str = "build.kairos.io/export-index";
-
-/// Annotation on an exporter Job: a hash of the exporter and the build. New.
-pub const ANNOTATION_EXPORT_HASH: &str = "build.kairos.io/export-hash";
-
-/// Annotation on an OSArtifact that failed: any new value retries what is missing. New.
-pub const ANNOTATION_RETRY: &str = "build.kairos.io/retry";
-
-/// Annotation on an OSArtifact: any new value builds everything again, also the image. New.
-pub const ANNOTATION_REBUILD: &str = "build.kairos.io/rebuild";
-
-/// Annotation on an OSArtifact or its volume claim: with [`VALUE_TRUE`], the claim stays when the
-/// OSArtifact is deleted. New.
-pub const ANNOTATION_RETAIN: &str = "build.kairos.io/retain";
-
-/// Annotation on a retained volume claim: the uid of its OSArtifact. New.
-pub const ANNOTATION_ARTIFACT_UID: &str = "build.kairos.io/artifact-uid";
-
-/// Annotation on the claim of an OSArtifact: a hash of the `spec.volume` that it was created from.
-/// New.
-pub const ANNOTATION_VOLUME_HASH: &str = "build.kairos.io/volume-hash";
-
-/// Prefix of the names of Pods that only read the files of an OSArtifact.
-pub const DOWNLOAD_POD: &str = "kairos-download-";
-
-/// Finalizer on a NodeOp while it has claimed a node, so that a deletion releases its nodes. New.
-pub const FINALIZER_NODEOP: &str = "operator.kairos.io/release-nodes";
 
 /// Finalizer that the Go operator left on NodeOps. Removed when the object is deleted.
 pub const FINALIZER_GO_OPERATOR_NODEOP: &str = "nodeop-reboot.kairos.io/clusterrolebinding";
@@ -108,15 +50,80 @@ pub const FINALIZER_GO_OPERATOR_OSARTIFACT: &str = "build.kairos.io/osbuilder-fi
 /// Name of the container that runs a command of a NodeOp.
 pub const CONTAINER_NAME: &str = "nodeop";
 
-/// Name of the container that runs the node agent. New.
-pub const AGENT_CONTAINER: &str = "agent";
-
-/// Name of the init container that provides the node agent for `spec.mountAgent`. New.
-pub const COPY_AGENT_CONTAINER: &str = "copy-agent";
-
 /// Environment variable of the command's container: the path at which the node's root file system
 /// is mounted.
 pub const ENV_HOST_DIR: &str = "HOST_DIR";
+
+/// Leader election Leases of the Go operator: as its manifests install it, and in the controller's
+/// own namespace. By default, no controller leads while one of them is held.
+pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
+    ["operator-system/ce9721c3.kairos.io", "ce9721c3.kairos.io"];
+
+// The remaining names are our own.
+
+/// Annotation on a Node: the NodeOp that may cordon, drain and reboot the node now, as
+/// `namespace/name@uid`.
+pub const ANNOTATION_CLAIMED_BY: &str = "operator.kairos.io/claimed-by";
+
+/// Label on a Node while an operation works on it: the name of the NodeOp, cut like
+/// [`LABEL_NODEOP`]. Tools that repair nodes can select by it.
+pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
+
+/// Annotation on a Node, set by users: with [`VALUE_TRUE`], no operation cordons, drains or
+/// reboots the node.
+pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
+
+/// Annotation on a NodeOpUpgrade, set by users: any new value lets the nodes that did not succeed
+/// try again.
+pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
+
+/// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place.
+/// It starts no further node, permits no reboot, finishes as soon as it can, and leaves its cordons
+/// for the new NodeOp.
+pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
+
+/// Annotation on a NodeOp, set by the controller that owns it: how to retry it. The message of a
+/// failed NodeOp ends with this text instead of the advice to create another one.
+pub const ANNOTATION_RETRY_ADVICE: &str = "operator.kairos.io/retry-advice";
+
+/// Annotation on a Node, set by users: with [`VALUE_TRUE`], the node belongs to the control plane,
+/// although it has no role label that says so.
+pub const ANNOTATION_CONTROL_PLANE: &str = "operator.kairos.io/control-plane";
+
+/// Label on a ClusterRole, set by users: with [`VALUE_TRUE`], the nodeop-controller gets its
+/// rules, to read the objects of health checks.
+pub const LABEL_HEALTH_CHECKS: &str = "operator.kairos.io/health-checks";
+
+/// Annotation on an exporter Job: a hash of the exporter and the build.
+pub const ANNOTATION_EXPORT_HASH: &str = "build.kairos.io/export-hash";
+
+/// Annotation on an OSArtifact that failed: any new value retries what is missing.
+pub const ANNOTATION_RETRY: &str = "build.kairos.io/retry";
+
+/// Annotation on an OSArtifact: any new value builds everything again, also the image.
+pub const ANNOTATION_REBUILD: &str = "build.kairos.io/rebuild";
+
+/// Annotation on an OSArtifact or its volume claim: with [`VALUE_TRUE`], the claim stays when the
+/// OSArtifact is deleted.
+pub const ANNOTATION_RETAIN: &str = "build.kairos.io/retain";
+
+/// Annotation on a retained volume claim: the uid of its OSArtifact.
+pub const ANNOTATION_ARTIFACT_UID: &str = "build.kairos.io/artifact-uid";
+
+/// Annotation on the claim of an OSArtifact: a hash of the `spec.volume` that it was created from.
+pub const ANNOTATION_VOLUME_HASH: &str = "build.kairos.io/volume-hash";
+
+/// Prefix of the names of Pods that only read the files of an OSArtifact.
+pub const DOWNLOAD_POD: &str = "kairos-download-";
+
+/// Finalizer on a NodeOp while it has claimed a node, so that a deletion releases its nodes.
+pub const FINALIZER_NODEOP: &str = "operator.kairos.io/release-nodes";
+
+/// Name of the container that runs the node agent.
+pub const AGENT_CONTAINER: &str = "agent";
+
+/// Name of the init container that provides the node agent for `spec.mountAgent`.
+pub const COPY_AGENT_CONTAINER: &str = "copy-agent";
 
 /// Environment variable of the command's container: the name of the node.
 pub const ENV_NODE_NAME: &str = "NODE_NAME";
@@ -152,8 +159,3 @@ pub const ENV_PREVIEW: &str = "PREVIEW";
 
 /// Image of a NodeOp without an image, unless the controller has another default.
 pub const DEFAULT_NODEOP_IMAGE: &str = "busybox:1.37";
-
-/// Leader election Leases of the Go operator: as its manifests install it, and in the controller's
-/// own namespace. By default, no controller leads while one of them is held.
-pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
-    ["operator-system/ce9721c3.kairos.io", "ce9721c3.kairos.io"];

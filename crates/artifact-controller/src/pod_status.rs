@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 
 use crate::last_error::last_error;
 
@@ -213,7 +213,7 @@ pub(crate) fn with_reason(message: Option<&str>, reason: &str) -> String {
     if message.is_empty() {
         return reason.to_owned();
     }
-    format!("{} ({reason})", cut_text(message, MAX_MESSAGE_BYTES))
+    format!("{} ({reason})", truncate(message, MAX_MESSAGE_BYTES))
 }
 
 /// Returns the container's last error, followed by how it exited.

@@ -7,7 +7,7 @@ use api_types::osartifact::{
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 
 /// Maximum length of `status.message`.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -39,16 +39,26 @@ pub(crate) fn set_phase(
     ] {
         let generation = status.observed_generation;
         let all = &mut status.conditions;
-        conditions::set(all, type_, holds, reason, message, generation, now);
+        conditions::set(
+            all,
+            conditions::Update {
+                type_,
+                is_true: holds,
+                reason,
+                message,
+                observed_generation: generation,
+            },
+            now,
+        );
     }
     status.phase = Some(phase);
-    status.message = Some(cut_text(&message, MAX_MESSAGE_BYTES));
+    status.message = Some(truncate(&message, MAX_MESSAGE_BYTES));
 }
 
 /// Returns the beginning of a message, which has the cause, without the commands that follow it.
 fn summary(message: &str) -> String {
     let cause = message.split("; ").next().unwrap_or_default();
-    let summary = cut_text(cause, MAX_SUMMARY_BYTES);
+    let summary = truncate(cause, MAX_SUMMARY_BYTES);
     if summary == message {
         return summary;
     }
@@ -61,11 +71,13 @@ pub(crate) fn set_built(status: &mut OSArtifactStatus, now: Timestamp) {
     let all = &mut status.conditions;
     conditions::set(
         all,
-        types::BUILT,
-        true,
-        reasons::COMPLETED,
-        "",
-        generation,
+        conditions::Update {
+            type_: types::BUILT,
+            is_true: true,
+            reason: reasons::COMPLETED,
+            message: "",
+            observed_generation: generation,
+        },
         now,
     );
 }

@@ -114,7 +114,7 @@ impl World {
         let client = server.client();
         let timeout = Duration::from_secs(5);
         let context = Context {
-            requests: Requests::without_competitors(client.clone(), timeout),
+            requests: Requests::for_tests(client.clone(), timeout),
             settings: settings(),
             metrics: Metrics::register(&mut Registry::default()),
         };

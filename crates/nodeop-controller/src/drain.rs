@@ -22,7 +22,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{ListParams, PostParams, Request};
 use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use tokio::time::Instant;
@@ -86,7 +86,7 @@ pub(crate) struct Rules<'a> {
 
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Left {
+pub(crate) struct RemainingPod {
     /// True if the Pod will not leave without intervention.
     pub is_blocked: bool,
     /// The Pod, as `namespace/name`.
@@ -95,7 +95,7 @@ pub(crate) struct Left {
     pub why: String,
 }
 
-impl Left {
+impl RemainingPod {
     fn blocked(pod: &Pod, why: impl Into<String>) -> Self {
         Self {
             is_blocked: true,
@@ -118,20 +118,20 @@ pub(crate) struct PodChoice {
     /// Pods to evict.
     pub evict: Vec<Pod>,
     /// Pods that are being deleted already.
-    pub ending: Vec<Left>,
+    pub ending: Vec<RemainingPod>,
     /// Pods that stay until the reboot.
-    pub kept: Vec<Left>,
+    pub kept: Vec<RemainingPod>,
     /// Pods that the options forbid evicting, on a node that does not reboot.
-    pub forbidden: Vec<Left>,
+    pub forbidden: Vec<RemainingPod>,
 }
 
 /// What a drain does with one Pod. See [`PodChoice`].
 enum PodAction {
     Ignore,
     Evict,
-    AwaitEnd(Left),
-    Keep(Left),
-    Forbid(Left),
+    AwaitEnd(RemainingPod),
+    Keep(RemainingPod),
+    Forbid(RemainingPod),
 }
 
 /// Chooses from the Pods of one node.
@@ -152,10 +152,10 @@ pub(crate) fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
 fn action_for(pod: &Pod, rules: &Rules<'_>) -> PodAction {
     if let Some(reason) = untrusted::unreadable_reason(pod) {
         let why = format!("it cannot be read because {reason}; delete the Pod");
-        return PodAction::AwaitEnd(Left::blocked(pod, why));
+        return PodAction::AwaitEnd(RemainingPod::blocked(pod, why));
     }
     let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
-    if is_ours(pod, rules) || is_mirror || is_finished(pod) {
+    if is_ours(pod, rules) || is_mirror || is_terminal(pod) {
         return PodAction::Ignore;
     }
     let owner = controller(&pod.metadata);
@@ -178,21 +178,21 @@ fn action_for(pod: &Pod, rules: &Rules<'_>) -> PodAction {
             .unwrap_or_default();
         let overdue = rules.now.duration_since(gone_by.0);
         let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
-        if rules.reboots && has_finished(pod) && terminating_for >= MAX_AFTER_END {
+        if rules.reboots && all_containers_exited(pod) && terminating_for >= MAX_AFTER_END {
             let why = "its containers have exited, but it stays in Terminating";
-            return PodAction::Keep(Left::new(pod, why));
+            return PodAction::Keep(RemainingPod::new(pod, why));
         }
         let is_late = overdue > MAX_TERMINATION_DELAY;
-        return PodAction::AwaitEnd(Left {
+        return PodAction::AwaitEnd(RemainingPod {
             is_blocked: is_late,
-            ..Left::new(pod, ending(pod, rules.options, is_late))
+            ..RemainingPod::new(pod, ending(pod, rules.options, is_late))
         });
     }
     match protection(pod, is_daemon, rules.options) {
-        Some(option) if rules.reboots => PodAction::Keep(Left::new(pod, option)),
-        Some(option) => PodAction::Forbid(Left::blocked(pod, option)),
+        Some(option) if rules.reboots => PodAction::Keep(RemainingPod::new(pod, option)),
+        Some(option) => PodAction::Forbid(RemainingPod::blocked(pod, option)),
         None if rules.reboots && !fits_elsewhere(pod, rules) && !has_storage_budget(pod, rules) => {
-            PodAction::Keep(Left::new(pod, "it fits no other node"))
+            PodAction::Keep(RemainingPod::new(pod, "it fits no other node"))
         }
         None => PodAction::Evict,
     }
@@ -267,12 +267,12 @@ fn claims(pod: &Pod) -> impl Iterator<Item = (String, String)> {
 }
 
 /// Reports whether the Pod is in a terminal phase. None of its containers runs, so it may stay.
-fn is_finished(pod: &Pod) -> bool {
+fn is_terminal(pod: &Pod) -> bool {
     matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
 }
 
 /// Reports whether all containers of the Pod have terminated.
-fn has_finished(pod: &Pod) -> bool {
+fn all_containers_exited(pod: &Pod) -> bool {
     let containers = pod
         .status
         .as_ref()
@@ -320,15 +320,15 @@ fn permanent_blocker(
     }
     let blocked = choice.evict.iter().filter_map(|pod| {
         let why = budgets::permanent_blocker(&budgets::covering(budgets, pod), pod)?;
-        Some(Left::blocked(pod, why))
+        Some(RemainingPod::blocked(pod, why))
     });
-    let blocked: Vec<Left> = blocked.collect();
+    let blocked: Vec<RemainingPod> = blocked.collect();
     (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, counted(&blocked)))
 }
 
 /// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
-fn counted(left: &[Left]) -> String {
-    let mut left: Vec<&Left> = left.iter().collect();
+fn counted(left: &[RemainingPod]) -> String {
+    let mut left: Vec<&RemainingPod> = left.iter().collect();
     left.sort_by_key(|left| (!left.is_blocked, &left.pod));
     let pods = if left.len() == 1 { "Pod" } else { "Pods" };
     let names = first_few(&left, ", ", |left| format!("{} ({})", left.pod, left.why));
@@ -349,20 +349,20 @@ pub(crate) struct DrainPlan {
 /// Reads the Pods of a node and plans its drain, which started at `since`. `None` if the operation
 /// does not drain. Drop the plan before making another one, which may have to wait for its memory.
 pub(crate) async fn plan(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &str,
     since: Option<Timestamp>,
 ) -> Result<Option<DrainPlan>> {
-    if !ctx.node_op.spec.drains() {
+    if !pass.node_op.spec.drains() {
         return Ok(None);
     }
-    let options = ctx.node_op.spec.drain_options.clone().unwrap_or_default();
-    let mut reservation = reserve(ctx.context, Size::Small).await?;
-    let mut read = read_and_choose(ctx, node, since, &options, &mut reservation).await;
+    let options = pass.node_op.spec.drain_options.clone().unwrap_or_default();
+    let mut reservation = reserve(pass.context, Size::Small).await?;
+    let mut read = read_and_choose(pass, node, since, &options, &mut reservation).await;
     if reservation.is_exceeded() {
         drop(reservation);
-        reservation = reserve(ctx.context, Size::Large).await?;
-        read = read_and_choose(ctx, node, since, &options, &mut reservation).await;
+        reservation = reserve(pass.context, Size::Large).await?;
+        read = read_and_choose(pass, node, since, &options, &mut reservation).await;
     }
     let (choice, budgets) = read?;
     Ok(Some(DrainPlan {
@@ -383,25 +383,25 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
 /// Returns what happens to each Pod of a node, and the PDBs that select one. PDBs and volumes are
 /// read only if a Pod depends on them.
 async fn read_and_choose(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &str,
     since: Option<Timestamp>,
     options: &DrainOptions,
     reservation: &mut Reservation,
 ) -> Result<(PodChoice, Vec<PodDisruptionBudget>)> {
-    let context = ctx.context;
-    let spec = &ctx.node_op.spec;
+    let context = pass.context;
+    let spec = &pass.node_op.spec;
     let mut rules = Rules {
         options,
         reboots: spec.reboot_on_success,
-        nodes: &ctx.nodes,
+        nodes: &pass.nodes,
         node: node.to_owned(),
         volumes: HashMap::new(),
         budgets: Vec::new(),
         own_controllers: own_controllers(context),
         own_namespace: &context.requests.lease_namespace,
         since,
-        now: ctx.now,
+        now: pass.now,
     };
     let pods = pods(context, node, reservation).await?;
     let depends_on_budgets = |pod: &&Pod| {
@@ -414,9 +414,9 @@ async fn read_and_choose(
     let evicts_a_claim = dependent.iter().any(|pod| {
         claims(pod).next().is_some() && matches!(action_for(pod, &rules), PodAction::Evict)
     });
-    rules.budgets = budgets_of(ctx, &dependent, reservation).await?;
+    rules.budgets = budgets_of(pass, &dependent, reservation).await?;
     if rules.reboots && evicts_a_claim {
-        let volumes = volumes_of_cluster(ctx).await?;
+        let volumes = volumes_of_cluster(pass).await?;
         rules.volumes = volumes.iter().filter_map(node_affinity).collect();
     }
     Ok((choose(pods, &rules), rules.budgets))
@@ -424,7 +424,7 @@ async fn read_and_choose(
 
 /// Returns the PDBs that select one of the Pods.
 async fn budgets_of(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     pods: &[&Pod],
     reservation: &mut Reservation,
 ) -> Result<Vec<PodDisruptionBudget>> {
@@ -438,7 +438,7 @@ async fn budgets_of(
         reservation.charge(&budget, 0)?;
         Ok(Some(budget))
     };
-    let mut cache = ctx.budgets.lock().await;
+    let mut cache = pass.budgets.lock().await;
     let namespaces = pods.iter().filter_map(|pod| pod.namespace());
     let (cached, missing): (BTreeSet<_>, BTreeSet<_>) =
         namespaces.partition(|namespace| cache.get(namespace).is_some());
@@ -460,7 +460,7 @@ async fn budgets_of(
             keep(budget)
         };
         found.extend(
-            ctx.context
+            pass.context
                 .list_filtered(&ListParams::default(), keep_missing)
                 .await?,
         );
@@ -483,10 +483,12 @@ fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
 }
 
 async fn volumes_of_cluster<'a>(
-    ctx: &'a ReconcileContext<'_>,
+    pass: &'a ReconcileContext<'_>,
 ) -> Result<&'a Vec<PersistentVolume>> {
     let all = ListParams::default();
-    ctx.volumes.get_or_try_init(|| ctx.context.list(&all)).await
+    pass.volumes
+        .get_or_try_init(|| pass.context.list(&all))
+        .await
 }
 
 /// Returns namespace and name of the claim that is bound to a volume.
@@ -518,7 +520,7 @@ fn on_node(node: &str) -> ListParams {
 
 /// Drops what a drain does not read. A node runs only so many Pods, but finished ones pile up.
 fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
-    if is_finished(&pod) {
+    if is_terminal(&pod) {
         return None;
     }
     pod.annotations_mut()
@@ -541,7 +543,7 @@ fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 #[derive(Debug)]
 pub(crate) struct Drain {
     /// The Pods that still have to go. The drain is done if there are none.
-    pub left: Vec<Left>,
+    pub left: Vec<RemainingPod>,
 }
 
 impl Drain {
@@ -569,7 +571,7 @@ impl DrainPlan {
 
     /// Names the Pods that will restart in place. `None` if there are none.
     pub(crate) fn kept_pods(&self) -> Option<String> {
-        let mut kept: Vec<&Left> = self.choice.kept.iter().collect();
+        let mut kept: Vec<&RemainingPod> = self.choice.kept.iter().collect();
         kept.sort_unstable();
         let shown = kept.iter().take(KEPT_PODS_SHOWN);
         let mut names: Vec<_> = shown
@@ -617,17 +619,17 @@ impl DrainPlan {
         let deadline = Instant::now() + context.requests.timeout / 2;
         let evictions = self.choice.evict.iter().map(|pod| async {
             if context.eviction_throttles.is_throttled(node) {
-                return Left::blocked(pod, THROTTLED);
+                return RemainingPod::blocked(pod, THROTTLED);
             }
             if Instant::now() > deadline {
-                return Left::new(pod, "not evicted yet");
+                return RemainingPod::new(pod, "not evicted yet");
             }
             let result = evict(context, pod, &self.options).await;
             context.metrics.evicted(result.as_ref().err());
             let Err(error) = result else {
                 let namespace = pod.namespace();
                 tracing::info!(namespace, pod = name(pod), "evicted a pod");
-                return Left::new(pod, "terminating");
+                return RemainingPod::new(pod, "terminating");
             };
             if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
                 context.eviction_throttles.throttle(node, delay);
@@ -677,24 +679,24 @@ async fn remove_pods_with_sibling_outside(
 }
 
 /// Explains a failed eviction.
-fn not_evicted(pod: &Pod, error: &ApiError, budgets: &[PodDisruptionBudget]) -> Left {
+fn not_evicted(pod: &Pod, error: &ApiError, budgets: &[PodDisruptionBudget]) -> RemainingPod {
     if may_be_budget(error)
         && let Some(why) = budgets::explain(&budgets::covering(budgets, pod), pod)
     {
-        return Left::blocked(pod, why);
+        return RemainingPod::blocked(pod, why);
     }
     match error.rejection() {
         // The Pod is gone or was replaced, which the next list shows.
-        Some((404 | 409, _)) => Left::new(pod, "terminating"),
-        Some((429, _)) if error.retry_after().is_some() => Left::blocked(pod, THROTTLED),
+        Some((404 | 409, _)) => RemainingPod::new(pod, "terminating"),
+        Some((429, _)) if error.retry_after().is_some() => RemainingPod::blocked(pod, THROTTLED),
         // Admission webhooks deny evictions with 429, so that drains retry.
         Some((429, message)) => {
-            let message = cut_text(message, MAX_DENIAL_BYTES);
-            Left::blocked(pod, format!("its eviction was denied: {message}"))
+            let message = truncate(message, MAX_DENIAL_BYTES);
+            RemainingPod::blocked(pod, format!("its eviction was denied: {message}"))
         }
         rejection => {
             let why = rejection.and_then(|(code, message)| webhook::explain(code, message));
-            Left::blocked(pod, why.unwrap_or_else(|| error.to_string()))
+            RemainingPod::blocked(pod, why.unwrap_or_else(|| error.to_string()))
         }
     }
 }
@@ -749,8 +751,8 @@ async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<(
 
 /// Reports whether a volume is still attached to the node that no Pod there uses. While the node is
 /// down, a Pod with this volume could not start elsewhere for minutes.
-pub(crate) async fn has_unused_volumes(ctx: &ReconcileContext<'_>, node: &str) -> Result<bool> {
-    let context = ctx.context;
+pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
+    let context = pass.context;
     let attachments = context
         .list::<VolumeAttachment>(&ListParams::default())
         .await?;
@@ -763,12 +765,12 @@ pub(crate) async fn has_unused_volumes(ctx: &ReconcileContext<'_>, node: &str) -
     if attached.is_empty() {
         return Ok(false);
     }
-    let volumes = volumes_of_cluster(ctx).await?.iter();
+    let volumes = volumes_of_cluster(pass).await?.iter();
     let volumes = volumes.filter(|volume| attached.contains(name(*volume)));
     let mut unused: BTreeSet<(String, String)> = volumes.filter_map(claim_of).collect();
     // No Pod is held in memory.
     let remove_used = |pod: Pod| {
-        if !is_finished(&pod) {
+        if !is_terminal(&pod) {
             for claim in claims(&pod) {
                 unused.remove(&claim);
             }

@@ -101,21 +101,21 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<Pass> {
     let mut rollout = before.rollout.clone().unwrap_or_default();
     let selector = match validate::selector(&node_op.spec) {
         Ok(selector) => selector,
-        // It finishes without a node.
+        // A replaced NodeOp starts no node, so its selector does not matter.
         Err(_) if is_replaced(node_op) => Selector::default(),
         Err(error) => return block(context, node_op, reasons::INVALID_SPEC, error).await,
     };
 
-    let ctx = observe(context, node_op, &selector, &mut rollout).await?;
-    let (mut entries, errors) = reconcile_nodes(&ctx, &before.node_statuses).await;
-    let decision = decide(&ctx, &selector, &entries, rollout).await?;
+    let pass = observe(context, node_op, &selector, &mut rollout).await?;
+    let (mut entries, errors) = reconcile_nodes(&pass, &before.node_statuses).await;
+    let decision = decide(&pass, &selector, &entries, rollout).await?;
     let starts_disruption = node_op.spec.disrupts() && !decision.selection.start.is_empty();
     if starts_disruption && !cleanup::has_finalizer(node_op) {
         cleanup::add_finalizer(context, node_op).await?;
         return read(context, node_op).await;
     }
-    apply_selection(&ctx, &decision.selection, &mut entries).await?;
-    update_status(&ctx, &before, entries, decision, &errors).await
+    apply_selection(&pass, &decision.selection, &mut entries).await?;
+    update_status(&pass, &before, entries, decision, &errors).await
 }
 
 /// Which nodes are next, and what the status says about the others.
@@ -126,16 +126,16 @@ struct Decision {
 }
 
 async fn decide(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     selector: &Selector,
     entries: &Entries,
     mut rollout: RolloutStatus,
 ) -> Result<Decision> {
-    let view = view(ctx, selector, entries);
+    let view = view(pass, selector, entries);
     let mut selection = selection::select(&view);
-    gates::check_gates(ctx, entries, &mut selection, &mut rollout).await?;
+    gates::check_gates(pass, entries, &mut selection, &mut rollout).await?;
     rollout.new_nodes_excluded = new_nodes::exclusion(&view, &selection);
-    let preview = preview::refresh(ctx, &view).await?;
+    let preview = preview::refresh(pass, &view).await?;
     Ok(Decision {
         selection,
         rollout,
@@ -145,7 +145,7 @@ async fn decide(
 
 /// Writes the result of a pass, and returns what follows it.
 async fn update_status(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     before: &NodeOpStatus,
     entries: Entries,
     decision: Decision,
@@ -156,15 +156,15 @@ async fn update_status(
         node_op,
         now,
         ..
-    } = *ctx;
+    } = *pass;
     let selection = &decision.selection;
     let mut after = status::next(node_op, entries, selection, decision.rollout, now);
     after.preview = decision.preview;
-    after.image.clone_from(&*ctx.image.lock().await);
+    after.image.clone_from(&*pass.image.lock().await);
     if let Some(blocker) = rejection_of_node(errors) {
         status::block(&mut after, node_op.metadata.generation, blocker, now);
     }
-    let errors = context.pacing.back_off(&ctx.owner.uid, errors);
+    let errors = context.pacing.back_off(&pass.owner.uid, errors);
     let blocker = selection.blocker.as_ref();
     let outcome = after_pass(&node_op.spec, before, &after, blocker, errors.as_ref(), now);
     let entries = after.node_statuses.len();
@@ -176,7 +176,7 @@ async fn update_status(
     let Some(outcome) = outcome else {
         return Ok(Pass::Again(written));
     };
-    context.pacing.pause(&ctx.owner.uid, entries);
+    context.pacing.pause(&pass.owner.uid, entries);
     context.recent_reads.keep(written);
     Ok(Pass::Done(outcome))
 }
@@ -242,7 +242,7 @@ async fn observe<'a>(
     let now = context.requests.now();
     let owner = Owner::of(node_op);
     let nodes = context.nodes();
-    let mut ctx = ReconcileContext {
+    let mut pass = ReconcileContext {
         context,
         node_op,
         others: OtherOperations::from_cache(context, &owner, &node_op.spec, &nodes),
@@ -261,25 +261,25 @@ async fn observe<'a>(
         now,
     };
     if let Some(status) = &node_op.status {
-        ctx.due_nodes = selection::due_nodes(&view(&ctx, selector, &status.node_statuses));
+        pass.due_nodes = selection::due_nodes(&view(&pass, selector, &status.node_statuses));
     }
-    Ok(ctx)
+    Ok(pass)
 }
 
 fn view<'a>(
-    ctx: &'a ReconcileContext<'_>,
+    pass: &'a ReconcileContext<'_>,
     selector: &'a Selector,
     entries: &'a Entries,
 ) -> View<'a> {
     View {
-        node_op: ctx.node_op,
+        node_op: pass.node_op,
         selector,
-        nodes: &ctx.nodes,
+        nodes: &pass.nodes,
         entries,
-        busy_nodes: &ctx.others.busy_nodes,
-        closed_gate: ctx.closed_gates.first(),
-        own_node: ctx.context.own_node.as_deref(),
-        now: ctx.now,
+        busy_nodes: &pass.others.busy_nodes,
+        closed_gate: pass.closed_gates.first(),
+        own_node: pass.context.own_node.as_deref(),
+        now: pass.now,
     }
 }
 
@@ -341,12 +341,12 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
 
 /// Reconciles all unfinished nodes. An error on one node leaves its entry as it was, and does not
 /// stop the others.
-async fn reconcile_nodes(ctx: &ReconcileContext<'_>, before: &Entries) -> (Entries, Errors) {
+async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entries, Errors) {
     let unfinished = before.iter().filter(|(_, entry)| !is_finished(entry));
     let reconciles: Vec<_> = unfinished
         .map(|(name, entry)| async move {
             let span = tracing::info_span!("node", node = name);
-            let result = reconcile_node(ctx, name, entry).instrument(span).await;
+            let result = reconcile_node(pass, name, entry).instrument(span).await;
             (name.clone(), result)
         })
         .collect();
@@ -362,9 +362,9 @@ async fn reconcile_nodes(ctx: &ReconcileContext<'_>, before: &Entries) -> (Entri
                 entries.remove(&name);
             }
             Err(error) => {
-                let nodeop = ctx.owner.display();
+                let nodeop = pass.owner.display();
                 tracing::warn!(node = name, nodeop, %error, "failed to reconcile a node; retrying");
-                ctx.context.metrics.reconciles.count_error(&error);
+                pass.context.metrics.reconciles.count_error(&error);
                 errors.insert(name, error);
             }
         }
@@ -374,7 +374,7 @@ async fn reconcile_nodes(ctx: &ReconcileContext<'_>, before: &Entries) -> (Entri
 
 /// Records the selection in the entries, and forgets nodes that will no longer start.
 async fn apply_selection(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     selection: &Selection,
     entries: &mut Entries,
 ) -> Result<()> {
@@ -383,9 +383,9 @@ async fn apply_selection(
     });
     let forgotten: Vec<String> = forgotten.map(|(name, _)| name).collect();
     for name in forgotten {
-        cleanup::delete_node_pods(ctx.context, ctx.node_op, &name, FailedPods::Delete).await?;
+        cleanup::delete_node_pods(pass.context, pass.node_op, &name, FailedPods::Delete).await?;
     }
-    let first_step = if ctx.node_op.spec.disrupts() {
+    let first_step = if pass.node_op.spec.disrupts() {
         NodeStep::Draining
     } else {
         NodeStep::Starting
@@ -396,19 +396,19 @@ async fn apply_selection(
         .map(|name| (name, NodeStep::Preflight));
     let starts = selection.start.iter().map(|name| (name, first_step));
     for (name, step) in preflights.chain(starts) {
-        let node = ctx.nodes.get(name);
+        let node = pass.nodes.get(name);
         let entry = entries.entry(name.clone()).or_insert_with(|| NodeStatus {
             role: node.map(|node| role_of(node)),
-            joined_later: node.is_some_and(|node| selection::has_joined_later(ctx.node_op, node)),
-            ..new_entry(step, node.and_then(|node| node.uid()), ctx.now)
+            joined_later: node.is_some_and(|node| selection::has_joined_later(pass.node_op, node)),
+            ..new_entry(step, node.and_then(|node| node.uid()), pass.now)
         });
-        let timeouts = ctx.timeouts(name, Some(step));
-        timeouts.record(entry, StepOutcome::Next(step), ctx.now);
+        let timeouts = pass.timeouts(name, Some(step));
+        timeouts.record(entry, StepOutcome::Next(step), pass.now);
     }
     for (name, outcome) in &selection.results {
         let entry = entries.entry(name.clone()).or_default();
-        ctx.timeouts(name, None)
-            .record(entry, outcome.clone(), ctx.now);
+        pass.timeouts(name, None)
+            .record(entry, outcome.clone(), pass.now);
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ pub(crate) fn requests(client: Client) -> Requests {
     let namespace = "kairos-operator".to_owned();
     Requests {
         lease_namespace: namespace,
-        ..Requests::without_competitors(client, Duration::from_secs(5))
+        ..Requests::for_tests(client, Duration::from_secs(5))
     }
 }
 

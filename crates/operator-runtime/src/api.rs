@@ -82,7 +82,7 @@ pub struct Requests {
 
 impl Requests {
     /// Returns requests that need no leader election, for tests.
-    pub fn without_competitors(client: Client, timeout: Duration) -> Self {
+    pub fn for_tests(client: Client, timeout: Duration) -> Self {
         Self {
             manager: "test",
             clients: Clients {

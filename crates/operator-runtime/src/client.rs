@@ -203,7 +203,7 @@ pub fn describe(error: &kube::Error) -> String {
             text
         }
     };
-    crate::names::cut_text(text.trim_start(), 1024)
+    crate::names::truncate(text.trim_start(), 1024)
 }
 
 #[cfg(test)]

@@ -13,25 +13,35 @@ pub fn is_true(conditions: &[Condition], name: &str) -> bool {
     find(conditions, name).is_some_and(|condition| condition.status == "True")
 }
 
+/// The current state of a condition.
+#[derive(Clone, Copy, Debug)]
+pub struct Update<'a> {
+    /// The type of the condition, such as `Ready`.
+    pub type_: &'a str,
+    /// Whether its status is True.
+    pub is_true: bool,
+    /// The cause, as one word in `CamelCase`.
+    pub reason: &'a str,
+    /// The cause, for people.
+    pub message: &'a str,
+    /// The generation of the spec that it describes.
+    pub observed_generation: Option<i64>,
+}
+
 /// Sets the condition of that type. `lastTransitionTime` changes only if the status changes.
-pub fn set(
-    conditions: &mut Vec<Condition>,
-    name: &str,
-    holds: bool,
-    reason: &str,
-    message: &str,
-    observed_generation: Option<i64>,
-    now: Timestamp,
-) {
+pub fn set(conditions: &mut Vec<Condition>, update: Update<'_>, now: Timestamp) {
     let mut condition = Condition {
-        type_: name.to_owned(),
-        status: if holds { "True" } else { "False" }.to_owned(),
-        reason: reason.to_owned(),
-        message: message.to_owned(),
-        observed_generation,
+        type_: update.type_.to_owned(),
+        status: if update.is_true { "True" } else { "False" }.to_owned(),
+        reason: update.reason.to_owned(),
+        message: update.message.to_owned(),
+        observed_generation: update.observed_generation,
         last_transition_time: Time(now),
     };
-    let Some(known) = conditions.iter_mut().find(|known| known.type_ == name) else {
+    let Some(known) = conditions
+        .iter_mut()
+        .find(|known| known.type_ == update.type_)
+    else {
         return conditions.push(condition);
     };
     if known.status == condition.status {
@@ -48,14 +58,41 @@ mod tests {
     fn the_time_of_a_transition_changes_only_with_the_status() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let mut conditions = Vec::new();
-        set(&mut conditions, "Other", true, "R", "", None, at(1));
-        set(&mut conditions, "Ready", false, "Slow", "a", Some(1), at(1));
-        set(&mut conditions, "Ready", false, "Lost", "b", Some(2), at(2));
+        let slow = Update {
+            type_: "Ready",
+            is_true: false,
+            reason: "Slow",
+            message: "a",
+            observed_generation: Some(1),
+        };
+        let lost = Update {
+            reason: "Lost",
+            message: "b",
+            observed_generation: Some(2),
+            ..slow
+        };
+        set(
+            &mut conditions,
+            Update {
+                type_: "Other",
+                ..slow
+            },
+            at(1),
+        );
+        set(&mut conditions, slow, at(1));
+        set(&mut conditions, lost, at(2));
         let ready = find(&conditions, "Ready").unwrap();
         assert_eq!(ready.last_transition_time, Time(at(1)));
         assert_eq!((&*ready.reason, &*ready.message), ("Lost", "b"));
         assert_eq!(ready.observed_generation, Some(2));
-        set(&mut conditions, "Ready", true, "Done", "", Some(2), at(3));
+        set(
+            &mut conditions,
+            Update {
+                is_true: true,
+                ..lost
+            },
+            at(3),
+        );
         assert!(is_true(&conditions, "Ready"));
         assert_eq!(conditions[1].last_transition_time, Time(at(3)));
         assert_eq!(conditions.len(), 2);

@@ -33,7 +33,7 @@ pub fn cut_with_hash(text: &str, max: usize) -> String {
 
 /// Truncates a message to at most `max` bytes at a character boundary, and appends `…`, which takes
 /// three of those bytes.
-pub fn cut_text(text: &str, max: usize) -> String {
+pub fn truncate(text: &str, max: usize) -> String {
     const MARK: &str = "…";
     if text.len() <= max {
         return text.to_owned();
@@ -110,8 +110,8 @@ mod tests {
 
     #[test]
     fn a_cut_text_is_marked() {
-        assert_eq!(cut_text("häuser", 5), "h…");
-        assert_eq!(cut_text("häuser", 7), "häuser");
+        assert_eq!(truncate("häuser", 5), "h…");
+        assert_eq!(truncate("häuser", 7), "häuser");
     }
 
     proptest! {
@@ -126,7 +126,7 @@ mod tests {
         #[test]
         fn any_text_is_cut_without_panic(text in ".{0,80}", max in 12_usize..90) {
             prop_assert!(cut_with_hash(&text, max).len() <= max);
-            prop_assert!(cut_text(&text, max).len() <= max);
+            prop_assert!(truncate(&text, max).len() <= max);
         }
     }
 }

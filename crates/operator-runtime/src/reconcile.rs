@@ -103,7 +103,7 @@ mod tests {
     async fn failures_back_off_until_a_success_and_honor_retry_after() {
         let client = ApiServer::with(&Arc::default()).client();
         let runtime = Runtime {
-            requests: Requests::without_competitors(client, RETRY),
+            requests: Requests::for_tests(client, RETRY),
             readiness: Readiness::default(),
             metrics: Metrics::new("c", "1"),
             shutdown: tokio_util::sync::CancellationToken::new(),

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::api::Requests;
-use crate::names::{cut_text, cut_with_hash, short_hash};
+use crate::names::{cut_with_hash, short_hash, truncate};
 
 /// Something that happened, to be published as an Event and counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Requests {
             },
             action: Some(action.to_owned()),
             event_time: Some(MicroTime(Timestamp::now())),
-            note: Some(cut_text(&report.note, 1024)),
+            note: Some(truncate(&report.note, 1024)),
             reason: Some(report.reason),
             regarding: Some(regarding),
             related: report.node.map(|node| ObjectReference {
@@ -87,7 +87,7 @@ impl Requests {
                 ..ObjectReference::default()
             }),
             reporting_controller: Some(self.manager.to_owned()),
-            reporting_instance: Some(cut_text(&self.identity, 128)),
+            reporting_instance: Some(truncate(&self.identity, 128)),
             type_: Some(if report.warning { "Warning" } else { "Normal" }.to_owned()),
             ..Event::default()
         });
@@ -108,7 +108,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_event_for_each_object_reason_node_and_key() {
         let server = ApiServer::with(&std::sync::Arc::default());
-        let requests = Requests::without_competitors(server.client(), Duration::from_secs(5));
+        let requests = Requests::for_tests(server.client(), Duration::from_secs(5));
         let publish = async |uid: &str, reason: &str, node: &str, note: &str| {
             let mut object = Node::default();
             object.metadata.name = Some("first".to_owned());

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::api::{self, Namespaced, Requests, unless_changed};
 use crate::conditions;
-use crate::names::{cut_text, short_hash};
+use crate::names::{short_hash, truncate};
 use crate::report::Report;
 use crate::untrusted;
 
@@ -86,7 +86,7 @@ fn message(kind: &str, path: &str, error: &str) -> String {
     let name = missing.and_then(|rest| rest.split('`').next());
     let path = name.map_or(path.to_owned(), |name| format!("{path}.{name}"));
     // The keys of a map can be long.
-    let field = cut_text(path.trim_start_matches('.'), 250);
+    let field = truncate(path.trim_start_matches('.'), 250);
     format!("{field} is missing or has another type; see `kubectl explain {kind}.spec`")
 }
 
@@ -108,9 +108,17 @@ impl Unreadable {
         let mut after = known.clone();
         let generation = metadata.generation;
         let now = requests.now();
-        let all = &mut after;
-        let holds = false;
-        conditions::set(all, condition, holds, reason, message, generation, now);
+        conditions::set(
+            &mut after,
+            conditions::Update {
+                type_: condition,
+                is_true: false,
+                reason,
+                message,
+                observed_generation: generation,
+            },
+            now,
+        );
         if after == known {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Recognizes the errors of the API server that an admission webhook causes.
 
-use crate::names::cut_text;
+use crate::names::truncate;
 
 /// Part of the API server's message for such an error, a 500. No field names the webhook. Source:
 /// `ErrCallingWebhook` in `staging/src/k8s.io/apiserver/pkg/util/webhook/error.go`.
@@ -10,7 +10,7 @@ const CALLING: &str = "failed calling webhook \"";
 pub fn explain(code: u16, message: &str) -> Option<String> {
     let (_, rest) = message.split_once(CALLING).filter(|_| code == 500)?;
     let (webhook, _) = rest.split_once('"')?;
-    let name = cut_text(webhook, 100);
+    let name = truncate(webhook, 100);
     Some(format!(
         "admission webhook {name} is not responding; check the Pods behind it, or delete its \
          webhook configuration"

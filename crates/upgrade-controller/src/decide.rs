@@ -17,7 +17,7 @@ use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeStat
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Resource as _, ResourceExt as _};
 
-pub(crate) use plan::{Action, Plan, Then, World};
+pub(crate) use plan::{Action, Observed, Plan, Then};
 use plan::{DELETION_POLL, act, fail_after_deletion, is_own, is_replaced, reported, stop, waiting};
 use precedence::OtherUpgrade;
 pub(crate) use precedence::Precedence;
@@ -33,13 +33,13 @@ const CONTROLLER_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 const PRECEDENCE_POLL: SignedDuration = SignedDuration::from_secs(15);
 
 /// Decides what one reconcile does next.
-pub(crate) fn decide(world: &World<'_>, now: Timestamp) -> Plan {
-    let upgrade = world.upgrade;
+pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
+    let upgrade = observed.upgrade;
     let before = upgrade.status.clone().unwrap_or_default();
     if upgrade.metadata.deletion_timestamp.is_some() {
         return Plan::report(before);
     }
-    let node_op = world.node_op.filter(|node_op| is_own(node_op, upgrade));
+    let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
     // An upgrade that includes new nodes follows its NodeOp, which may continue at any time.
     let may_continue = follows_new_nodes(upgrade) && node_op.is_some_and(can_resume);
     if is_finished(upgrade) && !may_continue {
@@ -48,15 +48,15 @@ pub(crate) fn decide(world: &World<'_>, now: Timestamp) -> Plan {
     let needs_new_node_op = needs_new_node_op(upgrade);
     let restarts = needs_new_node_op || node_op.is_some_and(is_replaced);
     if let Some(node_op) = node_op.filter(|node_op| restarts && admits_new_nodes(node_op)) {
-        return act(world, before, Action::stop(node_op), now);
+        return act(observed, before, Action::stop(node_op), now);
     }
-    if restarts && let Some(plan) = recovery::remove(world, now) {
+    if restarts && let Some(plan) = recovery::remove(observed, now) {
         return plan;
     }
     match node_op {
-        Some(node_op) if restarts => replace(world, node_op, now),
-        Some(node_op) => synchronize(world, node_op, now),
-        None if needs_new_node_op || before.node_op_name.is_none() => start(world, now),
+        Some(node_op) if restarts => replace(observed, node_op, now),
+        Some(node_op) => synchronize(observed, node_op, now),
+        None if needs_new_node_op || before.node_op_name.is_none() => start(observed, now),
         None => fail_after_deletion(upgrade, &upgrade.name_any(), before, now),
     }
 }
@@ -109,8 +109,8 @@ fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timest
 /// Stops the NodeOp, saves its results and deletes it, so that a new one can take its name. If
 /// another upgrade takes precedence, the old NodeOp is kept until that one finishes, and its nodes
 /// stay cordoned.
-fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
-    let upgrade = world.upgrade;
+fn replace(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
+    let upgrade = observed.upgrade;
     let name = upgrade.name_any();
     let before = upgrade.status.clone().unwrap_or_default();
     let is_being_deleted = node_op.metadata.deletion_timestamp.is_some();
@@ -118,7 +118,7 @@ fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
         Some(reported) => status::mirror(upgrade, node_op, reported),
         None => before.clone(),
     };
-    if let Some(plan) = stop(world, node_op, &status, now) {
+    if let Some(plan) = stop(observed, node_op, &status, now) {
         return plan;
     }
     if reported(node_op).is_some() {
@@ -128,7 +128,7 @@ fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     status = status::restarted(status);
     // After a reverted edit, this upgrade continues, and others are still waiting for it.
     if needs_new_node_op(upgrade)
-        && let Some(other) = &world.precedence.blocking
+        && let Some(other) = &observed.precedence.blocking
     {
         return wait_for(upgrade, other, status, now);
     }
@@ -141,7 +141,7 @@ fn replace(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     if is_being_deleted {
         return Plan::update(before, Then::Poll(DELETION_POLL));
     }
-    act(world, status, Action::delete(node_op), now)
+    act(observed, status, Action::delete(node_op), now)
 }
 
 fn wait_for(
@@ -170,10 +170,10 @@ fn wait_for(
 }
 
 /// Creates the NodeOp, once the status has recorded the accepted request.
-fn start(world: &World<'_>, now: Timestamp) -> Plan {
-    let upgrade = world.upgrade;
+fn start(observed: &Observed<'_>, now: Timestamp) -> Plan {
+    let upgrade = observed.upgrade;
     let mut before = status::restarted(upgrade.status.clone().unwrap_or_default());
-    if let Some(other) = world.node_op {
+    if let Some(other) = observed.node_op {
         return name_is_taken(upgrade, other, before, now);
     }
     if !needs_new_node_op(upgrade) {
@@ -185,10 +185,10 @@ fn start(world: &World<'_>, now: Timestamp) -> Plan {
             accepted.pinned_image = installed;
             return Plan::update(before, Then::DecideAgain);
         }
-        let desired = desired_node_op(world, now);
-        return act(world, before, Action::Create(Box::new(desired)), now);
+        let desired = desired_node_op(observed, now);
+        return act(observed, before, Action::Create(Box::new(desired)), now);
     }
-    if let Some(other) = &world.precedence.blocking {
+    if let Some(other) = &observed.precedence.blocking {
         return wait_for(upgrade, other, before, now);
     }
     let status = NodeOpUpgradeStatus {
@@ -204,34 +204,34 @@ fn start(world: &World<'_>, now: Timestamp) -> Plan {
 }
 
 /// Returns the NodeOp as it should be now.
-fn desired_node_op(world: &World<'_>, now: Timestamp) -> NodeOp {
-    let mut desired = node_op(world.upgrade, world.settings);
-    desired.spec.rollout.include_new_nodes &= new_node_exclusion(world, now).is_none();
+fn desired_node_op(observed: &Observed<'_>, now: Timestamp) -> NodeOp {
+    let mut desired = node_op(observed.upgrade, observed.settings);
+    desired.spec.rollout.include_new_nodes &= new_node_exclusion(observed, now).is_none();
     desired
 }
 
 /// Returns the later upgrade to which this one leaves new nodes. That lasts after its deletion,
 /// because this upgrade has not seen the nodes that have joined meanwhile, and would change them.
-fn superseded_by(world: &World<'_>, now: Timestamp) -> Option<String> {
-    let upgrade = world.upgrade;
+fn superseded_by(observed: &Observed<'_>, now: Timestamp) -> Option<String> {
+    let upgrade = observed.upgrade;
     accept(upgrade, now).superseded_by.or_else(|| {
-        let other = world.precedence.superseding.as_ref();
+        let other = observed.precedence.superseding.as_ref();
         let other = other.filter(|_| upgrade.spec.rollout.include_new_nodes)?;
         Some(format!("{}/{}", other.namespace, other.name))
     })
 }
 
 /// Returns why the NodeOp must not include new nodes although the upgrade asks for them.
-fn new_node_exclusion(world: &World<'_>, now: Timestamp) -> Option<String> {
-    if !world.upgrade.spec.rollout.include_new_nodes {
+fn new_node_exclusion(observed: &Observed<'_>, now: Timestamp) -> Option<String> {
+    if !observed.upgrade.spec.rollout.include_new_nodes {
         return None;
     }
-    let cause = match superseded_by(world, now) {
+    let cause = match superseded_by(observed, now) {
         Some(other) => format!(
             "the later upgrade {other} has another image for nodes that both may select; if that \
              is gone, retry this one"
         ),
-        None if recovery::has_stopped(world) => {
+        None if recovery::has_stopped(observed) => {
             "the recovery system was not upgraded; retry the upgrade".to_owned()
         }
         None => return None,
@@ -273,8 +273,8 @@ fn name_is_taken(
 }
 
 /// Copies the NodeOp's status to the upgrade, and in-place updates of the spec to the NodeOp.
-fn synchronize(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
-    let upgrade = world.upgrade;
+fn synchronize(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
+    let upgrade = observed.upgrade;
     let (mut status, then) = match reported(node_op) {
         Some(reported) => (
             status::mirror(upgrade, node_op, reported),
@@ -284,23 +284,25 @@ fn synchronize(world: &World<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     };
     let takes_edits = node_op.metadata.deletion_timestamp.is_none()
         && (!conditions::has_finished(&status.conditions) || follows_new_nodes(upgrade));
-    let desired = desired_node_op(world, now);
+    let desired = desired_node_op(observed, now);
     if takes_edits && let Some(patch) = request::in_place_patch(upgrade, node_op, &desired.spec) {
-        return act(world, status, Action::patch(node_op, patch), now);
+        return act(observed, status, Action::patch(node_op, patch), now);
     }
-    if let Some(why) = new_node_exclusion(world, now) {
+    if let Some(why) = new_node_exclusion(observed, now) {
         status::exclude_new_nodes(&mut status, Some(why));
     }
     let mut plan = match upgrade.spec.first_stage() {
-        UpgradeStage::ActiveBeforeRecovery => recovery::follow(world, node_op, status, then, now),
+        UpgradeStage::ActiveBeforeRecovery => {
+            recovery::follow(observed, node_op, status, then, now)
+        }
         _ => Plan::update(status, then),
     };
     // An edit counts as accepted once both NodeOps have got it.
     if let Plan::UpdateStatus(status, _) = &mut plan
-        && world.rejection.is_none()
+        && observed.rejection.is_none()
     {
         status.accepted = Some(AcceptedRequest {
-            superseded_by: superseded_by(world, now),
+            superseded_by: superseded_by(observed, now),
             ..accept(upgrade, now)
         });
     }

@@ -13,7 +13,7 @@ use crate::decide::{Precedence, needs_new_node_op};
 use crate::summaries::WatchedUpgrade;
 
 /// The objects that a decision depends on, besides the upgrade.
-pub(crate) struct Observed {
+pub(crate) struct Related {
     /// The NodeOp with the upgrade's name.
     pub(crate) node_op: Option<NodeOp>,
     /// The NodeOp for the recovery system, if the upgrade may have one.
@@ -22,7 +22,7 @@ pub(crate) struct Observed {
     pub(crate) precedence: Precedence,
 }
 
-pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Result<Observed> {
+pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Result<Related> {
     let status = upgrade.status.as_ref();
     // The status lists the nodes of that NodeOp before it is created.
     let recovery_op = if status.is_some_and(|status| status.recovery.is_some()) {
@@ -35,7 +35,7 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
     } else {
         Precedence::default()
     };
-    Ok(Observed {
+    Ok(Related {
         node_op: read_node_op(context, upgrade, &upgrade.name_any()).await?,
         recovery_op,
         precedence,

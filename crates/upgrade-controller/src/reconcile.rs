@@ -10,7 +10,7 @@ use operator_runtime::reconcile::{Next, RETRY};
 
 use crate::act::act;
 use crate::context::Context;
-use crate::decide::{Action, Plan, Then, World, decide};
+use crate::decide::{Action, Observed, Plan, Then, decide};
 use crate::metrics::NodeLabels;
 use crate::observe::{observe, read_upgrade};
 use crate::status::{Report, is_terminal, reports, write_after};
@@ -49,16 +49,16 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
     let mut rejection: Option<String> = None;
     let mut last_action = None;
     for _ in 0..MAX_DECISIONS {
-        let observed = observe(context, &upgrade).await?;
-        let world = World {
+        let related = observe(context, &upgrade).await?;
+        let observed = Observed {
             upgrade: &upgrade,
-            node_op: observed.node_op.as_ref(),
-            recovery_op: observed.recovery_op.as_ref(),
-            precedence: &observed.precedence,
+            node_op: related.node_op.as_ref(),
+            recovery_op: related.recovery_op.as_ref(),
+            precedence: &related.precedence,
             rejection: rejection.as_deref(),
             settings: &context.settings,
         };
-        match decide(&world, context.requests.now()) {
+        match decide(&observed, context.requests.now()) {
             Plan::Act(action @ Action::Patch { .. }) if Some(&action) == last_action.as_ref() => {
                 rejection = Some(NO_EFFECT.to_owned());
             }

@@ -16,7 +16,7 @@ use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 
 pub(crate) use transitions::{Report, reports};
 
@@ -338,11 +338,21 @@ pub(crate) fn set(
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
     let generation = upgrade.metadata.generation;
-    let text = cut_text(message, MAX_CONDITION_MESSAGE_BYTES);
+    let text = truncate(message, MAX_CONDITION_MESSAGE_BYTES);
     for name in [types::COMPLETE, types::FAILED, types::PROGRESSING] {
         let known = &mut status.conditions;
         let is_true = true_condition == Some(name);
-        conditions::set(known, name, is_true, reason, &text, generation, now);
+        conditions::set(
+            known,
+            conditions::Update {
+                type_: name,
+                is_true,
+                reason,
+                message: &text,
+                observed_generation: generation,
+            },
+            now,
+        );
     }
     // `status` may have started from the conditions of the NodeOp. Without this, each reconcile
     // would see a new transition, and write the status again.

@@ -14,7 +14,7 @@ use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientP
 use oci_client::errors::OciDistributionError;
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 use tokio::time::timeout;
 
 use crate::output::text::one_line;
@@ -162,7 +162,7 @@ impl Login {
                 let output = one_line(&format!("{stdout} {stderr}"));
                 format!(
                     "{helper} failed: {}",
-                    cut_text(output.trim(), MAX_ERROR_BYTES)
+                    truncate(output.trim(), MAX_ERROR_BYTES)
                 )
             }
             Err(Error::HelperCommunicationError) => {
@@ -192,7 +192,7 @@ fn explain(error: OciDistributionError, host: &str, login: &Login) -> anyhow::Er
         _ => "check --registry",
     };
     let cause = one_line(&format!("{:#}", anyhow::Error::new(error)));
-    anyhow!("{}; {remedy}", cut_text(&cause, MAX_ERROR_BYTES))
+    anyhow!("{}; {remedy}", truncate(&cause, MAX_ERROR_BYTES))
 }
 
 #[cfg(test)]

@@ -149,7 +149,17 @@ mod tests {
         let name = types::PROGRESSING;
         let reason = reasons::HEALTH_CHECK;
         let known = &mut after.status.conditions;
-        conditions::set(known, name, false, reason, "Ceph is unhealthy", None, at(0));
+        conditions::set(
+            known,
+            conditions::Update {
+                type_: name,
+                is_true: false,
+                reason,
+                message: "Ceph is unhealthy",
+                observed_generation: None,
+            },
+            at(0),
+        );
         assert_eq!(
             changes(Some(&before), &after, Verbosity::Steps, at(600)),
             [
@@ -172,7 +182,17 @@ mod tests {
         let name = types::PROGRESSING;
         let reason = reasons::RECONCILE_FAILED;
         let known = &mut after.status.conditions;
-        conditions::set(known, name, false, reason, "forbidden", None, at(0));
+        conditions::set(
+            known,
+            conditions::Update {
+                type_: name,
+                is_true: false,
+                reason,
+                message: "forbidden",
+                observed_generation: None,
+            },
+            at(0),
+        );
         assert_eq!(
             changes(Some(&before), &after, Verbosity::Problems, at(0)),
             ["forbidden"]

@@ -576,7 +576,17 @@ mod tests {
         assert_eq!(why_not_started(&waiting, Some(&node)), "queued");
         let known = &mut waiting.status.conditions;
         let reason = reasons::WINDOW_CLOSED;
-        conditions::set(known, types::PROGRESSING, false, reason, "", None, at(0));
+        conditions::set(
+            known,
+            conditions::Update {
+                type_: types::PROGRESSING,
+                is_true: false,
+                reason,
+                message: "",
+                observed_generation: None,
+            },
+            at(0),
+        );
         assert_eq!(
             why_not_started(&waiting, Some(&node)),
             "queued: WindowClosed"

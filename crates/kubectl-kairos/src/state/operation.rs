@@ -363,7 +363,17 @@ mod tests {
         let reason = reasons::INVALID_SPEC;
         for (is_progressing, expected) in [(true, None), (false, Some("why"))] {
             let known = &mut edited.status.conditions;
-            conditions::set(known, name, is_progressing, reason, "why", None, at(0));
+            conditions::set(
+                known,
+                conditions::Update {
+                    type_: name,
+                    is_true: is_progressing,
+                    reason,
+                    message: "why",
+                    observed_generation: None,
+                },
+                at(0),
+            );
             assert_eq!(edited.blocker(), expected);
         }
     }
@@ -411,11 +421,13 @@ mod tests {
         let known = &mut paused.status.conditions;
         conditions::set(
             known,
-            types::PROGRESSING,
-            false,
-            reasons::PAUSED,
-            "",
-            None,
+            conditions::Update {
+                type_: types::PROGRESSING,
+                is_true: false,
+                reason: reasons::PAUSED,
+                message: "",
+                observed_generation: None,
+            },
             at(0),
         );
         assert_eq!(paused.progress(at(204)), ["3m24s", "1m0s per node"]);
@@ -435,11 +447,13 @@ mod tests {
         let known = &mut running.status.conditions;
         conditions::set(
             known,
-            types::PROGRESSING,
-            true,
-            reasons::RUNNING,
-            "",
-            None,
+            conditions::Update {
+                type_: types::PROGRESSING,
+                is_true: true,
+                reason: reasons::RUNNING,
+                message: "",
+                observed_generation: None,
+            },
             at(resumed),
         );
         running
@@ -522,11 +536,13 @@ mod tests {
         let reason = reasons::INVALID_SPEC;
         conditions::set(
             known,
-            types::PROGRESSING,
-            false,
-            reason,
-            "why",
-            Some(1),
+            conditions::Update {
+                type_: types::PROGRESSING,
+                is_true: false,
+                reason,
+                message: "why",
+                observed_generation: Some(1),
+            },
             at(0),
         );
         assert_eq!((edited.blocker(), edited.wait_message()), (None, None));

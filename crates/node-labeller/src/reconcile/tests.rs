@@ -53,7 +53,7 @@ impl Fixture {
         let context = Context {
             requests: Requests {
                 now: Arc::new(|| Timestamp::UNIX_EPOCH),
-                ..Requests::without_competitors(server.client(), Duration::from_secs(15))
+                ..Requests::for_tests(server.client(), Duration::from_secs(15))
             },
             settings: Args::parse_from(["node-labeller", "--detect-image=detect"]),
             metrics: Metrics::register(&mut Registry::default()),

@@ -14,16 +14,16 @@ use crate::objects::{self, RebootLimit};
 ///
 /// A rejection in the Job controller would go unnoticed, and a rejected reboot Pod would be
 /// discovered only after the command has changed the node.
-pub(crate) async fn dry_run(ctx: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
-    let node_op = ctx.node_op;
-    let requests = &ctx.context.requests;
-    let settings = &ctx.context.settings;
+pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
+    let node_op = pass.node_op;
+    let requests = &pass.context.requests;
+    let settings = &pass.context.settings;
     // The role, the boot ID and the limit are only arguments, so they do not affect admission.
     let job = objects::job(node_op, node, NodeRole::Worker, settings, None);
     let mut pods = vec![objects::dry_run_pod(job)];
     if node_op.spec.reboot_on_success {
         let limit = RebootLimit {
-            not_after: ctx.now,
+            not_after: pass.now,
             seconds: 1,
         };
         pods.push(objects::reboot_pod(
@@ -36,13 +36,13 @@ pub(crate) async fn dry_run(ctx: &ReconcileContext<'_>, node: &str) -> Result<Op
         dry_run: true,
         ..requests.post_params()
     };
-    let action = format!("dry-run a pod of nodeop {}", ctx.owner.display());
+    let action = format!("dry-run a pod of nodeop {}", pass.owner.display());
     for pod in pods {
         match requests.read(&action, api.create(&params, &pod)).await {
             Ok(_) => {}
             // Admission comes before the check for an existing name.
             Err(error) if matches!(error.rejection(), Some((409, _))) => {}
-            Err(error) => return explain_rejection(ctx, "Pod", error).map(Some),
+            Err(error) => return explain_rejection(pass, "Pod", error).map(Some),
         }
     }
     Ok(None)
@@ -54,7 +54,7 @@ pub(crate) async fn dry_run(ctx: &ReconcileContext<'_>, node: &str) -> Result<Op
 ///
 /// Returns `error` itself if it is not a rejection, such as a timeout.
 pub(crate) fn explain_rejection(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     kind: &str,
     error: ApiError,
 ) -> Result<String> {
@@ -64,7 +64,7 @@ pub(crate) fn explain_rejection(
     if let Some(advice) = webhook::explain(code, message) {
         return Ok(advice);
     }
-    let namespace = &ctx.owner.namespace;
+    let namespace = &pass.owner.namespace;
     match code {
         // Its message lists every violated control, and all of them are intended.
         _ if pod_security::is_rejection(code, message) => Ok(format!(

@@ -59,7 +59,7 @@ fn owner(version: &str, kind: &str, uid: &str) -> Value {
 /// Returns what happens to a Pod.
 fn fate(pod: &Pod, rules: &Rules<'_>) -> String {
     let choice = choose(vec![pod.clone()], rules);
-    let why = |left: &[Left]| left.first().map(|left| left.why.clone());
+    let why = |left: &[RemainingPod]| left.first().map(|left| left.why.clone());
     let fates = [
         why(&choice.ending).map(|why| format!("ends: {why}")),
         why(&choice.kept).map(|why| format!("stays: {why}")),
@@ -291,7 +291,7 @@ fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
 
 #[test]
 fn a_drain_names_the_pods_that_block_it_first() {
-    let left = |is_blocked, pod: &str| Left {
+    let left = |is_blocked, pod: &str| RemainingPod {
         is_blocked,
         pod: pod.to_owned(),
         why: "why".to_owned(),

@@ -95,16 +95,16 @@ fn until_reported(
 /// Returns why the control plane cannot spare this node now. Reads every other control-plane node
 /// from the API server.
 pub(crate) async fn blocker(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
 ) -> Result<Option<(NodeReason, String)>> {
     let mut down = None;
-    for (other, _) in others(&ctx.nodes, name) {
-        let Some(node) = claims::read(ctx.context, other).await? else {
+    for (other, _) in others(&pass.nodes, name) {
+        let Some(node) = claims::read(pass.context, other).await? else {
             continue;
         };
         if let Some(claimant) = claimed_by(&node)
-            && goes_first(ctx, &claimant, other, name).await?
+            && goes_first(pass, &claimant, other, name).await?
         {
             let message = format!(
                 "waiting for NodeOp {}, which disrupts control-plane node {other}",
@@ -114,7 +114,7 @@ pub(crate) async fn blocker(
         }
         let cause = match serves_control_plane(&node) {
             Err(cause) => cause,
-            Ok(()) if has_heartbeat(ctx.context, other).await? => continue,
+            Ok(()) if has_heartbeat(pass.context, other).await? => continue,
             Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
         };
         let message =
@@ -126,7 +126,7 @@ pub(crate) async fn blocker(
     if down.is_some() {
         return Ok(down);
     }
-    let remaining = until_reported(ctx.node_op, &ctx.nodes, ctx.observed.leads_for, ctx.now);
+    let remaining = until_reported(pass.node_op, &pass.nodes, pass.observed.leads_for, pass.now);
     Ok(remaining.map(|_| {
         let message = "waiting for up to 90 s after a change of the leader, until Kubernetes has \
                        reported which control-plane nodes are down";
@@ -140,12 +140,12 @@ pub(crate) async fn blocker(
 /// gets the role during its disruption. If both wait, the lock decides between two operations, and
 /// the name within one.
 async fn goes_first(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     claimant: &Owner,
     other: &str,
     name: &str,
 ) -> Result<bool> {
-    let node_op = match read_holder(ctx.context, claimant).await? {
+    let node_op = match read_holder(pass.context, claimant).await? {
         Holder::Gone => return Ok(false),
         Holder::Unreadable => return Ok(true),
         Holder::Found(node_op) => node_op,
@@ -156,7 +156,7 @@ async fn goes_first(
         .and_then(|status| status.node_statuses.get(other));
     Ok(entry.is_some_and(|entry| {
         let waits = entry.reason == Some(NodeReason::ControlPlaneBusy);
-        is_in_progress(entry) && (!waits || (*claimant == ctx.owner && other < name))
+        is_in_progress(entry) && (!waits || (*claimant == pass.owner && other < name))
     }))
 }
 

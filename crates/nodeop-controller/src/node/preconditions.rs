@@ -77,18 +77,18 @@ pub(crate) enum Unmet {
 
 /// Checks whether an operation that disrupts nodes may take this action on the node now.
 pub(crate) async fn check(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     action: Action,
 ) -> Result<Check> {
     let started = Instant::now();
-    let node = match check_cluster(ctx, name, entry, action).await? {
+    let node = match check_cluster(pass, name, entry, action).await? {
         Check::Passed { node, .. } => node,
         failed @ Check::Failed(_) => return Ok(failed),
     };
     let since = entry.claim_time.as_ref().map(|time| time.0);
-    let kept_pods = match drain::plan(ctx, name, since).await? {
+    let kept_pods = match drain::plan(pass, name, since).await? {
         Some(plan) if !plan.is_done() => {
             return Ok(Check::Failed(Unmet::NotDrained(Box::new(plan))));
         }
@@ -97,14 +97,14 @@ pub(crate) async fn check(
     };
     // The reboot Pod is created directly, so its rejection is seen and harms nothing.
     if action == Action::Command
-        && let Some(why) = admission::dry_run(ctx, name).await?
+        && let Some(why) = admission::dry_run(pass, name).await?
     {
         return Ok(Check::Failed(Unmet::PodRejected(why)));
     }
     if started.elapsed() < MAX_AGE {
         return Ok(Check::Passed { node, kept_pods });
     }
-    Ok(match check_cluster(ctx, name, entry, action).await? {
+    Ok(match check_cluster(pass, name, entry, action).await? {
         Check::Passed { node, .. } => Check::Passed { node, kept_pods },
         failed @ Check::Failed(_) => failed,
     })
@@ -112,24 +112,24 @@ pub(crate) async fn check(
 
 /// Checks everything but Pods: the Node, other operations and the control plane.
 async fn check_cluster(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     action: Action,
 ) -> Result<Check> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     let failed = |unmet| Ok(Check::Failed(unmet));
 
-    let node = claims::read(ctx.context, name).await?;
+    let node = claims::read(pass.context, name).await?;
     let Some(node) = node.filter(|node| entry.node_uid.is_none() || node.uid() == entry.node_uid)
     else {
         return failed(Unmet::NodeGone);
     };
-    if let Some(unmet) = check_node(ctx, &node, entry, action) {
+    if let Some(unmet) = check_node(pass, &node, entry, action) {
         return failed(unmet);
     }
 
-    let jobs = other_operations::read_jobs(ctx.context, &ctx.owner, name).await?;
+    let jobs = other_operations::read_jobs(pass.context, &pass.owner, name).await?;
     if let Some(other) = &jobs.running {
         return failed(Unmet::OtherOperation(other.clone()));
     }
@@ -138,15 +138,15 @@ async fn check_cluster(
     }
 
     let is_serialized = control_plane::is_serialized(spec, role(entry, Some(&node)));
-    if is_serialized && let Some((reason, message)) = control_plane::blocker(ctx, name).await? {
+    if is_serialized && let Some((reason, message)) = control_plane::blocker(pass, name).await? {
         return failed(Unmet::ControlPlane(reason, message));
     }
-    let is_claimed = claimed_by(&node).as_ref() == Some(&ctx.owner);
+    let is_claimed = claimed_by(&node).as_ref() == Some(&pass.owner);
     if !is_claimed || (spec.cordons() && !is_cordoned(&node)) {
         return failed(Unmet::NotClaimed(Box::new(node)));
     }
     // The node may have become a control-plane node after its claim.
-    if is_serialized && !control_plane::keep_lock(ctx.context, ctx.node_op).await? {
+    if is_serialized && !control_plane::keep_lock(pass.context, pass.node_op).await? {
         let message = "waiting for another operation, which disrupts a control-plane node";
         let reason = NodeReason::ControlPlaneBusy;
         return failed(Unmet::ControlPlane(reason, message.to_owned()));
@@ -159,7 +159,7 @@ async fn check_cluster(
 
 /// Checks what the Node itself and the spec say.
 fn check_node(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     action: Action,
@@ -167,13 +167,13 @@ fn check_node(
     if action == Action::Reboot && has_rebooted(node, entry) {
         return Some(Unmet::AlreadyRebooted);
     }
-    if action == Action::Reboot && ctx.node_op.spec.paused {
+    if action == Action::Reboot && pass.node_op.spec.paused {
         return Some(Unmet::Paused);
     }
     if is_protected(node) {
         return Some(Unmet::Protected);
     }
-    if let Some(other) = claimed_by(node).filter(|other| *other != ctx.owner) {
+    if let Some(other) = claimed_by(node).filter(|other| *other != pass.owner) {
         return Some(Unmet::OtherOperation(other.display()));
     }
     readiness(node).err().map(Unmet::NodeNotReady)

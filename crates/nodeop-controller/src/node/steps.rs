@@ -31,71 +31,71 @@ use crate::state::unreadable::explain_unreadable;
 ///
 /// A claim or cordon is removed before the result that follows it is written.
 pub(crate) async fn reconcile_node(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<Option<NodeStatus>> {
     let mut entry = entry.clone();
-    let node = find_node(ctx, name, &entry).await?;
+    let node = find_node(pass, name, &entry).await?;
     entry.role = Some(role(&entry, node.as_deref()));
     let outcome = match &node {
-        Some(node) if is_down_while_none_may_start(ctx, node, &entry) => return Ok(None),
+        Some(node) if is_down_while_none_may_start(pass, node, &entry) => return Ok(None),
         Some(node) => {
-            let outcome = run_step(ctx, node, &mut entry).await;
+            let outcome = run_step(pass, node, &mut entry).await;
             outcome.or_else(|error| rejected(entry.step, error))?
         }
-        None if is_in_progress(&entry) => node_is_gone(ctx, name, &entry).await?,
+        None if is_in_progress(&entry) => node_is_gone(pass, name, &entry).await?,
         None => return Ok(None),
     };
-    let timeouts = ctx.timeouts(name, entry.step);
-    let mut outcome = timeouts.apply(&entry, outcome, ctx.now);
+    let timeouts = pass.timeouts(name, entry.step);
+    let mut outcome = timeouts.apply(&entry, outcome, pass.now);
     if outcome.is_final() {
-        outcome = finish_or_wait(ctx, name, node.as_deref(), &mut entry, outcome).await?;
+        outcome = finish_or_wait(pass, name, node.as_deref(), &mut entry, outcome).await?;
     } else if let Some(node) = &node
-        && let Err(error) = disruption::restore_cordon(ctx, node, &entry).await
+        && let Err(error) = disruption::restore_cordon(pass, node, &entry).await
     {
         // The outcome must not be lost, and the check before the reboot insists on the cordon.
         tracing::warn!(%error, "failed to cordon a node again; retrying");
     }
-    timeouts.record(&mut entry, outcome, ctx.now);
+    timeouts.record(&mut entry, outcome, pass.now);
     Ok(Some(entry))
 }
 
 /// Gives the node its result. A success is written only after the release, so it waits while the
 /// Node is unreadable, and turns into a failure at the deadline.
 async fn finish_or_wait(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     node: Option<&Node>,
     entry: &mut NodeStatus,
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
-    let why = match finish::finish(ctx, name, node, entry, outcome).await {
+    let why = match finish::finish(pass, name, node, entry, outcome).await {
         Ok(result) => return Ok(result),
         Err(error) => explain_unreadable(&error).ok_or(error)?,
     };
     let wait = StepOutcome::Wait(NodeReason::RequestRejected, why);
-    match ctx.timeouts(name, entry.step).apply(entry, wait, ctx.now) {
-        failure if failure.is_final() => finish::finish(ctx, name, node, entry, failure).await,
+    match pass.timeouts(name, entry.step).apply(entry, wait, pass.now) {
+        failure if failure.is_final() => finish::finish(pass, name, node, entry, failure).await,
         wait => Ok(wait),
     }
 }
 
 async fn run_step(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     match entry.step {
-        None | Some(NodeStep::Preflight) => preflight::preflight(ctx, node, entry).await,
-        Some(NodeStep::Waiting) => Ok(preflight::waiting(ctx, node, entry)),
-        Some(NodeStep::Draining) => disruption::draining(ctx, node, entry).await,
-        Some(NodeStep::Starting) => command::starting(ctx, node, entry).await,
-        Some(NodeStep::Running) => command::running(ctx, node, entry).await,
-        Some(NodeStep::AwaitingReboot) => reboot::awaiting_reboot(ctx, node, entry).await,
-        Some(NodeStep::Rebooting) => reboot::rebooting(ctx, node, entry).await,
-        Some(NodeStep::Verifying) => verify::verifying(ctx, node, entry).await,
-        Some(NodeStep::Soaking) => verify::soaking(ctx, node, entry).await,
+        None | Some(NodeStep::Preflight) => preflight::preflight(pass, node, entry).await,
+        Some(NodeStep::Waiting) => Ok(preflight::waiting(pass, node, entry)),
+        Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await,
+        Some(NodeStep::Starting) => command::starting(pass, node, entry).await,
+        Some(NodeStep::Running) => command::running(pass, node, entry).await,
+        Some(NodeStep::AwaitingReboot) => reboot::awaiting_reboot(pass, node, entry).await,
+        Some(NodeStep::Rebooting) => reboot::rebooting(pass, node, entry).await,
+        Some(NodeStep::Verifying) => verify::verifying(pass, node, entry).await,
+        Some(NodeStep::Soaking) => verify::soaking(pass, node, entry).await,
     }
 }
 
@@ -117,26 +117,26 @@ fn rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
 
 /// Nothing is expected of a node that is down during a pause or outside the maintenance windows.
 fn is_down_while_none_may_start(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
 ) -> bool {
-    !is_in_progress(entry) && !ctx.closed_gates.is_empty() && readiness(node).is_err()
+    !is_in_progress(entry) && !pass.closed_gates.is_empty() && readiness(node).is_err()
 }
 
 /// Returns the Node with which the entry started. A cache proves no absence, so `None` comes from
 /// the API server.
 async fn find_node(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<Option<Arc<Node>>> {
-    if let Some(node) = ctx.nodes.get(name)
+    if let Some(node) = pass.nodes.get(name)
         && claims::is_same(node, entry)
     {
         return Ok(Some(Arc::clone(node)));
     }
-    let node = claims::read(ctx.context, name).await?;
+    let node = claims::read(pass.context, name).await?;
     Ok(node
         .filter(|node| claims::is_same(node, entry))
         .map(Arc::new))
@@ -147,15 +147,15 @@ async fn find_node(
 /// Deleting a Node does not remove its etcd member. So a control-plane node keeps its slot, and
 /// with it the lock of the control plane, until a replacement is Ready or the wait times out.
 async fn node_is_gone(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<StepOutcome> {
     // A machine that joins under the same name must not run the command.
-    command::end_unfinished_job(ctx, name).await?;
-    if control_plane::is_serialized(&ctx.node_op.spec, role(entry, None))
+    command::end_unfinished_job(pass, name).await?;
+    if control_plane::is_serialized(&pass.node_op.spec, role(entry, None))
         && is_disrupted(entry)
-        && !control_plane::has_replacement(&ctx.nodes, name, entry)
+        && !control_plane::has_replacement(&pass.nodes, name, entry)
     {
         let message = format!(
             "control-plane node {name} was deleted during its disruption, and counts as down until \

@@ -75,13 +75,13 @@ pub(crate) async fn closed_gates(
 /// Runs the checks that need API calls, and defers the nodes that fail them. Sends no request if no
 /// node would start anyway.
 pub(crate) async fn check_gates(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     entries: &BTreeMap<String, NodeStatus>,
     selection: &mut Selection,
     rollout: &mut RolloutStatus,
 ) -> Result<()> {
-    let context = ctx.context;
-    let spec = &ctx.node_op.spec;
+    let context = pass.context;
+    let spec = &pass.node_op.spec;
     let Some(first) = selection.start.first().or(selection.preflight.first()) else {
         return Ok(());
     };
@@ -91,9 +91,9 @@ pub(crate) async fn check_gates(
         selection.defer_all(Blocker::new(reasons::TOO_MANY_NODES, message));
         return Ok(());
     }
-    let status = ctx.node_op.status.as_ref();
+    let status = pass.node_op.status.as_ref();
     if status.is_none_or(|status| status.start_time.is_none())
-        && let Some(why) = admission::dry_run(ctx, first).await?
+        && let Some(why) = admission::dry_run(pass, first).await?
     {
         selection.defer_all(Blocker::new(reasons::POD_REJECTED, why));
         return Ok(());
@@ -107,7 +107,7 @@ pub(crate) async fn check_gates(
     };
     if let Some(unhealthy) = unhealthy {
         // Outside a window, a failing check holds up nothing and must not raise an alert.
-        selection.defer_all(ctx.closed_gates.first().cloned().unwrap_or(unhealthy));
+        selection.defer_all(pass.closed_gates.first().cloned().unwrap_or(unhealthy));
     }
     if selection.start.is_empty() {
         return Ok(());
@@ -115,7 +115,7 @@ pub(crate) async fn check_gates(
     if let Some(before) = &spec.rollout.before_first_node
         && rollout.before_first_node != Some(PreRolloutJobState::Succeeded)
         && !entries.values().any(has_started)
-        && let Some(blocker) = follow_pre_rollout_job(ctx, &before.cron_job, rollout).await?
+        && let Some(blocker) = follow_pre_rollout_job(pass, &before.cron_job, rollout).await?
     {
         if rollout.before_first_node == Some(PreRolloutJobState::Failed) {
             selection.preflight.clear();
@@ -124,11 +124,11 @@ pub(crate) async fn check_gates(
         selection.defer(|_| true, blocker);
     }
     let is_serialized = |name: &String| {
-        let node = ctx.nodes.get(name);
+        let node = pass.nodes.get(name);
         node.is_some_and(|node| control_plane::is_serialized(spec, role_of(node)))
     };
     if selection.start.iter().any(is_serialized)
-        && let Some(other) = control_plane::other_lock_holder(context, ctx.node_op).await?
+        && let Some(other) = control_plane::other_lock_holder(context, pass.node_op).await?
     {
         let message = format!("waiting for NodeOp {other}, which works on a control-plane node");
         let blocker = Blocker::new(reasons::CONTROL_PLANE_BUSY, message);
@@ -140,22 +140,22 @@ pub(crate) async fn check_gates(
 /// Creates the Job of `spec.beforeFirstNode` and records its state. Returns why nodes have to wait.
 /// Its name follows from the operation, so there is never a second one.
 async fn follow_pre_rollout_job(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     cron_job: &str,
     rollout: &mut RolloutStatus,
 ) -> Result<Option<Blocker>> {
-    let requests = &ctx.context.requests;
-    let namespace = &ctx.owner.namespace;
-    let name = pre_rollout_job_name(ctx.node_op);
+    let requests = &pass.context.requests;
+    let namespace = &pass.owner.namespace;
+    let name = pre_rollout_job_name(pass.node_op);
     let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
     let action = format!("get job {namespace}/{name}");
-    let found = match ctx.context.job(ctx.node_op, &name) {
+    let found = match pass.context.job(pass.node_op, &name) {
         Some(cached) => Some((*cached).clone()),
         // A cache proves no absence.
         None => requests.read(&action, untrusted::get(&api, &name)).await?,
     };
     if let Some(job) = &found
-        && !is_controlled_by(job, ctx.node_op)
+        && !is_controlled_by(job, pass.node_op)
     {
         let message = format!(
             "Job {name} has the name that spec.beforeFirstNode needs, but does not belong to this \
@@ -181,7 +181,7 @@ async fn follow_pre_rollout_job(
         None if rollout.before_first_node.is_some() => {
             Some("was deleted before its result was seen".to_owned())
         }
-        None => match create_pre_rollout_job(ctx, cron_job).await? {
+        None => match create_pre_rollout_job(pass, cron_job).await? {
             Some(why) => return Ok(Some(Blocker::new(reasons::BEFORE_FIRST_NODE_FAILED, why))),
             None => None,
         },
@@ -200,17 +200,17 @@ async fn follow_pre_rollout_job(
 
 /// Returns why the Job cannot be created, if it cannot.
 async fn create_pre_rollout_job(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     cron_job: &str,
 ) -> Result<Option<String>> {
-    let Some(template) = read_cron_job(ctx, cron_job).await? else {
-        return Ok(Some(missing_cron_job(ctx, cron_job)));
+    let Some(template) = read_cron_job(pass, cron_job).await? else {
+        return Ok(Some(missing_cron_job(pass, cron_job)));
     };
-    let job = pre_rollout_job(ctx.node_op, template);
-    let Creation::Failed(error) = ctx.context.requests.create::<Job>(&job).await? else {
+    let job = pre_rollout_job(pass.node_op, template);
+    let Creation::Failed(error) = pass.context.requests.create::<Job>(&job).await? else {
         return Ok(None);
     };
-    let why = explain_rejection(ctx, "Job", error)?;
+    let why = explain_rejection(pass, "Job", error)?;
     Ok(Some(format!(
         "CronJob {cron_job} comes before the first node, but {why}"
     )))
@@ -218,20 +218,20 @@ async fn create_pre_rollout_job(
 
 /// Reads a `CronJob` in the operation's namespace.
 pub(crate) async fn read_cron_job(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
 ) -> Result<Option<CronJob>> {
-    let requests = &ctx.context.requests;
-    let namespace = &ctx.owner.namespace;
+    let requests = &pass.context.requests;
+    let namespace = &pass.owner.namespace;
     let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), namespace);
     let action = format!("get cronjob {namespace}/{name}");
     requests.read(&action, untrusted::get(&api, name)).await
 }
 
 /// Returns the message about a `CronJob` that does not exist.
-pub(crate) fn missing_cron_job(ctx: &ReconcileContext<'_>, name: &str) -> String {
+pub(crate) fn missing_cron_job(pass: &ReconcileContext<'_>, name: &str) -> String {
     format!(
         "there is no CronJob {name} in namespace {}; create it, or correct spec.beforeFirstNode",
-        ctx.owner.namespace
+        pass.owner.namespace
     )
 }

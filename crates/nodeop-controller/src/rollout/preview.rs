@@ -30,31 +30,31 @@ const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
 
 /// Returns the preview for the status. Only a paused operation that has not started has one.
 pub(crate) async fn refresh(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     view: &View<'_>,
 ) -> Result<Option<Preview>> {
-    let status = ctx.node_op.status.as_ref();
-    if !ctx.node_op.spec.paused || status.is_some_and(|status| status.start_time.is_some()) {
+    let status = pass.node_op.status.as_ref();
+    if !pass.node_op.spec.paused || status.is_some_and(|status| status.start_time.is_some()) {
         return Ok(None);
     }
     let status =
-        status.filter(|status| status.observed_generation == ctx.node_op.metadata.generation);
+        status.filter(|status| status.observed_generation == pass.node_op.metadata.generation);
     let is_recent = |preview: &&Preview| {
         let time = preview.time.as_ref();
-        time.is_some_and(|time| ctx.now.duration_since(time.0) < MAX_AGE)
+        time.is_some_and(|time| pass.now.duration_since(time.0) < MAX_AGE)
     };
     match status
         .and_then(|status| status.preview.as_ref())
         .filter(is_recent)
     {
         Some(recent) => Ok(Some(recent.clone())),
-        None => preview(ctx, view).await.map(Some),
+        None => preview(pass, view).await.map(Some),
     }
 }
 
-async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
+async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
-    let mut blockers = of_operation(ctx, selected.first().map(|(name, _)| name.as_str())).await?;
+    let mut blockers = of_operation(pass, selected.first().map(|(name, _)| name.as_str())).await?;
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
         if let Some((reason, message)) = of_node(view, name, node) {
@@ -62,7 +62,7 @@ async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview>
             blockers.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    blockers.extend(of_drains(ctx, &selected).await?);
+    blockers.extend(of_drains(pass, &selected).await?);
     blockers.sort_by_key(|blocker| blocker.reason == <&str>::from(NodeReason::PodsKept));
     let blocker_count = signed(blockers.len());
     blockers.truncate(MAX_SHOWN);
@@ -83,7 +83,7 @@ async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview>
     ];
     groups.retain(|group| group.nodes > 0);
     Ok(Preview {
-        time: Some(Time(ctx.now)),
+        time: Some(Time(pass.now)),
         nodes: signed(selected.len()),
         groups,
         blocker_count,
@@ -93,44 +93,46 @@ async fn preview(ctx: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview>
 
 /// Returns what would keep all nodes from starting, and what a reboot does to the whole cluster.
 async fn of_operation(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     first_node: Option<&str>,
 ) -> Result<Vec<PreviewBlocker>> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     let blocker = |reason: &str, message: String| PreviewBlocker {
         node: None,
         reason: reason.to_owned(),
         message,
     };
     let mut found = Vec::new();
-    let closed = ctx
+    let closed = pass
         .closed_gates
         .iter()
         .filter(|closed| closed.reason != reasons::PAUSED);
     found.extend(closed.map(|closed| blocker(closed.reason, closed.message.clone())));
     if let Some(node) = first_node
-        && let Some(why) = admission::dry_run(ctx, node).await?
+        && let Some(why) = admission::dry_run(pass, node).await?
     {
         found.push(blocker(reasons::POD_REJECTED, why));
     }
     if let Some(before) = &spec.rollout.before_first_node
-        && gates::read_cron_job(ctx, &before.cron_job).await?.is_none()
+        && gates::read_cron_job(pass, &before.cron_job)
+            .await?
+            .is_none()
     {
-        let why = gates::missing_cron_job(ctx, &before.cron_job);
+        let why = gates::missing_cron_job(pass, &before.cron_job);
         found.push(blocker(reasons::BEFORE_FIRST_NODE_FAILED, why));
     }
     let checks = &spec.rollout.health_checks;
-    match ctx
+    match pass
         .context
         .health
-        .result(&ctx.context.requests, checks)
+        .result(&pass.context.requests, checks)
         .await
     {
         Health::Passed => {}
         Health::Pending => found.push(blocker(reasons::HEALTH_CHECK, health::PENDING.to_owned())),
         Health::Failed(problem) => found.push(blocker(reasons::HEALTH_CHECK, problem)),
     }
-    let control_plane = ctx
+    let control_plane = pass
         .nodes
         .values()
         .filter(|node| is_control_plane(node))
@@ -182,14 +184,14 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
 /// Returns the Pods that would keep nodes from being drained, and those that would stay until the
 /// reboot.
 async fn of_drains(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     selected: &[(&String, &Node)],
 ) -> Result<Vec<PreviewBlocker>> {
-    let context = ctx.context;
+    let context = pass.context;
     let mut found = Vec::new();
     // One node at a time, so that memory does not grow with the Pods of the cluster.
     for (name, _) in selected {
-        let Some(plan) = drain::plan(ctx, name, None).await? else {
+        let Some(plan) = drain::plan(pass, name, None).await? else {
             break;
         };
         let kept = plan.kept_pods();

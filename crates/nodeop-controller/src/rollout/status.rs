@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 
 use crate::rollout::selection::{Selection, Stop};
 use crate::state::blocker::Blocker;
@@ -181,7 +181,7 @@ pub(crate) fn block(
 fn set_conditions(status: &mut NodeOpStatus, verdict: &Verdict, now: Timestamp) {
     let known = &mut status.conditions;
     let generation = status.observed_generation;
-    let message = cut_text(&verdict.message, MAX_CONDITION_BYTES);
+    let message = truncate(&verdict.message, MAX_CONDITION_BYTES);
     for (name, holds) in [
         (types::COMPLETE, verdict.phase == Phase::Completed),
         (types::FAILED, verdict.phase == Phase::Failed),
@@ -189,11 +189,13 @@ fn set_conditions(status: &mut NodeOpStatus, verdict: &Verdict, now: Timestamp) 
     ] {
         conditions::set(
             known,
-            name,
-            holds,
-            verdict.reason,
-            &message,
-            generation,
+            conditions::Update {
+                type_: name,
+                is_true: holds,
+                reason: verdict.reason,
+                message: &message,
+                observed_generation: generation,
+            },
             now,
         );
     }
@@ -407,7 +409,7 @@ fn results_of_failed_operation(
     let max = MAX_CONDITION_BYTES / failures.len().clamp(1, NAMES_SHOWN) - 100;
     let names = first_few(&failures, "; ", |(name, entry)| {
         let message = entry.message.as_deref().unwrap_or_default();
-        format!("{name}: {}", cut_text(message, max))
+        format!("{name}: {}", truncate(message, max))
     });
     format!("{} failed: {names}", of_nodes(counts.failed, counts.total))
 }
@@ -511,7 +513,7 @@ fn common_wait(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
         return None;
     }
     let (name, entry) = in_progress.first()?;
-    let message = cut_text(entry.message.as_deref()?, MAX_NODE_BYTES);
+    let message = truncate(entry.message.as_deref()?, MAX_NODE_BYTES);
     Some(match in_progress.len() - 1 {
         0 => format!("{name}: {message}"),
         1 => format!("{name}: {message}; and 1 more node waits"),

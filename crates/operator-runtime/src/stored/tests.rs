@@ -33,7 +33,7 @@ fn server(rejected: Option<(u16, &'static str)>) -> ApiServer {
 }
 
 fn requests(server: &ApiServer) -> Requests {
-    Requests::without_competitors(server.client(), LIMIT)
+    Requests::for_tests(server.client(), LIMIT)
 }
 
 async fn reject(server: &ApiServer) -> api::Result<()> {

@@ -18,7 +18,7 @@ pub(super) const DELETION_POLL: SignedDuration = SignedDuration::from_secs(5);
 
 /// The state that a decision is based on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct World<'a> {
+pub(crate) struct Observed<'a> {
     /// The NodeOpUpgrade as read from the API server.
     pub(crate) upgrade: &'a NodeOpUpgrade,
     /// The NodeOp with the upgrade's name. `None` is authoritative, because no cache is involved.
@@ -133,13 +133,13 @@ pub(super) fn reported(node_op: &NodeOp) -> Option<&NodeOpStatus> {
 
 /// Plans a request or, if the API server has rejected it, reports the rejection in this status.
 pub(super) fn act(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     status: NodeOpUpgradeStatus,
     action: Action,
     now: Timestamp,
 ) -> Plan {
-    let upgrade = world.upgrade;
-    let Some(cause) = world.rejection else {
+    let upgrade = observed.upgrade;
+    let Some(cause) = observed.rejection else {
         return Plan::Act(action);
     };
     let (verb, name) = match action {
@@ -163,14 +163,14 @@ pub(super) fn act(
 /// Stops a NodeOp because of an edit or a retry, and waits for its nodes in progress. Returns
 /// `None` once it can be deleted.
 pub(super) fn stop(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     node_op: &NodeOp,
     status: &NodeOpUpgradeStatus,
     now: Timestamp,
 ) -> Option<Plan> {
     let reported = reported(node_op).filter(|it| !conditions::has_finished(&it.conditions))?;
     if !is_replaced(node_op) && node_op.metadata.deletion_timestamp.is_none() {
-        return Some(act(world, status.clone(), Action::stop(node_op), now));
+        return Some(act(observed, status.clone(), Action::stop(node_op), now));
     }
     let in_progress = reported.current.as_deref();
     let message = format!(
@@ -180,7 +180,7 @@ pub(super) fn stop(
             .unwrap_or_default()
     );
     let status = waiting(
-        world.upgrade,
+        observed.upgrade,
         status.clone(),
         reasons::REPLACED,
         &message,

@@ -15,7 +15,7 @@ use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
 use super::plan::{
-    Action, DELETION_POLL, Plan, Then, World, act, fail_after_deletion, is_own, is_replaced,
+    Action, DELETION_POLL, Observed, Plan, Then, act, fail_after_deletion, is_own, is_replaced,
     reported, stop, waiting,
 };
 use super::request::in_place_patch;
@@ -25,22 +25,22 @@ use crate::status;
 /// Continues an upgrade of both systems. `status` and `then` are what follows from `active`, the
 /// first NodeOp, alone.
 pub(super) fn follow(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     active: &NodeOp,
     mut status: NodeOpUpgradeStatus,
     then: Then,
     now: Timestamp,
 ) -> Plan {
-    let upgrade = world.upgrade;
-    let node_op = own_node_op(world);
+    let upgrade = observed.upgrade;
+    let node_op = own_node_op(observed);
     if let Some(node_op) = node_op {
         mirror(status.recovery.get_or_insert_default(), node_op);
-        let desired = recovery_spec(upgrade, node_op.spec.image.clone(), world.settings);
+        let desired = recovery_spec(upgrade, node_op.spec.image.clone(), observed.settings);
         if !is_finished(node_op)
             && let Some(patch) = in_place_patch(upgrade, node_op, &desired)
         {
-            let status = in_progress(world, status, Some(node_op), now);
-            return act(world, status, Action::patch(node_op, patch), now);
+            let status = in_progress(observed, status, Some(node_op), now);
+            return act(observed, status, Action::patch(node_op, patch), now);
         }
     }
     if !conditions::is_true(&status.conditions, types::COMPLETE) {
@@ -56,28 +56,38 @@ pub(super) fn follow(
     let due = due_nodes(&status.node_statuses, recovery);
     match node_op {
         Some(node_op) if !is_finished(node_op) => {
-            Plan::report(in_progress(world, status, Some(node_op), now))
+            Plan::report(in_progress(observed, status, Some(node_op), now))
         }
-        Some(node_op) if has_failed(node_op) => Plan::report(failed(world, status, node_op, now)),
-        _ if due.is_empty() => Plan::report(completed(world, status, active, now)),
+        Some(node_op) if has_failed(node_op) => {
+            Plan::report(failed(observed, status, node_op, now))
+        }
+        _ if due.is_empty() => Plan::report(completed(observed, status, active, now)),
         // New nodes have joined, or an edit that stopped the NodeOp was reverted.
-        Some(node_op) => delete(world, in_progress(world, status, None, now), node_op, now),
-        None => start(world, status, active, due, now),
+        Some(node_op) => delete(
+            observed,
+            in_progress(observed, status, None, now),
+            node_op,
+            now,
+        ),
+        None => start(observed, status, active, due, now),
     }
 }
 
 /// Stops and deletes the NodeOp before the upgrade restarts. Returns `None` once it is gone.
-pub(super) fn remove(world: &World<'_>, now: Timestamp) -> Option<Plan> {
-    let node_op = own_node_op(world)?;
-    let mut status = world.upgrade.status.clone().unwrap_or_default();
+pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
+    let node_op = own_node_op(observed)?;
+    let mut status = observed.upgrade.status.clone().unwrap_or_default();
     mirror(status.recovery.get_or_insert_default(), node_op);
-    Some(stop(world, node_op, &status, now).unwrap_or_else(|| delete(world, status, node_op, now)))
+    Some(
+        stop(observed, node_op, &status, now)
+            .unwrap_or_else(|| delete(observed, status, node_op, now)),
+    )
 }
 
 /// Reports whether the NodeOp has failed or was deleted, so that only a retry continues.
-pub(super) fn has_stopped(world: &World<'_>) -> bool {
-    let status = world.upgrade.status.as_ref();
-    match own_node_op(world) {
+pub(super) fn has_stopped(observed: &Observed<'_>) -> bool {
+    let status = observed.upgrade.status.as_ref();
+    match own_node_op(observed) {
         Some(node_op) => has_failed(node_op),
         None => status.is_some_and(|status| status.recovery.as_ref().is_some_and(is_unfinished)),
     }
@@ -89,9 +99,9 @@ fn is_unfinished(recovery: &RecoveryStatus) -> bool {
     recovery.node_op_name.is_some() && nodes.any(|node| node.phase != NodePhase::Completed)
 }
 
-fn own_node_op<'a>(world: &World<'a>) -> Option<&'a NodeOp> {
-    let node_op = world.recovery_op;
-    node_op.filter(|node_op| is_own(node_op, world.upgrade))
+fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
+    let node_op = observed.recovery_op;
+    node_op.filter(|node_op| is_own(node_op, observed.upgrade))
 }
 
 fn is_finished(node_op: &NodeOp) -> bool {
@@ -167,19 +177,19 @@ fn mirror(recovery: &mut RecoveryStatus, node_op: &NodeOp) {
 
 /// Creates the NodeOp, once the status lists its nodes.
 fn start(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     active: &NodeOp,
     due: BTreeMap<String, RecoveryNode>,
     now: Timestamp,
 ) -> Plan {
-    let upgrade = world.upgrade;
+    let upgrade = observed.upgrade;
     let name = recovery_name(upgrade);
     let recovery = status.recovery.get_or_insert_default();
     if is_unfinished(recovery) {
         return fail_after_deletion(upgrade, &name, status, now);
     }
-    if world.recovery_op.is_some() {
+    if observed.recovery_op.is_some() {
         let message = format!(
             "failed to create nodeop/{name}: a NodeOp of this name exists already; delete it and \
              give the annotation operator.kairos.io/retry a new value"
@@ -190,42 +200,42 @@ fn start(
     let names = due.keys().cloned().collect();
     recovery.node_op_name = None;
     recovery.nodes.extend(due);
-    let status = in_progress(world, status, None, now);
-    if !is_saved(world, &status) {
+    let status = in_progress(observed, status, None, now);
+    if !is_saved(observed, &status) {
         return Plan::update(status, Then::DecideAgain);
     }
     let resolved = status.image.as_ref().map(ResolvedImage::reference);
     let image = resolved.or_else(|| active.spec.image.clone());
     let image = image.unwrap_or_else(|| upgrade.spec.image.clone());
-    let desired = recovery_node_op(upgrade, image, names, world.settings);
-    act(world, status, Action::Create(Box::new(desired)), now)
+    let desired = recovery_node_op(upgrade, image, names, observed.settings);
+    act(observed, status, Action::Create(Box::new(desired)), now)
 }
 
 /// Deletes a NodeOp that has no node in progress, once the status has its results.
 fn delete(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     node_op: &NodeOp,
     now: Timestamp,
 ) -> Plan {
     status.recovery.get_or_insert_default().node_op_name = None;
-    if !is_saved(world, &status) {
+    if !is_saved(observed, &status) {
         Plan::update(status, Then::DecideAgain)
     } else if node_op.metadata.deletion_timestamp.is_some() {
         Plan::update(status, Then::Poll(DELETION_POLL))
     } else {
-        act(world, status, Action::delete(node_op), now)
+        act(observed, status, Action::delete(node_op), now)
     }
 }
 
-fn is_saved(world: &World<'_>, status: &NodeOpUpgradeStatus) -> bool {
-    let saved = world.upgrade.status.as_ref();
+fn is_saved(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> bool {
+    let saved = observed.upgrade.status.as_ref();
     saved.is_some_and(|saved| saved.recovery == status.recovery)
 }
 
 /// Returns the status while the recovery systems are written, or are about to be.
 fn in_progress(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     node_op: Option<&NodeOp>,
     now: Timestamp,
@@ -237,15 +247,15 @@ fn in_progress(
     let detail = reported.message.map(|message| format!(": {message}"));
     let message = format!(
         "the active system is upgraded; nodeop/{} upgrades the recovery system{}",
-        recovery_name(world.upgrade),
+        recovery_name(observed.upgrade),
         detail.unwrap_or_default()
     );
     // A pause, a closed window or a problem keeps its own reason, which alerts rely on.
     let progressing = conditions::find(&reported.conditions, types::PROGRESSING);
     match progressing.filter(|condition| condition.status != "True") {
-        Some(wait) => status::set(status, world.upgrade, None, &wait.reason, &message, now),
+        Some(wait) => status::set(status, observed.upgrade, None, &wait.reason, &message, now),
         None => waiting(
-            world.upgrade,
+            observed.upgrade,
             status,
             reasons::UPGRADING_RECOVERY,
             &message,
@@ -255,7 +265,7 @@ fn in_progress(
 }
 
 fn failed(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     node_op: &NodeOp,
     now: Timestamp,
@@ -270,13 +280,13 @@ fn failed(
     status.completion_time = reported.completion_time;
     let end = Some(types::FAILED);
     let reason = reasons::RECOVERY_FAILED;
-    let mut status = status::set(status, world.upgrade, end, reason, &message, now);
+    let mut status = status::set(status, observed.upgrade, end, reason, &message, now);
     status::record_in_history(&mut status, node_op);
     status
 }
 
 fn completed(
-    world: &World<'_>,
+    observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     active: &NodeOp,
     now: Timestamp,
@@ -292,12 +302,12 @@ fn completed(
         status.message.as_deref().unwrap_or_default(),
         written.len()
     );
-    let reported = own_node_op(world).and_then(reported);
+    let reported = own_node_op(observed).and_then(reported);
     let finished = reported.and_then(|reported| reported.completion_time.clone());
     status.completion_time = status.completion_time.max(finished);
     let end = Some(types::COMPLETE);
     let reason = reasons::COMPLETED;
-    let mut status = status::set(status, world.upgrade, end, reason, &message, now);
+    let mut status = status::set(status, observed.upgrade, end, reason, &message, now);
     status::record_in_history(&mut status, active);
     status
 }

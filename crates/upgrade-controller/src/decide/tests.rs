@@ -121,7 +121,7 @@ impl Fixture {
         for other in &self.others {
             precedence.add(&self.upgrade, other, at(self.second));
         }
-        let world = World {
+        let observed = Observed {
             upgrade: &self.upgrade,
             node_op: self.node_op.as_ref(),
             recovery_op: self.recovery_op.as_ref(),
@@ -129,7 +129,7 @@ impl Fixture {
             rejection: self.rejection,
             settings: &BuildSettings::default(),
         };
-        decide(&world, at(self.second))
+        decide(&observed, at(self.second))
     }
 
     /// Sets the NodeOp's status: the condition that is True, its reason, and the nodes.

@@ -35,7 +35,7 @@ impl Fixture {
         let context = Context {
             requests: Requests {
                 now: Arc::new(|| at(10)),
-                ..Requests::without_competitors(server.client(), timeout)
+                ..Requests::for_tests(server.client(), timeout)
             },
             settings: BuildSettings::default(),
             metrics: Metrics::register(&mut Registry::default()),

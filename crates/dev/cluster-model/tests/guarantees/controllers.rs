@@ -15,7 +15,7 @@ use upgrade_controller::args::Args as UpgradeArgs;
 #[allow(clippy::default_trait_access, reason = "names fewer of their types")]
 fn runtime(name: &'static str, process: &Process) -> Runtime {
     let timeout = Duration::from_secs(30);
-    let mut requests = Requests::without_competitors(process.client.clone(), timeout);
+    let mut requests = Requests::for_tests(process.client.clone(), timeout);
     requests.manager = name;
     requests.now = process.now.clone();
     Runtime {

@@ -65,7 +65,7 @@ async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime
             Runtime {
                 requests: Requests {
                     now: now.clone(),
-                    ..Requests::without_competitors(client, Duration::from_secs(30))
+                    ..Requests::for_tests(client, Duration::from_secs(30))
                 },
                 readiness: Readiness::default(),
                 metrics: Metrics::new("test", "0"),

@@ -45,25 +45,25 @@ const ANNOTATION_SUCCEEDED: &str = "operator.kairos.io/command-succeeded";
 /// Creates the Job, if its preconditions still hold. Its name follows from the operation and the
 /// node, so there is never a second one.
 pub(super) async fn starting(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    let is_late = time_in_step(ctx, entry).as_secs() >= JOB_CREATION_SECONDS;
-    if !is_late && !ctx.is_replaced && !ctx.is_window_closed() {
-        if ctx.node_op.spec.disrupts() {
-            let check = preconditions::check(ctx, &name, entry, Action::Command).await?;
+    let is_late = time_in_step(pass, entry).as_secs() >= JOB_CREATION_SECONDS;
+    if !is_late && !pass.is_replaced && !pass.is_window_closed() {
+        if pass.node_op.spec.disrupts() {
+            let check = preconditions::check(pass, &name, entry, Action::Command).await?;
             if let Check::Passed { node, .. } = check {
-                return create_job(ctx, &node, entry).await;
+                return create_job(pass, &node, entry).await;
             }
-        } else if !ctx.others.busy_nodes.contains_key(&name) {
-            return create_job(ctx, node, entry).await;
+        } else if !pass.others.busy_nodes.contains_key(&name) {
+            return create_job(pass, node, entry).await;
         }
     }
 
     // The Job may have been created before a crash.
-    if let Some(job) = read_job(ctx, &name).await? {
+    if let Some(job) = read_job(pass, &name).await? {
         entry.job_name = Some(job.name_any());
         return Ok(StepOutcome::Next(NodeStep::Running));
     }
@@ -79,34 +79,34 @@ pub(super) async fn starting(
             NodeReason::JobDeleted,
             message.to_owned(),
         ))
-    } else if ctx.is_replaced {
+    } else if pass.is_replaced {
         Ok(replaced("before its command started"))
-    } else if ctx.node_op.spec.disrupts() {
+    } else if pass.node_op.spec.disrupts() {
         Ok(StepOutcome::Next(NodeStep::Draining))
     } else {
-        give_up_slot(ctx, &name, entry, NodeStep::Waiting).await
+        give_up_slot(pass, &name, entry, NodeStep::Waiting).await
     }
 }
 
 async fn create_job(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    let node_op = ctx.node_op;
+    let node_op = pass.node_op;
     let boot = boot_id(node);
     let job = objects::job(
         node_op,
         &node.name_any(),
         role(entry, Some(node)),
-        &ctx.context.settings,
+        &pass.context.settings,
         boot,
     );
     let name = job.name_any();
     let rejected = |why| Ok(StepOutcome::Wait(NodeReason::PodRejected, why));
-    match ctx.context.requests.create::<Job>(&job).await? {
+    match pass.context.requests.create::<Job>(&job).await? {
         Creation::New(_) => {
-            ctx.context.metrics.jobs_created.inc();
+            pass.context.metrics.jobs_created.inc();
         }
         Creation::Exists(existing) if is_controlled_by(&existing, node_op) => {}
         Creation::Exists(_) => {
@@ -114,7 +114,7 @@ async fn create_job(
                 "the Job {name} exists and has another owner; delete it"
             ));
         }
-        Creation::Failed(error) => return rejected(explain_rejection(ctx, "Job", error)?),
+        Creation::Failed(error) => return rejected(explain_rejection(pass, "Job", error)?),
     }
     entry.job_name = Some(name);
     entry.boot_id = boot.map(str::to_owned);
@@ -123,20 +123,23 @@ async fn create_job(
 
 /// Follows the Job to its result.
 pub(super) async fn running(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    let since = entry.since.as_ref().map_or(ctx.now, |since| since.0);
-    let job = match ctx.context.job(ctx.node_op, &job_name(ctx.node_op, &name)) {
+    let since = entry.since.as_ref().map_or(pass.now, |since| since.0);
+    let job = match pass
+        .context
+        .job(pass.node_op, &job_name(pass.node_op, &name))
+    {
         Some(job) => job,
-        None if ctx.observed.seconds(since, ctx.now) < CACHE_DELAY_SECONDS => {
+        None if pass.observed.seconds(since, pass.now) < CACHE_DELAY_SECONDS => {
             return Ok(StepOutcome::InProgress);
         }
         None => {
             // A cache proves no absence.
-            let Some(job) = read_job(ctx, &name).await? else {
+            let Some(job) = read_job(pass, &name).await? else {
                 let message = "the Job was deleted before its result was seen; check on the node \
                                whether the command ran";
                 return Ok(StepOutcome::Failed(
@@ -148,35 +151,35 @@ pub(super) async fn running(
         }
     };
     if preconditions::has_rebooted(node, entry)
-        && let Some(live) = claims::read(ctx.context, &name).await?
+        && let Some(live) = claims::read(pass.context, &name).await?
         && preconditions::has_rebooted(&live, entry)
     {
         let message = "the node rebooted while the command was running";
         set_warning(entry, NodeReason::Rebooted, Some(message));
     }
-    let pods = ctx.context.pods_of(&*job);
+    let pods = pass.context.pods_of(&*job);
     match job_result(&job) {
         Some(JobResult::Failed { reason, message })
             if annotation(&*job, ANNOTATION_SUCCEEDED).is_none() =>
         {
             Ok(failed(entry, &job, &pods, reason, message))
         }
-        Some(_) => succeeded(ctx, &name, entry, &pods).await,
+        Some(_) => succeeded(pass, &name, entry, &pods).await,
         None => {
-            let outcome = unfinished(ctx, node, entry, &job, pods.first()).await?;
-            enforce_deadline(ctx, &name, entry, &job, pods.first(), outcome).await
+            let outcome = unfinished(pass, node, entry, &job, pods.first()).await?;
+            enforce_deadline(pass, &name, entry, &job, pods.first(), outcome).await
         }
     }
 }
 
 /// Records the success at once, because Kubernetes deletes the Job after its TTL.
 async fn succeeded(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &str,
     entry: &mut NodeStatus,
     pods: &[Arc<Pod>],
 ) -> Result<StepOutcome> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
     entry.report = pods
         .iter()
@@ -185,8 +188,8 @@ async fn succeeded(
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.
-        if entry.boot_id.is_none() || ctx.node_op.spec.idempotent {
-            entry.boot_id = claims::read_boot_id(ctx.context, node).await?;
+        if entry.boot_id.is_none() || pass.node_op.spec.idempotent {
+            entry.boot_id = claims::read_boot_id(pass.context, node).await?;
         }
         entry.reboot_status = Some(RebootStatus::Pending);
         Ok(StepOutcome::Next(NodeStep::AwaitingReboot))
@@ -267,7 +270,7 @@ fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(NodeReason, String)
 
 /// Says what a Job without a result waits for. `pod` is its newest Pod.
 async fn unfinished(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     job: &Job,
@@ -286,14 +289,14 @@ async fn unfinished(
         return wait(reason, message);
     }
     let Some(pod) = pod else {
-        if time_in_step(ctx, entry) < MAX_WITHOUT_POD {
+        if time_in_step(pass, entry) < MAX_WITHOUT_POD {
             return Ok(StepOutcome::InProgress);
         }
         let message = format!(
             "the Job has no Pod, perhaps because a policy or a quota rejects it; to see why, run \
              kubectl describe job {} --namespace {}",
             job.name_any(),
-            ctx.owner.namespace
+            pass.owner.namespace
         );
         return wait(NodeReason::PodNotStarting, message);
     };
@@ -309,7 +312,7 @@ async fn unfinished(
         return wait(NodeReason::SidecarRunning, message);
     }
     let gone_by = pod.metadata.deletion_timestamp.as_ref();
-    if gone_by.is_some_and(|time| ctx.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
+    if gone_by.is_some_and(|time| pass.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
         let message = format!(
             "the Pod {} was deleted but does not terminate, so the command may still run; check \
              its \
@@ -326,15 +329,15 @@ async fn unfinished(
                 describe_failure("command", pod).unwrap_or(why)
             ),
         ),
-        Progress::Starting(_) => match pods::not_started(ctx, node, pod).await? {
-            StepOutcome::InProgress if pods::age(ctx, &**pod) >= MIN_AGE => wait(
+        Progress::Starting(_) => match pods::not_started(pass, node, pod).await? {
+            StepOutcome::InProgress if pods::age(pass, &**pod) >= MIN_AGE => wait(
                 NodeReason::PodStarting,
                 "waiting for the Pod of the command to start".to_owned(),
             ),
             outcome => Ok(outcome),
         },
-        Progress::Succeeded(_) if time_since_exit(ctx, pod) >= Some(MIN_AGE) => {
-            match pods::last_warning(ctx, pod).await? {
+        Progress::Succeeded(_) if time_since_exit(pass, pod) >= Some(MIN_AGE) => {
+            match pods::last_warning(pass, pod).await? {
                 Some(why) => wait(
                     NodeReason::PodNotStarting,
                     format!("the command succeeded, but its Pod does not end: {why}"),
@@ -347,15 +350,15 @@ async fn unfinished(
 }
 
 /// Returns how long ago the command exited, by the node's clock. No deadline depends on it.
-fn time_since_exit(ctx: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
+fn time_since_exit(pass: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
     let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
-    Some(ctx.now.duration_since(terminated.finished_at.as_ref()?.0))
+    Some(pass.now.duration_since(terminated.finished_at.as_ref()?.0))
 }
 
 /// Ends a Job whose wait has timed out. The node then gets the result of the Job, which proves that
 /// no Pod is left that could run the command. It fails at once if that result cannot be expected.
 async fn enforce_deadline(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &str,
     entry: &NodeStatus,
     job: &Job,
@@ -365,8 +368,8 @@ async fn enforce_deadline(
     let StepOutcome::Wait(reason, message) = &outcome else {
         return Ok(outcome);
     };
-    let timeouts = ctx.timeouts(node, entry.step);
-    let Some(remaining @ ..=0) = timeouts.remaining(entry, Some(*reason), ctx.now) else {
+    let timeouts = pass.timeouts(node, entry.step);
+    let Some(remaining @ ..=0) = timeouts.remaining(entry, Some(*reason), pass.now) else {
         return Ok(outcome);
     };
     let exit = pod.and_then(|pod| state(pod, CONTAINER_NAME)?.terminated.as_ref());
@@ -379,7 +382,7 @@ async fn enforce_deadline(
         } else {
             JobEnding::Failed
         };
-        end_job(ctx, job, ending).await?;
+        end_job(pass, job, ending).await?;
     }
     let expects_result = match reason {
         NodeReason::NodeNotReady | NodeReason::PodNotTerminating => false,
@@ -394,13 +397,16 @@ async fn enforce_deadline(
 }
 
 /// Ends the Job on a node unless it has a result.
-pub(super) async fn end_unfinished_job(ctx: &ReconcileContext<'_>, node: &str) -> Result<()> {
-    let job = match ctx.context.job(ctx.node_op, &job_name(ctx.node_op, node)) {
+pub(super) async fn end_unfinished_job(pass: &ReconcileContext<'_>, node: &str) -> Result<()> {
+    let job = match pass
+        .context
+        .job(pass.node_op, &job_name(pass.node_op, node))
+    {
         Some(job) => Some(job),
-        None => read_job(ctx, node).await?.map(Arc::new),
+        None => read_job(pass, node).await?.map(Arc::new),
     };
     match job.filter(|job| job_result(job).is_none()) {
-        Some(job) => end_job(ctx, &job, JobEnding::Failed).await,
+        Some(job) => end_job(pass, &job, JobEnding::Failed).await,
         None => Ok(()),
     }
 }
@@ -414,8 +420,8 @@ enum JobEnding {
 
 /// Gives the Job a deadline in the past. Kubernetes then reports it as failed once no Pod is left,
 /// which a deleted Job would not do.
-async fn end_job(ctx: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
-    let namespace = &ctx.owner.namespace;
+async fn end_job(pass: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
+    let namespace = &pass.owner.namespace;
     let name = job.name_any();
     let action = format!("end job {namespace}/{name}");
     let mut patch = json!({
@@ -425,23 +431,23 @@ async fn end_job(ctx: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Re
     if ending == JobEnding::Succeeded {
         patch["metadata"]["annotations"] = json!({ANNOTATION_SUCCEEDED: VALUE_TRUE});
     }
-    let requests = &ctx.context.requests;
+    let requests = &pass.context.requests;
     let request = requests.patch_metadata::<Job>(Some(namespace), &name, &action, &patch);
     unless_changed(request.await).map(drop)
 }
 
 /// Reads the operation's Job on a node from the API server.
-async fn read_job(ctx: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>> {
-    let requests = &ctx.context.requests;
-    let namespace = &ctx.owner.namespace;
-    let name = job_name(ctx.node_op, node);
+async fn read_job(pass: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>> {
+    let requests = &pass.context.requests;
+    let namespace = &pass.owner.namespace;
+    let name = job_name(pass.node_op, node);
     let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
     let action = format!("get job {namespace}/{name}");
     let job = requests.read(&action, untrusted::get(&api, &name)).await?;
-    Ok(job.filter(|job| is_controlled_by(job, ctx.node_op)))
+    Ok(job.filter(|job| is_controlled_by(job, pass.node_op)))
 }
 
-fn time_in_step(ctx: &ReconcileContext<'_>, entry: &NodeStatus) -> SignedDuration {
-    let since = entry.since.as_ref().map_or(ctx.now, |since| since.0);
-    ctx.now.duration_since(since)
+fn time_in_step(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> SignedDuration {
+    let since = entry.since.as_ref().map_or(pass.now, |since| since.0);
+    pass.now.duration_since(since)
 }

@@ -23,53 +23,53 @@ const MAX_CHECKS: usize = 3;
 
 /// Prepares the node for its command.
 pub(super) async fn draining(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if ctx.is_replaced {
+    if pass.is_replaced {
         return Ok(replaced("before its command started"));
     }
     // Once the node is claimed, a pause lets it finish.
-    let is_held = entry.claim_time.is_none() && !ctx.closed_gates.is_empty();
-    if is_held || ctx.is_window_closed() {
+    let is_held = entry.claim_time.is_none() && !pass.closed_gates.is_empty();
+    if is_held || pass.is_window_closed() {
         // The drain has its whole timeout again in the next window.
         entry.timers = None;
-        return give_up_slot(ctx, &name, entry, NodeStep::Waiting).await;
+        return give_up_slot(pass, &name, entry, NodeStep::Waiting).await;
     }
-    let unmet = satisfy_preconditions(ctx, &name, entry, Action::Command).await?;
+    let unmet = satisfy_preconditions(pass, &name, entry, Action::Command).await?;
     Ok(unmet.unwrap_or(StepOutcome::Next(NodeStep::Starting)))
 }
 
 /// Does what the operation can do for the preconditions of an action. Returns `None` if they hold,
 /// and otherwise the outcome of the step.
 pub(super) async fn satisfy_preconditions(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     action: Action,
 ) -> Result<Option<StepOutcome>> {
     for _ in 0..MAX_CHECKS {
-        let unmet = match preconditions::check(ctx, name, entry, action).await? {
+        let unmet = match preconditions::check(pass, name, entry, action).await? {
             Check::Passed { kept_pods, .. } => {
-                entry.claim_time.get_or_insert(Time(ctx.now));
+                entry.claim_time.get_or_insert(Time(pass.now));
                 set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref());
                 return Ok(None);
             }
             Check::Failed(unmet) => unmet,
         };
         let outcome = match unmet {
-            Unmet::NotClaimed(node) => claim(ctx, &node, entry, action).await?,
-            Unmet::NotDrained(plan) => Some(evict(ctx, name, entry, *plan).await),
+            Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
+            Unmet::NotDrained(plan) => Some(evict(pass, name, entry, *plan).await),
             Unmet::NodeGone => Some(StepOutcome::InProgress),
             Unmet::AlreadyRebooted => Some(rebooted(entry)),
             Unmet::PreflightExpired => {
-                Some(give_up_slot(ctx, name, entry, NodeStep::Preflight).await?)
+                Some(give_up_slot(pass, name, entry, NodeStep::Preflight).await?)
             }
             // Until the command has run, another node can use the slot.
             Unmet::Protected | Unmet::OtherOperation(_) if action == Action::Command => {
-                Some(give_up_slot(ctx, name, entry, NodeStep::Waiting).await?)
+                Some(give_up_slot(pass, name, entry, NodeStep::Waiting).await?)
             }
             Unmet::Protected => wait(
                 NodeReason::Protected,
@@ -102,22 +102,22 @@ fn wait(reason: NodeReason, message: &str) -> Option<StepOutcome> {
 
 /// Claims and cordons the node. Returns an outcome if it must not be claimed.
 async fn claim(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     action: Action,
 ) -> Result<Option<StepOutcome>> {
     let is_first = action == Action::Command && claimed_by(node).is_none();
-    if is_first && let Some(outcome) = check_before_cordon(ctx, node, entry).await? {
+    if is_first && let Some(outcome) = check_before_cordon(pass, node, entry).await? {
         return Ok(Some(outcome));
     }
-    let scheduling = if ctx.node_op.spec.cordons() {
+    let scheduling = if pass.node_op.spec.cordons() {
         Scheduling::Cordon
     } else {
         Scheduling::Unchanged
     };
-    if claims::claim(ctx.context, node, &ctx.owner, scheduling).await? {
-        entry.claim_time.get_or_insert(Time(ctx.now));
+    if claims::claim(pass.context, node, &pass.owner, scheduling).await? {
+        entry.claim_time.get_or_insert(Time(pass.now));
     }
     Ok(None)
 }
@@ -125,12 +125,12 @@ async fn claim(
 /// Runs the checks that spare a node a pointless cordon, and then takes the lock of the control
 /// plane.
 async fn check_before_cordon(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<Option<StepOutcome>> {
-    let context = ctx.context;
-    let spec = &ctx.node_op.spec;
+    let context = pass.context;
+    let spec = &pass.node_op.spec;
     let name = node.name_any();
     let checks = &spec.rollout.health_checks;
     match context.health.result(&context.requests, checks).await {
@@ -138,15 +138,15 @@ async fn check_before_cordon(
         // The node keeps its slot. Its drain has not started, so this time does not count against
         // the drain timeout.
         Health::Pending => {
-            timeouts::restart_drain(entry, ctx.now);
+            timeouts::restart_drain(entry, pass.now);
             return Ok(Some(StepOutcome::InProgress));
         }
         Health::Failed(_) => {
-            let outcome = give_up_slot(ctx, &name, entry, NodeStep::Waiting).await?;
+            let outcome = give_up_slot(pass, &name, entry, NodeStep::Waiting).await?;
             return Ok(Some(outcome));
         }
     }
-    if let Some(plan) = drain::plan(ctx, &name, None).await?
+    if let Some(plan) = drain::plan(pass, &name, None).await?
         && let Some((_, why)) = plan.permanent_blocker(context).await?
     {
         let message = format!("not cordoned, because the drain cannot finish: {why}");
@@ -155,13 +155,13 @@ async fn check_before_cordon(
             message,
         )));
     }
-    if let Some(why) = admission::dry_run(ctx, &name).await? {
+    if let Some(why) = admission::dry_run(pass, &name).await? {
         return Ok(Some(StepOutcome::Wait(NodeReason::PodRejected, why)));
     }
     if control_plane::is_serialized(spec, role(entry, Some(node)))
-        && !control_plane::acquire_lock(context, ctx.node_op).await?
+        && !control_plane::acquire_lock(context, pass.node_op).await?
     {
-        return give_up_slot(ctx, &name, entry, NodeStep::Waiting)
+        return give_up_slot(pass, &name, entry, NodeStep::Waiting)
             .await
             .map(Some);
     }
@@ -169,20 +169,20 @@ async fn check_before_cordon(
 }
 
 async fn evict(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     plan: DrainPlan,
 ) -> StepOutcome {
-    entry.claim_time.get_or_insert(Time(ctx.now));
+    entry.claim_time.get_or_insert(Time(pass.now));
     let is_draining = matches!(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked)
     );
-    if !is_draining && let Some(node) = ctx.nodes.get(name) {
-        claims::announce(ctx.context, node, &ctx.owner, claims::NodeEvent::Draining).await;
+    if !is_draining && let Some(node) = pass.nodes.get(name) {
+        claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
-    let (reason, message) = plan.evict(ctx.context, name).await.wait_reason();
+    let (reason, message) = plan.evict(pass.context, name).await.wait_reason();
     StepOutcome::Wait(reason, message)
 }
 
@@ -199,13 +199,13 @@ pub(super) fn rebooted(entry: &mut NodeStatus) -> StepOutcome {
 
 /// Releases a node whose command has not run, and moves it back to a step without a slot.
 pub(super) async fn give_up_slot(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     step: NodeStep,
 ) -> Result<StepOutcome> {
-    if ctx.node_op.spec.disrupts() {
-        claims::release(ctx.context, name, &ctx.owner, Cordon::RemoveOwn).await?;
+    if pass.node_op.spec.disrupts() {
+        claims::release(pass.context, name, &pass.owner, Cordon::RemoveOwn).await?;
     }
     entry.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);
@@ -215,19 +215,19 @@ pub(super) async fn give_up_slot(
 /// Cordons a node again that was uncordoned in a step without a precondition check. New Pods there
 /// would be interrupted by the command or the reboot.
 pub(super) async fn restore_cordon(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     cached: &Node,
     entry: &NodeStatus,
 ) -> Result<()> {
     let needs_cordon = matches!(entry.step, Some(NodeStep::Running | NodeStep::Rebooting));
-    if !needs_cordon || !ctx.node_op.spec.cordons() || is_cordoned(cached) {
+    if !needs_cordon || !pass.node_op.spec.cordons() || is_cordoned(cached) {
         return Ok(());
     }
-    if let Some(node) = claims::read(ctx.context, &cached.name_any()).await?
-        && claimed_by(&node).as_ref() == Some(&ctx.owner)
+    if let Some(node) = claims::read(pass.context, &cached.name_any()).await?
+        && claimed_by(&node).as_ref() == Some(&pass.owner)
         && !is_cordoned(&node)
     {
-        claims::claim(ctx.context, &node, &ctx.owner, Scheduling::Cordon).await?;
+        claims::claim(pass.context, &node, &pass.owner, Scheduling::Cordon).await?;
     }
     Ok(())
 }

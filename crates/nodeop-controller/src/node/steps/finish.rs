@@ -5,7 +5,7 @@ use api_types::nodeop::{
 };
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
-use operator_runtime::names::cut_text;
+use operator_runtime::names::truncate;
 
 use crate::cluster::claims::{self, Cordon};
 use crate::cluster::cleanup;
@@ -31,16 +31,16 @@ enum Capacity {
 /// Removes the operation's claim from the node, and the cordon unless it has to stay. Returns the
 /// outcome with a description of the node's state. `node` is `None` if the Node is gone.
 pub(super) async fn finish(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     node: Option<&Node>,
     entry: &mut NodeStatus,
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     let cordon = if let StepOutcome::Failed(reason, _) = &outcome {
         // A reboot Pod must not outlive the result of its node.
-        cleanup::delete_node_pods(ctx.context, ctx.node_op, name, cleanup::FailedPods::Keep)
+        cleanup::delete_node_pods(pass.context, pass.node_op, name, cleanup::FailedPods::Keep)
             .await?;
         let state = entry.state.unwrap_or_else(|| state_after(entry.step, node));
         entry.state = Some(state);
@@ -48,7 +48,13 @@ pub(super) async fn finish(
         if entry.step < Some(NodeStep::Rebooting) {
             set_warning(entry, NodeReason::PodsKept, None);
         }
-        cordon_after_failure(spec, entry.step, state, *reason, capacity(ctx, name, state))
+        cordon_after_failure(
+            spec,
+            entry.step,
+            state,
+            *reason,
+            capacity(pass, name, state),
+        )
     } else if matches!(outcome, StepOutcome::Completed(_)) || is_up_to_date(entry) {
         Cordon::RemoveAny
     } else {
@@ -57,7 +63,7 @@ pub(super) async fn finish(
     let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim, so only an earlier cordon matters there.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
-        entry.cordon = match claims::release(ctx.context, name, &ctx.owner, cordon).await {
+        entry.cordon = match claims::release(pass.context, name, &pass.owner, cordon).await {
             // The sweep removes the claim once the Node is readable and the operation has finished.
             Err(error)
                 if explain_unreadable(&error).is_some()
@@ -85,7 +91,7 @@ pub(super) async fn finish(
             None if was_cordoned && entry.state.is_some() => Some("the node is schedulable".into()),
             None => None,
         };
-        let cause = Some(cut_text(&cause, MAX_CAUSE_BYTES)).filter(|cause| !cause.is_empty());
+        let cause = Some(truncate(&cause, MAX_CAUSE_BYTES)).filter(|cause| !cause.is_empty());
         let parts = [cause, state.map(str::to_owned), cordon];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     };
@@ -120,8 +126,8 @@ fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
 
 /// Finds out whether another node is schedulable and has no taint that this node lacks. The Pods
 /// may be evicted already, so the node's own taints stand for what they tolerate.
-fn capacity(ctx: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
-    let Some(node) = ctx.nodes.get(name) else {
+fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
+    let Some(node) = pass.nodes.get(name) else {
         return Capacity::Elsewhere;
     };
     // Nodes in progress do not count for a changed node, or two that fail at once would both stay
@@ -130,10 +136,10 @@ fn capacity(ctx: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacit
         if state.is_changed() {
             is_schedulable(other)
         } else {
-            takes_pods(other, ctx.now)
+            takes_pods(other, pass.now)
         }
     };
-    let mut others = ctx.nodes.iter().filter(|(other, _)| *other != name);
+    let mut others = pass.nodes.iter().filter(|(other, _)| *other != name);
     if others.any(|(_, other)| is_available(other) && has_no_further_taints(other, node)) {
         Capacity::Elsewhere
     } else {

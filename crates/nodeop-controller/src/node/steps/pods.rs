@@ -31,39 +31,39 @@ pub(super) enum Created {
 }
 
 /// Returns the operation's Pod of this name from the cache.
-pub(super) fn cached_pod(ctx: &ReconcileContext<'_>, name: &str) -> Option<Arc<Pod>> {
-    let reference = ObjectRef::new(name).within(&ctx.owner.namespace);
-    let pod = ctx.context.caches.pods.get(&reference);
-    pod.filter(|pod| is_controlled_by(&**pod, ctx.node_op))
+pub(super) fn cached_pod(pass: &ReconcileContext<'_>, name: &str) -> Option<Arc<Pod>> {
+    let reference = ObjectRef::new(name).within(&pass.owner.namespace);
+    let pod = pass.context.caches.pods.get(&reference);
+    pod.filter(|pod| is_controlled_by(&**pod, pass.node_op))
 }
 
 /// Returns the operation's Pod of this name. `None` comes from the API server.
-pub(super) async fn find_pod(ctx: &ReconcileContext<'_>, name: &str) -> Result<Option<Arc<Pod>>> {
-    if let Some(pod) = cached_pod(ctx, name) {
+pub(super) async fn find_pod(pass: &ReconcileContext<'_>, name: &str) -> Result<Option<Arc<Pod>>> {
+    if let Some(pod) = cached_pod(pass, name) {
         return Ok(Some(pod));
     }
-    let requests = &ctx.context.requests;
-    let namespace = &ctx.owner.namespace;
+    let requests = &pass.context.requests;
+    let namespace = &pass.owner.namespace;
     let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), namespace);
     let action = format!("get pod {namespace}/{name}");
     let pod = requests.read(&action, untrusted::get(&api, name)).await?;
-    let pod = pod.filter(|pod| is_controlled_by(pod, ctx.node_op));
+    let pod = pod.filter(|pod| is_controlled_by(pod, pass.node_op));
     Ok(pod.map(Arc::new))
 }
 
 /// Creates a Pod unless it exists.
-pub(super) async fn create_pod(ctx: &ReconcileContext<'_>, pod: Pod) -> Result<Created> {
+pub(super) async fn create_pod(pass: &ReconcileContext<'_>, pod: Pod) -> Result<Created> {
     let name = pod.name_any();
-    if let Some(pod) = cached_pod(ctx, &name) {
+    if let Some(pod) = cached_pod(pass, &name) {
         return Ok(Created::Pod(pod));
     }
-    let why = match ctx.context.requests.create::<Pod>(&pod).await? {
+    let why = match pass.context.requests.create::<Pod>(&pod).await? {
         Creation::New(pod) => return Ok(Created::Pod(Arc::new(pod))),
-        Creation::Exists(pod) if is_controlled_by(&pod, ctx.node_op) => {
+        Creation::Exists(pod) if is_controlled_by(&pod, pass.node_op) => {
             return Ok(Created::Pod(Arc::new(pod)));
         }
         Creation::Exists(_) => format!("the Pod {name} exists and has another owner; delete it"),
-        Creation::Failed(error) => explain_rejection(ctx, "Pod", error)?,
+        Creation::Failed(error) => explain_rejection(pass, "Pod", error)?,
     };
     let outcome = StepOutcome::Wait(NodeReason::PodRejected, why);
     Ok(Created::Rejected(outcome))
@@ -71,18 +71,18 @@ pub(super) async fn create_pod(ctx: &ReconcileContext<'_>, pod: Pod) -> Result<C
 
 /// Deletes a Pod that failed through no fault of its own, so that another one takes its place. This
 /// waits for [`MIN_AGE`], because a full node rejects each new Pod at once.
-pub(super) async fn replace_pod(ctx: &ReconcileContext<'_>, pod: &Pod) -> Result<StepOutcome> {
-    if age(ctx, pod) >= MIN_AGE {
-        cleanup::delete_pod(ctx.context, pod).await?;
+pub(super) async fn replace_pod(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<StepOutcome> {
+    if age(pass, pod) >= MIN_AGE {
+        cleanup::delete_pod(pass.context, pod).await?;
     }
     let why = failure(pod).unwrap_or_default();
     Ok(StepOutcome::Wait(NodeReason::PodNotStarting, why))
 }
 
-pub(super) fn age(ctx: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
+pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
     let created = object.creation_timestamp();
-    ctx.now
-        .duration_since(created.map_or(ctx.now, |created| created.0))
+    pass.now
+        .duration_since(created.map_or(pass.now, |created| created.0))
 }
 
 /// Returns the outcome for a node that is not Ready.
@@ -94,7 +94,7 @@ pub(super) fn node_not_ready(cause: &str) -> StepOutcome {
 
 /// Explains why a Pod has not started, from its container, its node or its last Event.
 pub(super) async fn not_started(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     pod: &Pod,
 ) -> Result<StepOutcome> {
@@ -109,18 +109,18 @@ pub(super) async fn not_started(
     if let Err(cause) = readiness(node) {
         return Ok(node_not_ready(&cause));
     }
-    if age(ctx, pod) < MIN_AGE {
+    if age(pass, pod) < MIN_AGE {
         return Ok(StepOutcome::InProgress);
     }
-    let warning = last_warning(ctx, pod).await?;
+    let warning = last_warning(pass, pod).await?;
     Ok(warning.map_or(StepOutcome::InProgress, |warning| {
         StepOutcome::Wait(NodeReason::PodNotStarting, warning)
     }))
 }
 
 /// Returns the last Event about a Pod if it is a warning.
-pub(super) async fn last_warning(ctx: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
-    let requests = &ctx.context.requests;
+pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+    let requests = &pass.context.requests;
     let namespace = pod.namespace().unwrap_or_default();
     let api: Api<Event> = Api::namespaced(requests.clients.api.clone(), &namespace);
     let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());

@@ -30,45 +30,45 @@ const REGISTRY_SHARE: i64 = 10;
 
 /// Pulls the images and runs the preflight command.
 pub(super) async fn preflight(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if let Some(outcome) = unavailable(ctx, node) {
+    if let Some(outcome) = unavailable(pass, node) {
         return Ok(outcome);
     }
-    if !has_preflight(&ctx.node_op.spec) {
+    if !has_preflight(&pass.node_op.spec) {
         return Ok(StepOutcome::Next(NodeStep::Waiting));
     }
-    let jobs = ctx.others.jobs(&name);
+    let jobs = pass.others.jobs(&name);
     if jobs.expire_preflight(entry, node) {
-        let timeouts = ctx.timeouts(&name, entry.step);
-        timeouts.record(entry, StepOutcome::InProgress, ctx.now);
+        let timeouts = pass.timeouts(&name, entry.step);
+        timeouts.record(entry, StepOutcome::InProgress, pass.now);
         restart_preflight(entry);
         entry.preflight = Some(jobs.preflight_basis(node));
     }
     let basis = short_hash(&[&json!(entry.preflight).to_string()]);
-    let mut pod = build_pod(ctx, &name).await?;
+    let mut pod = build_pod(pass, &name).await?;
     let annotations = pod.annotations_mut();
     annotations.insert(ANNOTATION_BASIS.to_owned(), basis.clone());
-    let request = image_request(ctx.node_op, &ctx.context.settings);
+    let request = image_request(pass.node_op, &pass.context.settings);
     annotations.insert(ANNOTATION_IMAGE.to_owned(), request.to_annotation());
-    let pod = match pods::create_pod(ctx, pod).await? {
+    let pod = match pods::create_pod(pass, pod).await? {
         Created::Pod(pod) => pod,
         Created::Rejected(outcome) => return Ok(outcome),
     };
     if annotation(&*pod, ANNOTATION_BASIS) != Some(&basis) {
-        cleanup::delete_pod(ctx.context, &pod).await?;
+        cleanup::delete_pod(pass.context, &pod).await?;
         return Ok(StepOutcome::InProgress);
     }
     if is_lost(&pod) {
-        return pods::replace_pod(ctx, &pod).await;
+        return pods::replace_pod(pass, &pod).await;
     }
-    match judge_image(ctx, node, &pod).await {
-        Verdict::Keep => follow_pod(ctx, node, entry, &pod).await,
+    match judge_image(pass, node, &pod).await {
+        Verdict::Keep => follow_pod(pass, node, entry, &pod).await,
         Verdict::Replace => {
-            cleanup::delete_pod(ctx.context, &pod).await?;
+            cleanup::delete_pod(pass.context, &pod).await?;
             Ok(StepOutcome::InProgress)
         }
         Verdict::Mismatch(message) => Ok(StepOutcome::Failed(NodeReason::ImagePullFailed, message)),
@@ -77,46 +77,46 @@ pub(super) async fn preflight(
 
 /// Compares the image of a preflight Pod with that of the operation, which the first Pod decides.
 /// The decision is written together with the entries of this pass, so before any Job is created.
-async fn judge_image(ctx: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Verdict {
-    let settings = &ctx.context.settings;
-    let name = image_name(ctx.node_op, settings);
+async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Verdict {
+    let settings = &pass.context.settings;
+    let name = image_name(pass.node_op, settings);
     // A rollback must work with whatever copy of the agent a node has.
-    if Some(name) == agent_image(&ctx.node_op.spec, settings) {
+    if Some(name) == agent_image(&pass.node_op.spec, settings) {
         return Verdict::Keep;
     }
     let Some(request) = annotation(pod, ANNOTATION_IMAGE).and_then(Request::from_annotation) else {
         return Verdict::Replace;
     };
-    let check = ctx.node_op.spec.preflight.as_ref();
+    let check = pass.node_op.spec.preflight.as_ref();
     let observation = Observation {
         name,
         request: &request,
         pull: pull(pod),
         architecture: architecture(node),
-        waits_for_registry: waits_for_registry(ctx, &node.name_any(), pod),
+        waits_for_registry: waits_for_registry(pass, &node.name_any(), pod),
         needs_digest: check.is_some_and(|check| check.needs_image_digest),
     };
-    image::observe(&mut *ctx.image.lock().await, &observation)
+    image::observe(&mut *pass.image.lock().await, &observation)
 }
 
 /// Reports whether the registry may still answer in time: the kubelet has had only a few attempts,
 /// no node may start anyway, or another node is pulling without an error.
-fn waits_for_registry(ctx: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
-    let statuses = ctx.node_op.status.iter();
+fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
+    let statuses = pass.node_op.status.iter();
     let mut entries = statuses.flat_map(|status| &status.node_statuses);
     let is_another_node_pulling = entries.any(|(name, entry)| {
         name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
     });
-    pods::age(ctx, pod).as_secs() < ctx.context.pod_start_seconds / REGISTRY_SHARE
-        || !ctx.closed_gates.is_empty()
+    pods::age(pass, pod).as_secs() < pass.context.pod_start_seconds / REGISTRY_SHARE
+        || !pass.closed_gates.is_empty()
         || is_another_node_pulling
 }
 
 /// Keeps a node that has passed its preflight ready to start. The selection gives it its slot.
-pub(super) fn waiting(ctx: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> StepOutcome {
-    let jobs = ctx.others.jobs(&node.name_any());
-    let has_expired = has_preflight(&ctx.node_op.spec) && jobs.expire_preflight(entry, node);
-    if has_expired || unavailable(ctx, node).is_some() {
+pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> StepOutcome {
+    let jobs = pass.others.jobs(&node.name_any());
+    let has_expired = has_preflight(&pass.node_op.spec) && jobs.expire_preflight(entry, node);
+    if has_expired || unavailable(pass, node).is_some() {
         StepOutcome::Next(NodeStep::Preflight)
     } else {
         StepOutcome::InProgress
@@ -125,34 +125,34 @@ pub(super) fn waiting(ctx: &ReconcileContext<'_>, node: &Node, entry: &NodeStatu
 
 /// Returns why nothing can be checked on the node now. Another operation comes first, because it
 /// may be the one that is rebooting the node.
-fn unavailable(ctx: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
-    if let Some(other) = ctx.others.busy_nodes.get(&node.name_any()) {
+fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
+    if let Some(other) = pass.others.busy_nodes.get(&node.name_any()) {
         let message = format!("waiting for NodeOp {other}, which works on the node");
         return Some(StepOutcome::Wait(NodeReason::NodeClaimed, message));
     }
     Some(pods::node_not_ready(&readiness(node).err()?))
 }
 
-async fn build_pod(ctx: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
-    let settings = &ctx.context.settings;
-    let build = |version| preflight_pod(ctx.node_op, node, settings, &ctx.nodes, version);
+async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
+    let settings = &pass.context.settings;
+    let build = |version| preflight_pod(pass.node_op, node, settings, &pass.nodes, version);
     let pod = build(None);
-    if ctx.node_op.spec.preflight.is_none() || pods::cached_pod(ctx, &pod.name_any()).is_some() {
+    if pass.node_op.spec.preflight.is_none() || pods::cached_pod(pass, &pod.name_any()).is_some() {
         return Ok(pod);
     }
-    let version = ctx.context.version_of_hosted_control_plane().await?;
+    let version = pass.context.version_of_hosted_control_plane().await?;
     Ok(build(version.as_deref()))
 }
 
 async fn follow_pod(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     pod: &Pod,
 ) -> Result<StepOutcome> {
     Ok(match progress(pod) {
         Progress::Succeeded(output)
-            if output.is_empty() || ctx.node_op.spec.preflight.is_none() =>
+            if output.is_empty() || pass.node_op.spec.preflight.is_none() =>
         {
             StepOutcome::Next(NodeStep::Waiting)
         }
@@ -176,11 +176,11 @@ async fn follow_pod(
         // The Pod replaces one that did not start, and has shown nothing yet.
         Progress::Starting(None)
             if entry.reason == Some(NodeReason::PodNotStarting)
-                && pods::age(ctx, pod) < MIN_AGE =>
+                && pods::age(pass, pod) < MIN_AGE =>
         {
             let message = entry.message.clone().unwrap_or_default();
             StepOutcome::Wait(NodeReason::PodNotStarting, message)
         }
-        Progress::Starting(_) => pods::not_started(ctx, node, pod).await?,
+        Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
     })
 }

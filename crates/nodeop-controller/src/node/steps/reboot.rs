@@ -19,19 +19,19 @@ use crate::state::observed::{Progress, is_lost, phase, progress, readiness};
 
 /// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.
 pub(super) async fn awaiting_reboot(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if ctx.is_replaced {
+    if pass.is_replaced {
         return Ok(replaced("after its command, so the node was not rebooted"));
     }
-    if let Some(outcome) = satisfy_preconditions(ctx, &name, entry, Action::Reboot).await? {
+    if let Some(outcome) = satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
         return Ok(outcome);
     }
     if entry.boot_id.is_none() {
-        entry.boot_id = claims::read_boot_id(ctx.context, &name).await?;
+        entry.boot_id = claims::read_boot_id(pass.context, &name).await?;
     }
     if entry.boot_id.is_none() {
         let message = "the command succeeded; the reboot waits until the node reports its boot ID";
@@ -40,7 +40,7 @@ pub(super) async fn awaiting_reboot(
             message.to_owned(),
         ));
     }
-    if ctx.node_op.spec.drains() && drain::has_unused_volumes(ctx, &name).await? {
+    if pass.node_op.spec.drains() && drain::has_unused_volumes(pass, &name).await? {
         let message = "the command succeeded; the reboot waits until the volumes of evicted Pods \
                        are detached, for two minutes at most";
         return Ok(StepOutcome::Wait(
@@ -53,31 +53,31 @@ pub(super) async fn awaiting_reboot(
 
 /// Creates the Pod that ends the recorded boot, and waits until the node is Ready in another one.
 pub(super) async fn rebooting(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     if has_rebooted(node, entry) {
         // A cache may show an earlier boot than the recorded one.
-        let live = claims::read(ctx.context, &name).await?;
+        let live = claims::read(pass.context, &name).await?;
         return Ok(match live {
             Some(live) if has_rebooted(&live, entry) => rebooted(entry),
             _ => StepOutcome::InProgress,
         });
     }
-    let Some(pod) = pods::find_pod(ctx, &reboot_pod_name(ctx.node_op, &name)).await? else {
-        return create_reboot_pod(ctx, node, entry).await;
+    let Some(pod) = pods::find_pod(pass, &reboot_pod_name(pass.node_op, &name)).await? else {
+        return create_reboot_pod(pass, node, entry).await;
     };
     record_reports(&pod, entry);
     // The next Pod can only end the same boot, within the same limit.
-    if is_lost(&pod) && limit(ctx, entry).is_some() {
-        return pods::replace_pod(ctx, &pod).await;
+    if is_lost(&pod) && limit(pass, entry).is_some() {
+        return pods::replace_pod(pass, &pod).await;
     }
     if readiness(node).is_err() {
         return Ok(StepOutcome::InProgress);
     }
-    withdraw_unless_safe(ctx, &name, entry, &pod).await?;
+    withdraw_unless_safe(pass, &name, entry, &pod).await?;
     if let Some(failure) = warning(entry, NodeReason::RebootRequestFailed) {
         let reason = NodeReason::RebootRequestFailed;
         return Ok(StepOutcome::Wait(reason, failure.to_owned()));
@@ -94,23 +94,23 @@ pub(super) async fn rebooting(
 /// unless all preconditions are known to hold. Such a Pod could otherwise reboot the node minutes
 /// after its check.
 async fn withdraw_unless_safe(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     pod: &Pod,
 ) -> Result<()> {
-    let is_late = matches!(phase(pod), None | Some("Pending")) && pods::age(ctx, pod) >= MIN_AGE;
+    let is_late = matches!(phase(pod), None | Some("Pending")) && pods::age(pass, pod) >= MIN_AGE;
     if !is_late && warning(entry, NodeReason::RebootRequestFailed).is_none() {
         return Ok(());
     }
-    match preconditions::check(ctx, name, entry, Action::Reboot).await {
+    match preconditions::check(pass, name, entry, Action::Reboot).await {
         Ok(
             Check::Passed { .. }
             | Check::Failed(Unmet::NodeGone | Unmet::AlreadyRebooted | Unmet::NodeNotReady(_)),
         ) => Ok(()),
-        Ok(Check::Failed(_)) => cleanup::delete_pod(ctx.context, pod).await,
+        Ok(Check::Failed(_)) => cleanup::delete_pod(pass.context, pod).await,
         Err(error) => {
-            cleanup::delete_pod(ctx.context, pod).await?;
+            cleanup::delete_pod(pass.context, pod).await?;
             Err(error)
         }
     }
@@ -119,13 +119,13 @@ async fn withdraw_unless_safe(
 /// Creates the reboot Pod if its preconditions still hold, and otherwise goes back to prepare
 /// again.
 async fn create_reboot_pod(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     let prepare_again = Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
-    let kept_pods = match preconditions::check(ctx, &name, entry, Action::Reboot).await? {
+    let kept_pods = match preconditions::check(pass, &name, entry, Action::Reboot).await? {
         Check::Passed { kept_pods, .. } => kept_pods,
         Check::Failed(Unmet::AlreadyRebooted) => return Ok(rebooted(entry)),
         // An earlier Pod may have rebooted the node and been deleted since.
@@ -138,11 +138,11 @@ async fn create_reboot_pod(
     if set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref()) {
         return prepare_again;
     }
-    let (Some(boot), Some(limit)) = (&entry.boot_id, limit(ctx, entry)) else {
+    let (Some(boot), Some(limit)) = (&entry.boot_id, limit(pass, entry)) else {
         // A new deadline is recorded before this step is reached again, if the timeout leaves room
         // for one.
-        let timeouts = ctx.timeouts(&name, entry.step);
-        if timeouts.reboot_not_after(entry, ctx.now) > ctx.now {
+        let timeouts = pass.timeouts(&name, entry.step);
+        if timeouts.reboot_not_after(entry, pass.now) > pass.now {
             return prepare_again;
         }
         let message = entry.message.clone().unwrap_or_default();
@@ -151,20 +151,20 @@ async fn create_reboot_pod(
             .map(|reason| StepOutcome::Wait(reason, message));
         return Ok(last.unwrap_or(StepOutcome::InProgress));
     };
-    let pod = reboot_pod(ctx.node_op, &name, &ctx.context.settings, boot, limit);
-    match pods::create_pod(ctx, pod).await? {
+    let pod = reboot_pod(pass.node_op, &name, &pass.context.settings, boot, limit);
+    match pods::create_pod(pass, pod).await? {
         Created::Rejected(outcome) => Ok(outcome),
         Created::Pod(_) => {
-            claims::announce(ctx.context, node, &ctx.owner, NodeEvent::Rebooting).await;
+            claims::announce(pass.context, node, &pass.owner, NodeEvent::Rebooting).await;
             Ok(StepOutcome::InProgress)
         }
     }
 }
 
 /// Returns the recorded time limit of the reboot Pod, unless it has passed.
-fn limit(ctx: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootLimit> {
+fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootLimit> {
     let not_after = entry.reboot_not_after.as_ref()?.0;
-    let seconds = not_after.as_second() - ctx.now.as_second();
+    let seconds = not_after.as_second() - pass.now.as_second();
     (seconds > 0).then_some(RebootLimit { not_after, seconds })
 }
 

@@ -18,23 +18,23 @@ use crate::state::observed::{
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
 pub(super) async fn verifying(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     let name = node.name_any();
     // The kubelet reports a forced reboot only after it.
-    if let Some(pod) = pods::cached_pod(ctx, &reboot_pod_name(ctx.node_op, &name)) {
+    if let Some(pod) = pods::cached_pod(pass, &reboot_pod_name(pass.node_op, &name)) {
         record_reports(&pod, entry);
     }
-    let pod = verify_pod(ctx.node_op, &name, &ctx.context.settings);
-    let pod = match pods::create_pod(ctx, pod).await? {
+    let pod = verify_pod(pass.node_op, &name, &pass.context.settings);
+    let pod = match pods::create_pod(pass, pod).await? {
         Created::Pod(pod) => pod,
         Created::Rejected(outcome) => return Ok(outcome),
     };
     if is_lost(&pod) {
-        return pods::replace_pod(ctx, &pod).await;
+        return pods::replace_pod(pass, &pod).await;
     }
     if let Some(report) = pods::report(&pod).filter(|_| spec.verify.is_some()) {
         entry.report = Some(report);
@@ -46,7 +46,7 @@ pub(super) async fn verifying(
             StepOutcome::Failed(NodeReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
-        Progress::Starting(_) => pods::not_started(ctx, node, &pod).await?,
+        Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,
     })
 }
 
@@ -62,17 +62,17 @@ pub(super) fn after_verification(spec: &NodeOpSpec, output: String) -> StepOutco
 /// Uncordons the node, and waits until it has been Ready for `minReadySeconds` without
 /// interruption.
 pub(super) async fn soaking(
-    ctx: &ReconcileContext<'_>,
+    pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    let spec = &ctx.node_op.spec;
+    let spec = &pass.node_op.spec;
     if spec.disrupts() && (entry.soak.is_none() || cordoned_by(node).is_some()) {
-        claims::uncordon(ctx.context, &node.name_any(), &ctx.owner).await?;
+        claims::uncordon(pass.context, &node.name_any(), &pass.owner).await?;
     }
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
     let current = Soak {
-        since: Time(ctx.now),
+        since: Time(pass.now),
         ready_transition_time: readiness_since(node).map(Time),
     };
     let is_interrupted = entry.reason.is_some();
@@ -90,7 +90,7 @@ pub(super) async fn soaking(
     }
     let required = spec.rollout.min_ready_seconds.unwrap_or_default();
     Ok(
-        if ctx.now.duration_since(since).as_secs() >= required.into() {
+        if pass.now.duration_since(since).as_secs() >= required.into() {
             StepOutcome::Completed(String::new())
         } else {
             StepOutcome::InProgress

@@ -34,8 +34,8 @@ async fn can_spare(world: &mut World) -> bool {
     let node_op: NodeOp = parse(&world.get(NODE_OP));
     let all = Selector::default();
     let mut rollout = RolloutStatus::default();
-    let ctx = observe(world.context(), &node_op, &all, &mut rollout).await;
-    let blocker = control_plane::blocker(&ctx.unwrap(), "cp-2").await;
+    let pass = observe(world.context(), &node_op, &all, &mut rollout).await;
+    let blocker = control_plane::blocker(&pass.unwrap(), "cp-2").await;
     blocker.unwrap().is_none()
 }
 
