@@ -61,14 +61,34 @@ spec:
          format: int32
          minimum: 1.0
          type: integer
-        agentImage:
-         description: "Image that has the node agent at /node-agent. The agent checks images, and reboots nodes. If not set: that of the nodeop-controller, which changes when the operator is updated."
-         maxLength: 1024
-         type: string
-         x-kubernetes-validations:
-          - 
-           message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
-           rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+        advanced:
+         default:
+          mountAgent: false
+          preflightNeedsImageDigest: false
+          requireControlPlane: false
+         description: Settings that a NodeOpUpgrade or a rollback needs. A NodeOp that you write rarely does.
+         properties:
+          agentImage:
+           description: "Image that has the node agent at /node-agent. The agent checks images, and reboots nodes. If not set: that of the nodeop-controller, which changes when the operator is updated."
+           maxLength: 1024
+           type: string
+           x-kubernetes-validations:
+            - 
+             message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
+             rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+          mountAgent:
+           default: false
+           description: Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the command, the preflight and the verification. It is a static binary that runs in any image. Defaults to false.
+           type: boolean
+          preflightNeedsImageDigest:
+           default: false
+           description: The preflight depends on the digest of the operation's image, which it finds in the environment variable IMAGE_DIGEST. It is repeated on the nodes that ran it before the tag was resolved. The variable is not set if the nodes use their own copies of the image. Defaults to false.
+           type: boolean
+          requireControlPlane:
+           default: false
+           description: Start workers only after every selected control-plane node has succeeded or was skipped, and none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set this if workers must not get ahead of the control plane. Defaults to false.
+           type: boolean
+         type: object
         allowControlPlaneParallel:
          default: false
          description: Allow several control-plane nodes to be cordoned or rebooted at once. This can cost the cluster its quorum. Defaults to false.
@@ -384,10 +404,6 @@ spec:
          format: int32
          minimum: 0.0
          type: integer
-        mountAgent:
-         default: false
-         description: Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the command, the preflight and the verification. It is a static binary that runs in any image. Defaults to false.
-         type: boolean
         nodeReadyTimeoutSeconds:
          default: 3600
          description: Seconds that a selected node may be NotReady before it fails. The same timeout applies to a control-plane node that is waiting for another control-plane node to become Ready. Repeated outages within a step add up. For a node that has not started, time during which the operation is paused or outside its maintenance windows does not count. 0 means no timeout. Defaults to 3600.
@@ -472,9 +488,6 @@ spec:
             - 
              message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
              rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
-          needsImageDigest:
-           description: The check depends on the digest of the operation's image, which it finds in the environment variable IMAGE_DIGEST. It is repeated on the nodes that ran it before the tag was resolved. The variable is not set if the nodes use their own copies of the image.
-           type: boolean
           privileged:
            default: false
            description: Run the check in a privileged container, so that it can read the node's devices, for example a partition that is not mounted. Defaults to false.
@@ -544,10 +557,6 @@ spec:
          format: int32
          minimum: 1.0
          type: integer
-        requireControlPlane:
-         default: false
-         description: Start workers only after every selected control-plane node has succeeded or was skipped, and none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set this if workers must not get ahead of the control plane. Defaults to false.
-         type: boolean
         resources:
          description: Requests and limits of the container that runs the command. If not set, it requests nothing, so that fully allocated nodes admit it, and has no limits other than those from a LimitRange in the namespace. With {}, the namespace's defaults also apply to requests.
          properties:
@@ -974,8 +983,8 @@ spec:
      type: object
      x-kubernetes-validations:
       - 
-       message: "this NodeOp has started, so some fields cannot change any more: nodeSelector, includeNodes, excludeNodes, image, imagePullSecrets, command, env, envFrom, volumes, volumeMounts, idempotent, agentImage, mountAgent, hostMountPath, cordon, rebootOnSuccess, backoffLimit, allowControlPlaneParallel, preflight.command, preflight.image, preflight.privileged, preflight.needsImageDigest, verify.command, verify.image; create a new NodeOp instead, and delete this one if it still runs (all other fields may be edited)"
-       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || (self.spec.nodeSelector == oldSelf.spec.nodeSelector)) && has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || (self.spec.includeNodes == oldSelf.spec.includeNodes)) && has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || (self.spec.excludeNodes == oldSelf.spec.excludeNodes)) && has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || (self.spec.image == oldSelf.spec.image)) && has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || (self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets)) && has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || (self.spec.command == oldSelf.spec.command)) && has(self.spec.env) == has(oldSelf.spec.env) && (!has(self.spec.env) || (self.spec.env == oldSelf.spec.env)) && has(self.spec.envFrom) == has(oldSelf.spec.envFrom) && (!has(self.spec.envFrom) || (self.spec.envFrom == oldSelf.spec.envFrom)) && has(self.spec.volumes) == has(oldSelf.spec.volumes) && (!has(self.spec.volumes) || (self.spec.volumes == oldSelf.spec.volumes)) && has(self.spec.volumeMounts) == has(oldSelf.spec.volumeMounts) && (!has(self.spec.volumeMounts) || (self.spec.volumeMounts == oldSelf.spec.volumeMounts)) && has(self.spec.idempotent) == has(oldSelf.spec.idempotent) && (!has(self.spec.idempotent) || (self.spec.idempotent == oldSelf.spec.idempotent)) && has(self.spec.agentImage) == has(oldSelf.spec.agentImage) && (!has(self.spec.agentImage) || (self.spec.agentImage == oldSelf.spec.agentImage)) && has(self.spec.mountAgent) == has(oldSelf.spec.mountAgent) && (!has(self.spec.mountAgent) || (self.spec.mountAgent == oldSelf.spec.mountAgent)) && has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || (self.spec.hostMountPath == oldSelf.spec.hostMountPath)) && has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || (self.spec.cordon == oldSelf.spec.cordon)) && has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || (self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess)) && has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || (self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || (self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel)) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || (self.spec.preflight.command == oldSelf.spec.preflight.command)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || (self.spec.preflight.image == oldSelf.spec.preflight.image)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || (self.spec.preflight.privileged == oldSelf.spec.preflight.privileged)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.needsImageDigest) == has(oldSelf.spec.preflight.needsImageDigest) && (!has(self.spec.preflight.needsImageDigest) || (self.spec.preflight.needsImageDigest == oldSelf.spec.preflight.needsImageDigest)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || (self.spec.verify.command == oldSelf.spec.verify.command)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || (self.spec.verify.image == oldSelf.spec.verify.image)))))"
+       message: "this NodeOp has started, so some fields cannot change any more: nodeSelector, includeNodes, excludeNodes, image, imagePullSecrets, command, env, envFrom, volumes, volumeMounts, idempotent, advanced.agentImage, advanced.mountAgent, advanced.preflightNeedsImageDigest, hostMountPath, cordon, rebootOnSuccess, backoffLimit, allowControlPlaneParallel, preflight.command, preflight.image, preflight.privileged, verify.command, verify.image; create a new NodeOp instead, and delete this one if it still runs (all other fields may be edited)"
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || (self.spec.nodeSelector == oldSelf.spec.nodeSelector)) && has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || (self.spec.includeNodes == oldSelf.spec.includeNodes)) && has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || (self.spec.excludeNodes == oldSelf.spec.excludeNodes)) && has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || (self.spec.image == oldSelf.spec.image)) && has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || (self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets)) && has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || (self.spec.command == oldSelf.spec.command)) && has(self.spec.env) == has(oldSelf.spec.env) && (!has(self.spec.env) || (self.spec.env == oldSelf.spec.env)) && has(self.spec.envFrom) == has(oldSelf.spec.envFrom) && (!has(self.spec.envFrom) || (self.spec.envFrom == oldSelf.spec.envFrom)) && has(self.spec.volumes) == has(oldSelf.spec.volumes) && (!has(self.spec.volumes) || (self.spec.volumes == oldSelf.spec.volumes)) && has(self.spec.volumeMounts) == has(oldSelf.spec.volumeMounts) && (!has(self.spec.volumeMounts) || (self.spec.volumeMounts == oldSelf.spec.volumeMounts)) && has(self.spec.idempotent) == has(oldSelf.spec.idempotent) && (!has(self.spec.idempotent) || (self.spec.idempotent == oldSelf.spec.idempotent)) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.agentImage) == has(oldSelf.spec.advanced.agentImage) && (!has(self.spec.advanced.agentImage) || (self.spec.advanced.agentImage == oldSelf.spec.advanced.agentImage)))) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.mountAgent) == has(oldSelf.spec.advanced.mountAgent) && (!has(self.spec.advanced.mountAgent) || (self.spec.advanced.mountAgent == oldSelf.spec.advanced.mountAgent)))) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.preflightNeedsImageDigest) == has(oldSelf.spec.advanced.preflightNeedsImageDigest) && (!has(self.spec.advanced.preflightNeedsImageDigest) || (self.spec.advanced.preflightNeedsImageDigest == oldSelf.spec.advanced.preflightNeedsImageDigest)))) && has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || (self.spec.hostMountPath == oldSelf.spec.hostMountPath)) && has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || (self.spec.cordon == oldSelf.spec.cordon)) && has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || (self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess)) && has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || (self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || (self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel)) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || (self.spec.preflight.command == oldSelf.spec.preflight.command)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || (self.spec.preflight.image == oldSelf.spec.preflight.image)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || (self.spec.preflight.privileged == oldSelf.spec.preflight.privileged)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || (self.spec.verify.command == oldSelf.spec.verify.command)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || (self.spec.verify.image == oldSelf.spec.verify.image)))))"
       - 
        message: this NodeOp has started, and a plain command cannot start draining nodes; create a new NodeOp instead
        rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (self.spec.cordon || self.spec.rebootOnSuccess || !has(self.spec.drainOptions) || !self.spec.drainOptions.enabled || (has(oldSelf.spec.drainOptions) && oldSelf.spec.drainOptions.enabled))"

@@ -43,9 +43,9 @@ spec:
     messageExpression: "'use images of ' + variables.registry"
   # The upgrade-controller names the operator's own image, which may be in another registry.
   - expression: >-
-      !object.spec.?agentImage.hasValue() || object.spec.agentImage.startsWith(variables.registry) ||
+      !object.spec.?advanced.?agentImage.hasValue() || object.spec.advanced.agentImage.startsWith(variables.registry) ||
       request.userInfo.username == 'system:serviceaccount:kairos-operator:upgrade-controller' ||
-      (request.operation == 'UPDATE' && object.spec.?agentImage == oldObject.spec.?agentImage)
+      (request.operation == 'UPDATE' && object.spec.?advanced.?agentImage == oldObject.spec.?advanced.?agentImage)
     messageExpression: "'use images of ' + variables.registry"
 ---
 apiVersion: admissionregistration.k8s.io/v1

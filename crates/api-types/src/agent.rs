@@ -12,7 +12,7 @@ use strum::{AsRefStr, Display, EnumIter, EnumString};
 /// Path of the node agent in its own image.
 pub const AGENT_PATH: &str = "/node-agent";
 
-/// Directory at which `spec.mountAgent` mounts the node agent.
+/// Directory at which `spec.advanced.mountAgent` mounts the node agent.
 /// `kairos-agent upgrade --source dir:/` copies the root file system of its container into the new
 /// system. It never copies /tmp, and older versions cannot exclude any other path.
 pub const MOUNTED_AGENT_DIRECTORY: &str = "/tmp/kairos-node-agent";

@@ -122,7 +122,7 @@ pub const FINALIZER_NODEOP: &str = "operator.kairos.io/release-nodes";
 /// Name of the container that runs the node agent.
 pub const AGENT_CONTAINER: &str = "agent";
 
-/// Name of the init container that provides the node agent for `spec.mountAgent`.
+/// Name of the init container that provides the node agent for `spec.advanced.mountAgent`.
 pub const COPY_AGENT_CONTAINER: &str = "copy-agent";
 
 /// Environment variable of the command's container: the name of the node.

@@ -10,6 +10,7 @@ use crate::resources::PodResources;
 use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 use crate::schema::edit::{fixed, fixed_message, once_started};
 
+mod advanced;
 mod check;
 mod drain;
 mod image;
@@ -19,6 +20,7 @@ mod status;
 
 pub use crate::concurrency::Concurrency;
 pub use crate::node_reason::NodeReason;
+pub use advanced::Advanced;
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
 pub use image::{ImageSource, ResolvedImage, digest_in};
@@ -134,17 +136,6 @@ pub struct NodeOpSpec {
     #[serde(default)]
     pub idempotent: bool,
 
-    /// Image that has the node agent at /node-agent. The agent checks images, and reboots nodes. If
-    /// not set: that of the nodeop-controller, which changes when the operator is updated.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "crate::schema::image")]
-    pub agent_image: Option<String>,
-
-    /// Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the
-    /// command, the preflight and the verification. It is a static binary that runs in any image.
-    #[serde(default)]
-    pub mount_agent: bool,
-
     /// Absolute path at which the node's root file system is mounted in the container. The command
     /// also finds it in the environment variable HOST_DIR.
     #[serde(default = "default_host_mount_path")]
@@ -241,11 +232,9 @@ pub struct NodeOpSpec {
     #[serde(default)]
     pub allow_control_plane_parallel: bool,
 
-    /// Start workers only after every selected control-plane node has succeeded or was skipped, and
-    /// none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set
-    /// this if workers must not get ahead of the control plane.
+    /// Settings that a NodeOpUpgrade or a rollback needs. A NodeOp that you write rarely does.
     #[serde(default)]
-    pub require_control_plane: bool,
+    pub advanced: Advanced,
 
     /// Environment variables and files for the commands.
     #[serde(flatten)]
@@ -274,8 +263,9 @@ pub const FIXED_FIELDS: &[&str] = &[
     "volumes",
     "volumeMounts",
     "idempotent",
-    "agentImage",
-    "mountAgent",
+    "advanced.agentImage",
+    "advanced.mountAgent",
+    "advanced.preflightNeedsImageDigest",
     "hostMountPath",
     "cordon",
     "rebootOnSuccess",
@@ -284,7 +274,6 @@ pub const FIXED_FIELDS: &[&str] = &[
     "preflight.command",
     "preflight.image",
     "preflight.privileged",
-    "preflight.needsImageDigest",
     "verify.command",
     "verify.image",
 ];
@@ -352,8 +341,6 @@ impl Default for NodeOpSpec {
             image_pull_secrets: None,
             command: Vec::new(),
             idempotent: false,
-            agent_image: None,
-            mount_agent: false,
             host_mount_path: default_host_mount_path(),
             cordon: false,
             uncordon_on_failure: false,
@@ -370,7 +357,7 @@ impl Default for NodeOpSpec {
             ttl_seconds_after_finished: default_ttl_seconds_after_finished(),
             paused: false,
             allow_control_plane_parallel: false,
-            require_control_plane: false,
+            advanced: Advanced::default(),
             inputs: Inputs::default(),
             pod_resources: PodResources::default(),
             rollout: Rollout::default(),

@@ -76,7 +76,8 @@ pub struct BuildSettings {
 
 /// Returns the image of the node agent for an operation. `None` if it is unknown.
 pub fn agent_image<'a>(spec: &'a NodeOpSpec, settings: &'a BuildSettings) -> Option<&'a str> {
-    spec.agent_image
+    spec.advanced
+        .agent_image
         .as_deref()
         .or(settings.agent_image.as_deref())
 }
@@ -269,9 +270,9 @@ pub fn job(
     }
 }
 
-/// Adds what `spec.mountAgent` asks for to a Pod: the volume, and the init container that fills it.
+/// Adds what `spec.advanced.mountAgent` asks for to a Pod: the volume, and the init container that fills it.
 fn with_mounted_agent(spec: &NodeOpSpec, settings: &BuildSettings, mut pod: PodSpec) -> PodSpec {
-    if spec.mount_agent {
+    if spec.advanced.mount_agent {
         let copy = Container {
             name: COPY_AGENT_CONTAINER.to_owned(),
             ..copy_agent_container(spec, settings)
@@ -788,7 +789,7 @@ fn agent_mount() -> VolumeMount {
 
 /// Returns the mounts of a container that runs a command from the spec.
 fn command_mounts(spec: &NodeOpSpec, host: VolumeMount) -> Vec<VolumeMount> {
-    let agent = spec.mount_agent.then(|| VolumeMount {
+    let agent = spec.advanced.mount_agent.then(|| VolumeMount {
         read_only: Some(true),
         ..agent_mount()
     });

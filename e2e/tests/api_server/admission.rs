@@ -118,10 +118,13 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
             ADMIN,
             node_op(json!({"image": ours, "preflight": check(ours), "verify": check(ours)})),
         ),
-        (ADMIN, node_op(json!({"image": ours, "agentImage": ours}))),
+        (
+            ADMIN,
+            node_op(json!({"image": ours, "advanced": {"agentImage": ours}})),
+        ),
         (
             UPGRADE_CONTROLLER,
-            node_op(json!({"image": ours, "agentImage": "nodeop-controller:1"})),
+            node_op(json!({"image": ours, "advanced": {"agentImage": "nodeop-controller:1"}})),
         ),
         (ADMIN, upgrade(ours)),
         (CONTROLLER, pod()),
@@ -144,7 +147,7 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
         (
             ADMIN,
             OPERATIONS,
-            node_op(json!({"image": ours, "agentImage": "busybox"})),
+            node_op(json!({"image": ours, "advanced": {"agentImage": "busybox"}})),
             registry,
         ),
         (

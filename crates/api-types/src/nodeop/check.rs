@@ -27,12 +27,6 @@ pub struct PreflightCommand {
     /// a partition that is not mounted.
     #[serde(default)]
     pub privileged: bool,
-
-    /// The check depends on the digest of the operation's image, which it finds in the environment
-    /// variable IMAGE_DIGEST. It is repeated on the nodes that ran it before the tag was resolved.
-    /// The variable is not set if the nodes use their own copies of the image.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_image_digest: bool,
 }
 
 /// A command that runs on a node after the operation. The node is complete only if it succeeds.

@@ -94,7 +94,7 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) ->
             "nodeSelector": api_types::nodeop::no_node(),
             "includeNodes": nodes,
             "image": agent_image.name,
-            "agentImage": agent_image.name,
+            "advanced": {"agentImage": agent_image.name},
             // Privileged, to read the previous image.
             "preflight": {"command": rollback_command(Step::Preflight), "privileged": true},
             "command": rollback_command(Step::Apply),
@@ -212,7 +212,7 @@ async fn agent_image(
 fn with_secrets(node_ops: &[NodeOp], image: &str) -> AgentImage {
     let last = node_ops
         .iter()
-        .filter(|node_op| node_op.spec.agent_image.as_deref() == Some(image))
+        .filter(|node_op| node_op.spec.advanced.agent_image.as_deref() == Some(image))
         .max_by_key(|node_op| node_op.creation_timestamp());
     AgentImage {
         name: image.to_owned(),
@@ -238,7 +238,7 @@ fn image_of_last_upgrade<'a>(
             .iter()
             .filter(has_run)
             .max_by_key(|node_op| node_op.creation_timestamp());
-        last?.spec.agent_image.as_deref()
+        last?.spec.advanced.agent_image.as_deref()
     });
     let images: Vec<&str> = images.collect::<BTreeSet<_>>().into_iter().collect();
     ensure!(
@@ -316,7 +316,7 @@ mod tests {
     fn the_agent_image_is_that_of_the_last_upgrade_that_changed_the_node() {
         let upgrade = |day: u8, nodes: Value| -> NodeOp {
             let metadata = json!({"creationTimestamp": format!("2026-12-0{day}T00:00:00Z")});
-            let spec = json!({"command": [], "agentImage": format!("agent:{day}")});
+            let spec = json!({"command": [], "advanced": {"agentImage": format!("agent:{day}")}});
             let node_op =
                 json!({"metadata": metadata, "spec": spec, "status": {"nodeStatuses": nodes}});
             serde_json::from_value(node_op).unwrap()
@@ -343,7 +343,8 @@ mod tests {
     #[test]
     fn the_rollback_has_the_pull_secrets_of_the_upgrade() {
         let secrets = json!([{"name": "registry"}]);
-        let spec = json!({"command": [], "agentImage": "agent", "imagePullSecrets": secrets});
+        let spec = json!({"command": [], "advanced": {"agentImage": "agent"},
+            "imagePullSecrets": secrets});
         let upgrade = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
         let manifest = node_op(&["a"], None, &with_secrets(&[upgrade], "agent"));
         assert_eq!(manifest["spec"]["imagePullSecrets"], secrets);

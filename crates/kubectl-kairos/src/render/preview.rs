@@ -1,7 +1,7 @@
 //! Shows what an operation would do. Pure.
 
 use api_types::names::{ENV_API_SERVER_VERSIONS, ENV_NODE_IS_DRAINED, ENV_NODE_ROLE};
-use api_types::nodeop::{NodeOp, NodeOpSpec, NodeReason, PreflightCommand};
+use api_types::nodeop::{Advanced, NodeOp, NodeOpSpec, NodeReason, PreflightCommand};
 use api_types::rollout::{Preview, PreviewGroup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
@@ -90,7 +90,11 @@ pub(crate) fn preflight(
         node_selector: Some(api_types::nodeop::no_node()),
         include_nodes: first,
         image: planned.spec.image.clone(),
-        mount_agent: planned.spec.mount_agent,
+        advanced: Advanced {
+            mount_agent: planned.spec.advanced.mount_agent,
+            preflight_needs_image_digest: planned.spec.advanced.preflight_needs_image_digest,
+            ..Advanced::default()
+        },
         image_pull_secrets: planned.spec.image_pull_secrets.clone(),
         preflight: Some(PreflightCommand { command, ..check }),
         // Never runs, because the script always gives a reason to skip the node.

@@ -132,10 +132,9 @@ fn an_idempotent_command_may_run_in_another_boot() {
 #[test]
 fn the_agent_image_of_the_spec_replaces_that_of_the_controller_and_needs_no_registry() {
     let check = json!({"command": ["check"]});
-    let node_op = node_op(
-        &json!({"command": ["run"], "image": "old:latest", "agentImage": "old:latest",
-        "mountAgent": true, "rebootOnSuccess": true, "preflight": check, "verify": check}),
-    );
+    let node_op = node_op(&json!({"command": ["run"], "image": "old:latest",
+        "advanced": {"agentImage": "old:latest", "mountAgent": true},
+        "rebootOnSuccess": true, "preflight": check, "verify": check}));
     let flags = flags();
     for pod in [
         preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None),

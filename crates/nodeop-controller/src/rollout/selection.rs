@@ -267,7 +267,7 @@ enum Workers<'a> {
 fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<'a> {
     let spec = &view.node_op.spec;
     let has_failure_limit = spec.stop_on_failure || spec.rollout.max_failures.is_some();
-    if !(spec.disrupts() || has_failure_limit || spec.require_control_plane) {
+    if !(spec.disrupts() || has_failure_limit || spec.advanced.require_control_plane) {
         return Workers::MayStart;
     }
     let mut unfinished = selected.iter().filter(|(name, node)| {
@@ -287,12 +287,14 @@ fn workers<'a>(view: &'a View<'_>, selected: &[(&'a String, &Node)]) -> Workers<
     // A kubelet must not get newer than its API server.
     let mut entries = view.control_plane_entries();
     if let Some((name, _)) = entries.find(|(_, entry)| entry.phase == NodePhase::Failed)
-        && (spec.reboot_on_success || spec.require_control_plane)
+        && (spec.reboot_on_success || spec.advanced.require_control_plane)
     {
         return Workers::NeverStart(name);
     }
     match unfinished.next() {
-        Some((protected, _)) if spec.require_control_plane => Workers::NeverStart(protected),
+        Some((protected, _)) if spec.advanced.require_control_plane => {
+            Workers::NeverStart(protected)
+        }
         _ => Workers::MayStart,
     }
 }

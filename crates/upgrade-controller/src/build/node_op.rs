@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use api_types::agent::{SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage};
 use api_types::names::{ANNOTATION_RETRY_ADVICE, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand, digest_in,
-    no_node,
+    Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
+    digest_in, no_node,
 };
 use api_types::nodeopupgrade::{
     AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, UpgradeDrainOptions,
@@ -183,10 +183,13 @@ fn spec(
         image_pull_secrets: image_pull_secrets.clone(),
         command: options.command(Step::Apply, &excluded),
         idempotent: true,
-        agent_image: settings.agent_image.clone(),
-        mount_agent: true,
-        // A kubelet must not be newer than any API server.
-        require_control_plane: true,
+        advanced: Advanced {
+            agent_image: settings.agent_image.clone(),
+            mount_agent: true,
+            preflight_needs_image_digest: true,
+            // A kubelet must not be newer than any API server.
+            require_control_plane: true,
+        },
         cordon: active,
         uncordon_on_failure: *uncordon_on_failure,
         drain_options: active.then(|| drain(drain_options)),
@@ -201,7 +204,6 @@ fn spec(
             // Needed to read the free space of the recovery partition, which the node does not
             // mount.
             privileged: stage.checks_recovery(),
-            needs_image_digest: true,
         }),
         verify: active.then(|| VerifyCommand {
             command: options.command(Step::Verify, &[]),

@@ -28,9 +28,11 @@
     verify: {command: [test, -e, /host/etc/has-it], image: "busybox:1.36", activeDeadlineSeconds: 20}
     rebootTimeoutSeconds: 600
     idempotent: true
-    agentImage: registry.example.com/nodeop-controller:v1
-    mountAgent: true
-    requireControlPlane: true
+    advanced:
+      agentImage: registry.example.com/nodeop-controller:v1
+      mountAgent: true
+      preflightNeedsImageDigest: true
+      requireControlPlane: true
     nodeReadyTimeoutSeconds: 60
     activeDeadlineSeconds: 900
     ttlSecondsAfterFinished: 600

@@ -87,14 +87,13 @@ async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Ver
     let Some(request) = annotation(pod, ANNOTATION_IMAGE).and_then(Request::from_annotation) else {
         return Verdict::Replace;
     };
-    let check = pass.node_op.spec.preflight.as_ref();
     let observation = Observation {
         name,
         request: &request,
         pull: pull(pod),
         architecture: architecture(node),
         waits_for_registry: waits_for_registry(pass, &node.name_any(), pod),
-        needs_digest: check.is_some_and(|check| check.needs_image_digest),
+        needs_digest: pass.node_op.spec.advanced.preflight_needs_image_digest,
     };
     image::observe(&mut *pass.image.lock().await, &observation)
 }

@@ -785,7 +785,7 @@ async fn a_plain_command_with_a_failure_limit_waits_for_the_control_plane() {
 async fn no_worker_follows_a_failed_control_plane_node_in_an_upgrade_without_a_reboot() {
     let spec = with(plain(), &json!({"concurrency": 1}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
-    let of_upgrade = json!({"spec": {"requireControlPlane": true}});
+    let of_upgrade = json!({"spec": {"advanced": {"requireControlPlane": true}}});
     world.patch(NODE_OP, of_upgrade);
     world.reconcile().await.unwrap();
     world.end_jobs("Failed");

@@ -297,7 +297,7 @@ fn an_upgrade_leaves_workers_alone_if_a_control_plane_node_is_protected() {
     );
     case.annotate("s1", ANNOTATION_DO_NOT_DISRUPT, "true");
     assert_eq!(case.choose().start, ["a"]);
-    case.node_op.spec.require_control_plane = true;
+    case.node_op.spec.advanced.require_control_plane = true;
     assert_eq!(
         case.choose().stop,
         Some(Stop::ControlPlane("s1".to_owned()))
@@ -419,7 +419,7 @@ fn the_workers_of_a_plain_command_wait_for_the_control_plane_if_its_result_matte
         assert_eq!(Case::new(&spec, &["a", "s1"]).choose().start, ["s1"]);
     }
     let mut case = Case::new(&plain(), &["a", "s1"]);
-    case.node_op.spec.require_control_plane = true;
+    case.node_op.spec.advanced.require_control_plane = true;
     assert_eq!(case.choose().start, ["s1"]);
 }
 
