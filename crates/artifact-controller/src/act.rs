@@ -9,12 +9,11 @@ use api_types::osartifact::OSArtifact;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{DeleteParams, Preconditions};
-use kube::core::Request;
-use kube::{Resource as _, ResourceExt as _};
+use kube::ResourceExt as _;
+use kube::api::DeleteParams;
 use operator_runtime::api::{ApiError, Creation, Namespaced, Requests, Result, unless_changed};
 use operator_runtime::owners::is_owned_by;
-use operator_runtime::{pod_security, untrusted, webhook};
+use operator_runtime::{pod_security, webhook};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -44,7 +43,8 @@ pub(crate) async fn act(
             Action::DeleteJob(job) => {
                 delete::<Job>(requests, job, DeleteParams::foreground()).await?;
             }
-            Action::DeleteUnboundClaim(claim) => delete_unbound_claim(requests, claim).await?,
+            // It may have been bound since it was read.
+            Action::DeleteUnboundClaim(claim) => requests.delete_unchanged(*claim).await?,
             Action::RetainClaim(claim) => retain_claim(requests, artifact, claim).await?,
             Action::SetJobTtl { job, seconds } => {
                 let ttl = json!({
@@ -138,20 +138,6 @@ async fn delete<K: Namespaced>(
     let name = object.name_any();
     let uid = object.meta().uid.as_deref();
     requests.delete::<K>(&namespace, &name, uid, params).await
-}
-
-/// Deletes a claim only if it is unchanged, because it may have been bound since it was read.
-async fn delete_unbound_claim(requests: &Requests, claim: &PersistentVolumeClaim) -> Result<()> {
-    let namespace = claim.namespace().unwrap_or_default();
-    let name = claim.name_any();
-    let params = DeleteParams::default().preconditions(Preconditions {
-        uid: claim.uid(),
-        resource_version: claim.resource_version(),
-    });
-    let claims = Request::new(PersistentVolumeClaim::url_path(&(), Some(&namespace)));
-    let request = untrusted::send(&requests.clients.api, claims.delete(&name, &params));
-    let action = format!("delete persistentvolumeclaim {namespace}/{name}");
-    unless_changed(requests.write(&action, request).await).map(drop)
 }
 
 /// Removes the OSArtifact from the owners of its claim, so that the claim outlives it.

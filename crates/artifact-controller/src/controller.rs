@@ -23,7 +23,7 @@ use crate::reconcile::reconcile;
 /// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
 /// replica leads.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
-    let client = runtime.requests.clients.without_retry.clone();
+    let client = runtime.requests.client_without_retry();
     let metrics = runtime.metrics.register("artifact", Metrics::register);
     // The watch starts when the controller runs. Its store supplies the gauge of phases.
     let controller: Controller<WatchedArtifact> = args.namespaces.controller(&client);

@@ -26,6 +26,8 @@
 //!
 //! `docs/decisions/builds.md` explains the rules, each with the failure that it prevents.
 
+#![deny(clippy::disallowed_methods)]
+
 mod act;
 pub mod args;
 mod build;

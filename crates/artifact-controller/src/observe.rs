@@ -8,11 +8,11 @@ use api_types::osartifact::{OSArtifact, claim_name};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::events::v1::Event;
+use kube::ResourceExt;
 use kube::api::ListParams;
-use kube::{Api, ResourceExt};
 use operator_runtime::api::{Namespaced, Requests, Result};
 use operator_runtime::owners::is_owned_by;
-use operator_runtime::untrusted::{self, Untrusted};
+use operator_runtime::untrusted::Untrusted;
 
 use crate::build::metadata::label_value;
 use crate::context::Context;
@@ -57,11 +57,8 @@ async fn list<K: Namespaced + Untrusted>(
 ) -> Result<Vec<K>> {
     let name = artifact.name_any();
     let params = ListParams::default().labels(&format!("{LABEL_ARTIFACT}={}", label_value(&name)));
-    let action = format!("list the {} of osartifact {name}", K::plural(&()));
-    let api = api::<K>(requests, artifact);
-    let mut objects = requests
-        .read(&action, untrusted::list(&api, &params))
-        .await?;
+    let namespace = artifact.namespace().unwrap_or_default();
+    let mut objects = requests.list_in::<K>(&namespace, &params).await?;
     objects.sort_by_key(ResourceExt::name_any);
     Ok(objects)
 }
@@ -71,21 +68,13 @@ async fn get_claim(
     artifact: &OSArtifact,
 ) -> Result<Option<PersistentVolumeClaim>> {
     let name = claim_name(&artifact.name_any());
-    let action = format!("get persistentvolumeclaim {name}");
-    let api = api(requests, artifact);
-    requests.read(&action, untrusted::get(&api, &name)).await
+    let namespace = artifact.namespace().unwrap_or_default();
+    requests.get_in(&namespace, &name).await
 }
 
 async fn list_events(requests: &Requests, artifact: &OSArtifact, uid: &str) -> Result<Vec<Event>> {
     let selector = format!("regarding.uid={uid}");
     let params = ListParams::default().fields(&selector).limit(MAX_EVENTS);
-    let api = api(requests, artifact);
-    requests
-        .read("list events", untrusted::list(&api, &params))
-        .await
-}
-
-fn api<K: Namespaced>(requests: &Requests, artifact: &OSArtifact) -> Api<K> {
     let namespace = artifact.namespace().unwrap_or_default();
-    Api::namespaced(requests.clients.api.clone(), &namespace)
+    requests.list_in(&namespace, &params).await
 }

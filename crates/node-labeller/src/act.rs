@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Resource as _;
 use kube::api::DeleteParams;
-use kube::{Api, Resource as _, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result, unless_changed};
 use operator_runtime::pod_security;
 use operator_runtime::report::Report;
@@ -77,11 +77,10 @@ async fn start_pod(context: &Context, node: &Node, mounts: Mounts) -> anyhow::Re
     let pod = pod::pod(node, mounts, &context.settings)?;
     // A Pod that a previous process has left behind may have run in another boot.
     delete_pod(context, &id).await?;
-    let pods = Api::<Pod>::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("create pod {namespace}/{}", pod.name_any());
-    let params = requests.post_params();
-    let created = requests.write(&action, pods.create(&params, &pod)).await;
-    created.map_err(|error| explain_rejection(error, namespace))?;
+    requests
+        .create_new(&pod)
+        .await
+        .map_err(|error| explain_rejection(error, namespace))?;
     tracing::debug!(?mounts, "created the detection Pod");
     let running = Detection::Running {
         boot_id: node::boot_id(node).to_owned(),

@@ -26,7 +26,7 @@ use crate::{node, pod};
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register("labeller", Metrics::register);
     runtime.requests.leadership.acquired().await;
-    let client = runtime.requests.clients.without_retry.clone();
+    let client = runtime.requests.client_without_retry();
     let selected = watcher::Config {
         label_selector: args.node_selector.clone(),
         ..watcher::Config::default()

@@ -17,6 +17,8 @@
 //! Only the result is stored in the cluster, as an annotation on the Node. After a restart,
 //! unfinished detections start again. See `docs/decisions/node-labels.md` for the design.
 
+#![deny(clippy::disallowed_methods)]
+
 mod act;
 pub mod args;
 mod context;

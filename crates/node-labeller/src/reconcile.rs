@@ -4,13 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::Api;
 use kube::api::ListParams;
 use kube::runtime::reflector::{ObjectRef, Store};
-use operator_runtime::api::{Requests, Result};
+use operator_runtime::api::Result;
 use operator_runtime::owners::is_controlled_by;
 use operator_runtime::reconcile::Next;
-use operator_runtime::untrusted::{self, Untrusted};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -49,8 +47,7 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
         Some(Detection::Queued) | None => false,
     };
     let node = if needs_live_node {
-        let nodes = Api::<Node>::all(requests.clients.api.clone());
-        find(requests, &nodes, &id.name).await?
+        requests.list::<Node>(&named(&id.name)).await?.pop()
     } else {
         Some(cached.clone())
     };
@@ -59,9 +56,11 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     };
     let pod = if let Some(Detection::Running { .. }) = detection {
         let namespace = &context.settings.detect_namespace;
-        let pods = Api::<Pod>::namespaced(requests.clients.api.clone(), namespace);
-        let pod = find(requests, &pods, &pod::name(&id.uid)).await?;
-        pod.filter(|pod| is_controlled_by(pod, &node))
+        requests
+            .list_in::<Pod>(namespace, &named(&pod::name(&id.uid)))
+            .await?
+            .pop()
+            .filter(|pod| is_controlled_by(pod, &node))
     } else {
         None
     };
@@ -75,13 +74,8 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
 }
 
 /// Reads an object from the API server. It uses a list, which needs no `get` permission.
-async fn find<K: Untrusted>(requests: &Requests, api: &Api<K>, name: &str) -> Result<Option<K>> {
-    let params = ListParams::default().fields(&format!("metadata.name={name}"));
-    let action = format!("read {name}");
-    let found = requests
-        .read(&action, untrusted::list(api, &params))
-        .await?;
-    Ok(found.into_iter().next())
+fn named(name: &str) -> ListParams {
+    ListParams::default().fields(&format!("metadata.name={name}"))
 }
 
 fn requeue(outcome: Outcome) -> Next {

@@ -19,7 +19,6 @@ use kube::{Api, Resource, ResourceExt as _};
 use operator_runtime::api::Requests;
 use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
-use operator_runtime::untrusted;
 use operator_runtime::watch::resilient_watch;
 use tokio::sync::OnceCell;
 
@@ -42,7 +41,7 @@ const MAX_DELAY: Duration = Duration::from_secs(30);
 /// Runs the controller until shutdown. A replica that does not lead only keeps its Node cache
 /// filled.
 pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
-    let client = runtime.requests.clients.without_retry.clone();
+    let client = runtime.requests.client_without_retry();
     let metrics = runtime.metrics.register("nodeop", Metrics::register);
     runtime.readiness.wait_for("caches");
     let (nodes, node_writer) = reflector::store::<Node>();
@@ -273,11 +272,9 @@ async fn own_image(requests: &Requests) -> Option<String> {
     let pod = &requests.identity;
     let namespace = &requests.lease_namespace;
     let container = requests.manager;
-    let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get pod {namespace}/{pod}");
     let mut delay = Duration::from_secs(1);
     let found = loop {
-        let error = match requests.read(&action, untrusted::get(&api, pod)).await {
+        let error = match requests.get_in::<Pod>(namespace, pod).await {
             Ok(found) => break found,
             Err(error) => error,
         };

@@ -19,8 +19,8 @@ use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::{ListParams, PostParams, Request};
-use kube::{Api, Resource as _, ResourceExt as _};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::names::truncate;
 use operator_runtime::untrusted;
@@ -660,11 +660,10 @@ async fn remove_pods_with_sibling_outside(
     }
     let namespaces = candidates.iter().filter_map(|(pod, ..)| pod.namespace());
     let namespaces: BTreeSet<String> = namespaces.collect();
-    let api: Api<Pod> = Api::all(context.requests.clients.api.clone());
     let mut removed = BTreeSet::new();
     for namespace in namespaces {
         let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
-        let mut others = pin!(untrusted::stream(&api, &params));
+        let mut others = pin!(context.requests.stream::<Pod>(&params));
         while let Some(other) = others.try_next().await? {
             let controller = OwnerId::named_by(&other.metadata);
             let controller = controller.filter(|_| phase(&other) == Some("Running"));
@@ -715,11 +714,10 @@ fn may_be_budget(error: &ApiError) -> bool {
 /// Evicts one Pod. The request names the UID of the Pod, so that a later Pod of the same name is
 /// safe, and is not repeated by the client.
 async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<()> {
-    let namespace = pod.namespace().unwrap_or_default();
     let eviction = Eviction {
         metadata: ObjectMeta {
             name: pod.metadata.name.clone(),
-            namespace: Some(namespace.clone()),
+            namespace: pod.namespace(),
             ..ObjectMeta::default()
         },
         delete_options: Some(DeleteOptions {
@@ -735,18 +733,7 @@ async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<(
             ..DeleteOptions::default()
         }),
     };
-    let request = async {
-        let body = serde_json::to_vec(&eviction).map_err(kube::Error::SerdeError)?;
-        // Not `Api::evict`: kube 5.0 sends the field as `delete_options`. The API server ignores
-        // it, and the UID and grace period with it.
-        let request = Request::new(Pod::url_path(&(), Some(&namespace)))
-            .create_subresource("eviction", name(pod), &PostParams::default(), body)
-            .map_err(kube::Error::BuildRequest)?;
-        let client = &context.requests.clients.without_retry;
-        client.request_text(request).await.map(|_| ())
-    };
-    let action = format!("evict pod {namespace}/{}", name(pod));
-    context.requests.write(&action, request).await
+    context.requests.evict(&eviction).await
 }
 
 /// Reports whether a volume is still attached to the node that no Pod there uses. While the node is

@@ -14,7 +14,6 @@ use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use fastrand::Rng;
 use futures::future::{join_all, select};
 use kube::{Client, ResourceExt as _};
-use operator_runtime::api::Requests;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -434,10 +433,7 @@ impl Cluster {
 async fn lead(cluster: &Shared, client: &Client) {
     let (caches, mut watches) = Watches::new();
     let started_at = cluster.lock().unwrap().started_at;
-    let requests = Requests {
-        now: Arc::new(move || time_since(started_at)),
-        ..requests(client.clone())
-    };
+    let requests = requests(client.clone()).with_clock(Arc::new(move || time_since(started_at)));
     let context: Arc<Context> = Arc::new(context(requests, caches));
     for kind in Watches::KINDS {
         watches.show(kind, &cluster.lock().unwrap().objects);

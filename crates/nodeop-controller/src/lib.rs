@@ -18,6 +18,8 @@
 //! The directories are layers, and each one uses only those before it: `health`, `state`,
 //! `objects`, `cluster`, `drain`, `node`, `rollout`, `teardown`.
 
+#![deny(clippy::disallowed_methods)]
+
 pub mod args;
 mod cluster;
 pub mod controller;

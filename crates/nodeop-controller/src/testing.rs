@@ -81,11 +81,9 @@ pub(crate) fn at(second: i64) -> Timestamp {
 
 /// Returns the requests of a leader to a mocked API server.
 pub(crate) fn requests(client: Client) -> Requests {
-    let namespace = "kairos-operator".to_owned();
-    Requests {
-        lease_namespace: namespace,
-        ..Requests::for_tests(client, Duration::from_secs(5))
-    }
+    let mut requests = Requests::for_tests(client, Duration::from_secs(5));
+    requests.lease_namespace = "kairos-operator".to_owned();
+    requests
 }
 
 /// Returns the context of a process that has just become the leader.
@@ -244,10 +242,7 @@ impl World {
             answer(&mut stored.lock().unwrap(), call, time_since(started_at))
         });
         let now = Arc::new(move || time_since(started_at));
-        let requests = Requests {
-            now,
-            ..requests(server.client())
-        };
+        let requests = requests(server.client()).with_clock(now);
         let (caches, watches) = Watches::new();
         let mut world = Self {
             server,

@@ -4,12 +4,17 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::NamespaceResourceScope;
+use futures::Stream;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
+use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope};
+use kube::api::{
+    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
+};
 use kube::core::Request;
 use kube::core::object::HasStatus;
-use kube::{Client, Resource, ResourceExt as _};
+use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -20,7 +25,7 @@ use crate::events::{Delivery, EventRecorder};
 use crate::lease::Leadership;
 use crate::merge_patch::difference;
 use crate::metrics::Counters;
-use crate::untrusted;
+use crate::untrusted::{self, Untrusted};
 
 /// Result of a request.
 pub type Result<T, E = ApiError> = std::result::Result<T, E>;
@@ -63,8 +68,9 @@ pub fn unless_changed<T>(result: Result<T>) -> Result<Option<T>> {
 pub struct Requests {
     /// Name of the controller, also as field manager of its writes.
     pub manager: &'static str,
-    /// Clients of the API server.
-    pub clients: Clients,
+    /// Clients of the API server. Private, so that no request bypasses [`untrusted`], the deadline
+    /// or the leader election.
+    pub(crate) clients: Clients,
     /// Deadline of one request.
     pub timeout: Duration,
     /// State of the leader election. Only the leader may write.
@@ -98,6 +104,12 @@ impl Requests {
         }
     }
 
+    /// Returns these requests with another clock, for tests.
+    #[must_use]
+    pub fn with_clock(self, now: Arc<dyn Fn() -> Timestamp + Send + Sync>) -> Self {
+        Self { now, ..self }
+    }
+
     /// Returns the time.
     pub fn now(&self) -> Timestamp {
         (self.now)()
@@ -126,16 +138,131 @@ impl Requests {
         self.read(action, request).await
     }
 
+    /// Gets an object that has no namespace. Returns `None` if it does not exist.
+    pub async fn get<K>(&self, name: &str) -> Result<Option<K>>
+    where
+        K: Untrusted<DynamicType = (), Scope = ClusterResourceScope>,
+    {
+        let api = Api::all(self.clients.api.clone());
+        let action = format!("get {} {name}", K::kind(&()).to_lowercase());
+        self.read(&action, untrusted::get(&api, name)).await
+    }
+
+    /// Like [`get`](Self::get), with all fields, for an object that must exist.
+    pub async fn get_existing<K>(&self, name: &str) -> Result<K>
+    where
+        K: Untrusted<DynamicType = (), Scope = ClusterResourceScope>,
+    {
+        let api = Api::all(self.clients.api.clone());
+        let action = format!("get {} {name}", K::kind(&()).to_lowercase());
+        self.read(&action, untrusted::get_whole(&api, name)).await
+    }
+
+    /// Gets an object in a namespace. Returns `None` if it does not exist.
+    pub async fn get_in<K: Namespaced + Untrusted>(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<K>> {
+        let api = Api::namespaced(self.clients.api.clone(), namespace);
+        let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
+        self.read(&action, untrusted::get(&api, name)).await
+    }
+
+    /// Lists the matching objects of the whole cluster, or the first `params.limit` of them.
+    pub async fn list<K: Untrusted<DynamicType = ()>>(
+        &self,
+        params: &ListParams,
+    ) -> Result<Vec<K>> {
+        let api = Api::all(self.clients.api.clone());
+        let action = format!("list {}", K::plural(&()));
+        self.read(&action, untrusted::list(&api, params)).await
+    }
+
+    /// Lists the matching objects of a namespace, or the first `params.limit` of them.
+    pub async fn list_in<K: Namespaced + Untrusted>(
+        &self,
+        namespace: &str,
+        params: &ListParams,
+    ) -> Result<Vec<K>> {
+        let api = Api::namespaced(self.clients.api.clone(), namespace);
+        let action = format!("list {} in namespace {namespace}", K::plural(&()));
+        self.read(&action, untrusted::list(&api, params)).await
+    }
+
+    /// Yields the matching objects of the whole cluster one at a time, for lists that are too long
+    /// to hold in memory. Consume it inside [`read`](Self::read), which adds the deadline.
+    pub fn stream<K: Untrusted<DynamicType = ()>>(
+        &self,
+        params: &ListParams,
+    ) -> impl Stream<Item = kube::Result<K>> + Send + use<K> {
+        untrusted::stream(&Api::all(self.clients.api.clone()), params)
+    }
+
+    /// Returns the version of the API server, such as `v1.34.3`.
+    pub async fn server_version(&self) -> Result<String> {
+        let request = self.clients.api.apiserver_version();
+        let version = self
+            .read("get the version of the API server", request)
+            .await?;
+        Ok(version.git_version)
+    }
+
+    /// Returns a client for watches and health checks, which handle their own deadlines and
+    /// retries.
+    pub fn client_without_retry(&self) -> Client {
+        self.clients.without_retry.clone()
+    }
+
+    /// Creates an object. A name that is taken is an error.
+    pub async fn create_new<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<()> {
+        let action = format!("create {}", describe(wanted));
+        let request = untrusted::send(&self.clients.api, post(wanted, &self.post_params()));
+        self.write(&action, request).await
+    }
+
+    /// Asks whether the API server would admit an object, without creating it.
+    pub async fn dry_run<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<()> {
+        let params = PostParams {
+            dry_run: true,
+            ..self.post_params()
+        };
+        let action = format!("dry-run {}", describe(wanted));
+        self.read(
+            &action,
+            untrusted::send(&self.clients.api, post(wanted, &params)),
+        )
+        .await
+    }
+
+    /// Evicts the Pod that `eviction` names. A 429 is returned at once, because it usually means
+    /// that a PodDisruptionBudget forbids the eviction.
+    pub async fn evict(&self, eviction: &Eviction) -> Result<()> {
+        let namespace = eviction.metadata.namespace.as_deref().unwrap_or_default();
+        let name = eviction.metadata.name.as_deref().unwrap_or_default();
+        // Not `Api::evict`: kube 5.0 sends the field as `delete_options`. The API server ignores
+        // it, and the UID and grace period with it.
+        let body = json!(eviction).to_string().into_bytes();
+        let post = Request::new(Pod::url_path(&(), Some(namespace))).create_subresource(
+            "eviction",
+            name,
+            &PostParams::default(),
+            body,
+        );
+        let request = untrusted::send(&self.clients.without_retry, post);
+        self.write(&format!("evict pod {namespace}/{name}"), request)
+            .await
+    }
+
     /// Creates `wanted` unless its name is taken. Fails if it is taken and the object cannot be
     /// read.
     pub async fn create<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<Creation<K>> {
         let namespace = wanted.namespace().unwrap_or_default();
         let name = wanted.name_any();
-        let object = format!("{} {namespace}/{name}", K::kind(&()).to_lowercase());
+        let object = describe(wanted);
         let client = &self.clients.api;
         let resource = Request::new(K::url_path(&(), Some(&namespace)));
-        let post = resource.create(&self.post_params(), json!(wanted).to_string().into_bytes());
-        let request = untrusted::request(client, post);
+        let request = untrusted::request(client, post(wanted, &self.post_params()));
         let taken = match self.write(&format!("create {object}"), request).await {
             Err(error) if matches!(error.rejection(), Some((409, _))) => error,
             Err(error) => return Ok(Creation::Failed(error)),
@@ -149,7 +276,7 @@ impl Requests {
     }
 
     /// Returns the parameters of a creation.
-    pub fn post_params(&self) -> PostParams {
+    fn post_params(&self) -> PostParams {
         PostParams {
             dry_run: false,
             field_manager: Some(self.manager.to_owned()),
@@ -188,14 +315,34 @@ impl Requests {
         uid: Option<&str>,
         params: DeleteParams,
     ) -> Result<()> {
-        let action = format!("delete {} {namespace}/{name}", K::kind(&()).to_lowercase());
-        let resource = Request::new(K::url_path(&(), Some(namespace)));
         let params = params.preconditions(Preconditions {
             uid: uid.map(str::to_owned),
             resource_version: None,
         });
-        let request = untrusted::send(&self.clients.api, resource.delete(name, &params));
-        // After a conflict, another object has the name, so this one is gone.
+        self.delete_if::<K>(namespace, name, &params).await
+    }
+
+    /// Deletes an object, unless it has changed since it was read.
+    pub async fn delete_unchanged<K: Namespaced>(&self, object: &K) -> Result<()> {
+        let params = DeleteParams::default().preconditions(Preconditions {
+            uid: object.uid(),
+            resource_version: object.resource_version(),
+        });
+        let namespace = object.namespace().unwrap_or_default();
+        self.delete_if::<K>(&namespace, &object.name_any(), &params)
+            .await
+    }
+
+    async fn delete_if<K: Namespaced>(
+        &self,
+        namespace: &str,
+        name: &str,
+        params: &DeleteParams,
+    ) -> Result<()> {
+        let action = format!("delete {} {namespace}/{name}", K::kind(&()).to_lowercase());
+        let resource = Request::new(K::url_path(&(), Some(namespace)));
+        let request = untrusted::send(&self.clients.api, resource.delete(name, params));
+        // After a conflict, the object that the preconditions describe no longer exists.
         unless_changed(self.write(&action, request).await).map(|_| ())
     }
 
@@ -215,4 +362,16 @@ impl Requests {
         let request = untrusted::send(&self.clients.api, patch);
         self.write(action, request).await
     }
+}
+
+/// Returns the kind and name of an object, such as `pod default/web`.
+fn describe<K: Namespaced>(object: &K) -> String {
+    let kind = K::kind(&()).to_lowercase();
+    let namespace = object.namespace().unwrap_or_default();
+    format!("{kind} {namespace}/{}", object.name_any())
+}
+
+fn post<K: Namespaced + Serialize>(object: &K, params: &PostParams) -> untrusted::Prepared {
+    Request::new(K::url_path(&(), object.meta().namespace.as_deref()))
+        .create(params, json!(object).to_string().into_bytes())
 }

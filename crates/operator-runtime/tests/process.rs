@@ -68,7 +68,7 @@ fn controller_process() {
             // The response is a Lease, and kube logs it because it is not a number.
             let path = "/apis/coordination.k8s.io/v1/namespaces/system/leases/sample-controller";
             let request = http::Request::get(path).body(Vec::new()).unwrap();
-            let client = &runtime.requests.clients.without_retry;
+            let client = &runtime.requests.client_without_retry();
             client.request::<u8>(request).await.unwrap_err();
             eprintln!("a response could not be parsed");
             runtime.shutdown.cancelled().await;

@@ -33,7 +33,7 @@ type WatchedNodeOp = PartialObjectMeta<NodeOp>;
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register("upgrade", Metrics::register);
-    let client = runtime.requests.clients.without_retry.clone();
+    let client = runtime.requests.client_without_retry();
     // The watches start only in `run_controller`, but the metrics need the store now.
     let controller: Controller<WatchedUpgrade> = args.namespaces.controller(&client);
     let upgrades = controller.store();

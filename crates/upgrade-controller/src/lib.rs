@@ -22,6 +22,8 @@
 //!
 //! See `docs/decisions/upgrades.md` for the design.
 
+#![deny(clippy::disallowed_methods)]
+
 mod act;
 pub mod args;
 pub mod build;

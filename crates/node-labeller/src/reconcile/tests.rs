@@ -4,6 +4,7 @@ use clap::Parser as _;
 use fake_apiserver::{ApiServer, Call, Objects, Reply, cache, merge};
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use k8s_openapi::jiff::Timestamp;
+use operator_runtime::api::Requests;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
@@ -51,10 +52,8 @@ impl Fixture {
             }
         });
         let context = Context {
-            requests: Requests {
-                now: Arc::new(|| Timestamp::UNIX_EPOCH),
-                ..Requests::for_tests(server.client(), Duration::from_secs(15))
-            },
+            requests: Requests::for_tests(server.client(), Duration::from_secs(15))
+                .with_clock(Arc::new(|| Timestamp::UNIX_EPOCH)),
             settings: Args::parse_from(["node-labeller", "--detect-image=detect"]),
             metrics: Metrics::register(&mut Registry::default()),
             detections: Detections::default(),

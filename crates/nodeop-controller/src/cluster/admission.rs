@@ -1,9 +1,6 @@
 //! Finds out whether the API server admits the Pods of an operation, and explains rejections.
 
 use api_types::agent::NodeRole;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::PostParams;
-use kube::{Api, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::{pod_security, webhook};
 
@@ -30,16 +27,9 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
             node_op, node, settings, "dry-run", limit,
         ));
     }
-    let namespace = node_op.namespace().unwrap_or_default();
-    let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), &namespace);
-    let params = PostParams {
-        dry_run: true,
-        ..requests.post_params()
-    };
-    let action = format!("dry-run a pod of nodeop {}", pass.owner.display());
     for pod in pods {
-        match requests.read(&action, api.create(&params, &pod)).await {
-            Ok(_) => {}
+        match requests.dry_run(&pod).await {
+            Ok(()) => {}
             // Admission comes before the check for an existing name.
             Err(error) if matches!(error.rejection(), Some((409, _))) => {}
             Err(error) => return explain_rejection(pass, "Pod", error).map(Some),

@@ -10,7 +10,7 @@ use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_OPER
 use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::{Api, Resource, ResourceExt as _};
+use kube::{Resource, ResourceExt as _};
 use operator_runtime::api::{ApiError, Result, unless_changed};
 use operator_runtime::names::is_object_name;
 use operator_runtime::report::Report;
@@ -239,10 +239,7 @@ fn versioned(node: &Node) -> Value {
 
 /// Reads a Node from the API server.
 pub(crate) async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
-    let api: Api<Node> = Api::all(context.requests.clients.api.clone());
-    let action = format!("get node {name}");
-    let request = untrusted::get(&api, name);
-    context.requests.read(&action, request).await
+    context.requests.get(name).await
 }
 
 /// Reads the node's current boot ID from the API server.

@@ -9,10 +9,10 @@ use api_types::nodeop::{NodeOp, NodePhase};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::core::NamespaceResourceScope;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Resource, ResourceExt};
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::owners::is_controlled_by;
-use operator_runtime::untrusted::{self, Untrusted};
+use operator_runtime::untrusted::Untrusted;
 use serde_json::{Value, json};
 
 use crate::cluster::claims::Owner;
@@ -157,10 +157,7 @@ pub(crate) async fn list<K>(context: &Context, owner: &Owner) -> Result<Vec<K>>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Untrusted,
 {
-    let requests = &context.requests;
-    let api: Api<K> = Api::namespaced(requests.clients.api.clone(), &owner.namespace);
     let selector = format!("{LABEL_NODEOP}={}", label_value(&owner.name));
     let params = ListParams::default().labels(&selector);
-    let action = format!("list the {} of nodeop {}", K::plural(&()), owner.display());
-    requests.read(&action, untrusted::list(&api, &params)).await
+    context.requests.list_in(&owner.namespace, &params).await
 }

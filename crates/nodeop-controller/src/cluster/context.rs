@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
-use kube::{Api, Resource, ResourceExt as _};
+use kube::{Resource, ResourceExt as _};
 use operator_runtime::api::{Requests, Result};
 use operator_runtime::owners::is_controlled_by;
 use operator_runtime::untrusted;
@@ -117,10 +117,11 @@ impl Context {
     where
         K: untrusted::Untrusted<DynamicType = ()>,
     {
-        let api: Api<K> = Api::all(self.requests.clients.api.clone());
         let action = format!("list {}", K::plural(&()));
-        let objects = untrusted::stream(&api, params);
-        let kept = objects.try_filter_map(|object| future::ready(keep(object)));
+        let kept = self
+            .requests
+            .stream(params)
+            .try_filter_map(|object| future::ready(keep(object)));
         self.requests.read(&action, kept.try_collect()).await
     }
 
@@ -131,10 +132,8 @@ impl Context {
         if nodes.iter().any(|node| is_control_plane(node)) {
             return Ok(None);
         }
-        let action = "get the version of the API server";
-        let request = self.requests.clients.api.apiserver_version();
-        match self.requests.read(action, request).await {
-            Ok(version) => Ok(Some(version.git_version)),
+        match self.requests.server_version().await {
+            Ok(version) => Ok(Some(version)),
             Err(error) if matches!(error.rejection(), Some((403 | 404, _))) => Ok(None),
             Err(error) => Err(error),
         }
@@ -143,10 +142,7 @@ impl Context {
     /// Returns the UID of the cluster.
     pub(crate) async fn cluster_uid(&self) -> Result<&str> {
         let uid = self.cluster.get_or_try_init(|| async {
-            let api: Api<Namespace> = Api::all(self.requests.clients.api.clone());
-            let action = format!("get namespace {CLUSTER_NAMESPACE}");
-            let request = untrusted::get_whole(&api, CLUSTER_NAMESPACE);
-            let namespace = self.requests.read(&action, request).await?;
+            let namespace: Namespace = self.requests.get_existing(CLUSTER_NAMESPACE).await?;
             Ok::<_, operator_runtime::api::ApiError>(namespace.metadata.uid.unwrap_or_default())
         });
         uid.await.map(String::as_str)

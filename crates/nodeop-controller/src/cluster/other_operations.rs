@@ -8,10 +8,8 @@ use api_types::nodeop::{NodeOpSpec, NodeStatus, PreflightBasis};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::Api;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
-use operator_runtime::untrusted;
 
 use crate::cluster::claims::{Owner, claimed_by};
 use crate::cluster::context::Context;
@@ -116,12 +114,7 @@ pub(crate) async fn read_jobs(context: &Context, owner: &Owner, node: &str) -> R
     let params = ListParams::default().labels(&format!("{LABEL_NODE}={}", label_value(node)));
     let mut jobs = NodeJobs::default();
     for namespace in namespaces {
-        let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
-        let action = format!("list the jobs of node {node} in namespace {namespace}");
-        for job in requests
-            .read(&action, untrusted::list(&api, &params))
-            .await?
-        {
+        for job in requests.list_in::<Job>(namespace, &params).await? {
             if let Some((of_job, other)) = node_and_owner(&job, &operations)
                 && of_job == node
             {

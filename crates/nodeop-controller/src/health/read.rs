@@ -65,7 +65,7 @@ pub(super) async fn run_check(
     let target = describe_target(check);
     let reader = Reader {
         // Retries would hide the error until the deadline.
-        client: &requests.clients.without_retry,
+        client: &requests.client_without_retry(),
         timeout: requests.timeout.min(READ_TIMEOUT),
         action: format!("read {target}"),
         check,

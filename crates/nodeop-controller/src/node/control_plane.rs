@@ -11,7 +11,7 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::stored::Stored;
 use operator_runtime::{stored, untrusted};
@@ -237,14 +237,12 @@ pub(crate) async fn acquire_lock(context: &Context, node_op: &NodeOp) -> Result<
         let lock = Lease {
             metadata: ObjectMeta {
                 name: Some(LOCK.to_owned()),
+                namespace: Some(namespace.clone()),
                 ..ObjectMeta::default()
             },
             spec: Some(spec),
         };
-        let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
-        let params = requests.post_params();
-        let created = requests.write(&action, api.create(&params, &lock)).await;
-        created.map(drop)
+        requests.create_new(&lock).await
     };
     Ok(unless_changed(written)?.is_some())
 }
@@ -254,10 +252,7 @@ async fn read_lock(context: &Context) -> Result<Option<Lease>> {
 }
 
 async fn read_lease(context: &Context, namespace: &str, name: &str) -> Result<Option<Lease>> {
-    let requests = &context.requests;
-    let api: Api<Lease> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get lease {namespace}/{name}");
-    requests.read(&action, untrusted::get(&api, name)).await
+    context.requests.get_in(namespace, name).await
 }
 
 fn owner_of(lock: Option<&Lease>) -> Option<Owner> {

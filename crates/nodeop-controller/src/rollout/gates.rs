@@ -8,10 +8,8 @@ use api_types::nodeop::{NodeOp, NodeStatus};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
-use operator_runtime::untrusted;
 
 use crate::cluster::admission::{self, explain_rejection};
 use crate::cluster::context::Context;
@@ -147,12 +145,10 @@ async fn follow_pre_rollout_job(
     let requests = &pass.context.requests;
     let namespace = &pass.owner.namespace;
     let name = pre_rollout_job_name(pass.node_op);
-    let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get job {namespace}/{name}");
     let found = match pass.context.job(pass.node_op, &name) {
         Some(cached) => Some((*cached).clone()),
         // A cache proves no absence.
-        None => requests.read(&action, untrusted::get(&api, &name)).await?,
+        None => requests.get_in::<Job>(namespace, &name).await?,
     };
     if let Some(job) = &found
         && !is_controlled_by(job, pass.node_op)
@@ -221,11 +217,10 @@ pub(crate) async fn read_cron_job(
     pass: &ReconcileContext<'_>,
     name: &str,
 ) -> Result<Option<CronJob>> {
-    let requests = &pass.context.requests;
-    let namespace = &pass.owner.namespace;
-    let api: Api<CronJob> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get cronjob {namespace}/{name}");
-    requests.read(&action, untrusted::get(&api, name)).await
+    pass.context
+        .requests
+        .get_in(&pass.owner.namespace, name)
+        .await
 }
 
 /// Returns the message about a `CronJob` that does not exist.

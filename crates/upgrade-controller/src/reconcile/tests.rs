@@ -33,10 +33,7 @@ impl Fixture {
         let cached = cache(upgrades.iter().map(watched));
         let timeout = Duration::from_secs(30);
         let context = Context {
-            requests: Requests {
-                now: Arc::new(|| at(10)),
-                ..Requests::for_tests(server.client(), timeout)
-            },
+            requests: Requests::for_tests(server.client(), timeout).with_clock(Arc::new(|| at(10))),
             settings: BuildSettings::default(),
             metrics: Metrics::register(&mut Registry::default()),
             summaries: Summaries::new(cached.clone()),

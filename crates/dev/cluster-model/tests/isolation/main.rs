@@ -63,10 +63,8 @@ async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime
         let runtime = || {
             let client = server::client(&store, now.clone());
             Runtime {
-                requests: Requests {
-                    now: now.clone(),
-                    ..Requests::for_tests(client, Duration::from_secs(30))
-                },
+                requests: Requests::for_tests(client, Duration::from_secs(30))
+                    .with_clock(now.clone()),
                 readiness: Readiness::default(),
                 metrics: Metrics::new("test", "0"),
                 #[allow(clippy::default_trait_access, reason = "saves a dependency")]

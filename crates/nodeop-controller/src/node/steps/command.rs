@@ -7,11 +7,10 @@ use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatu
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use node_agent::boot::OTHER_BOOT;
 use operator_runtime::api::{Creation, Result, unless_changed};
 use operator_runtime::owners::is_controlled_by;
-use operator_runtime::untrusted;
 use serde_json::json;
 
 use super::disruption::{give_up_slot, replaced};
@@ -441,9 +440,7 @@ async fn read_job(pass: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>
     let requests = &pass.context.requests;
     let namespace = &pass.owner.namespace;
     let name = job_name(pass.node_op, node);
-    let api: Api<Job> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get job {namespace}/{name}");
-    let job = requests.read(&action, untrusted::get(&api, &name)).await?;
+    let job = requests.get_in::<Job>(namespace, &name).await?;
     Ok(job.filter(|job| is_controlled_by(job, pass.node_op)))
 }
 

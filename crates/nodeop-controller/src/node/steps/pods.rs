@@ -6,12 +6,11 @@ use api_types::names::CONTAINER_NAME;
 use api_types::nodeop::{NodeReason, NodeStatus};
 use k8s_openapi::api::core::v1::{Event, Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
+use kube::ResourceExt;
 use kube::api::ListParams;
 use kube::runtime::reflector::ObjectRef;
-use kube::{Api, ResourceExt};
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
-use operator_runtime::untrusted;
 
 use crate::cluster::admission::explain_rejection;
 use crate::cluster::cleanup;
@@ -44,9 +43,7 @@ pub(super) async fn find_pod(pass: &ReconcileContext<'_>, name: &str) -> Result<
     }
     let requests = &pass.context.requests;
     let namespace = &pass.owner.namespace;
-    let api: Api<Pod> = Api::namespaced(requests.clients.api.clone(), namespace);
-    let action = format!("get pod {namespace}/{name}");
-    let pod = requests.read(&action, untrusted::get(&api, name)).await?;
+    let pod = requests.get_in::<Pod>(namespace, name).await?;
     let pod = pod.filter(|pod| is_controlled_by(pod, pass.node_op));
     Ok(pod.map(Arc::new))
 }
@@ -122,13 +119,9 @@ pub(super) async fn not_started(
 pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
     let requests = &pass.context.requests;
     let namespace = pod.namespace().unwrap_or_default();
-    let api: Api<Event> = Api::namespaced(requests.clients.api.clone(), &namespace);
     let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());
     let params = ListParams::default().fields(&fields);
-    let action = format!("list the events of pod {namespace}/{}", pod.name_any());
-    let events = requests
-        .read(&action, untrusted::list(&api, &params))
-        .await?;
+    let events = requests.list_in::<Event>(&namespace, &params).await?;
     let time = |event: &Event| {
         let series = event.series.as_ref();
         let observed = series.and_then(|series| series.last_observed_time.as_ref());
