@@ -34,6 +34,7 @@ use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::observed::{
     OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since,
 };
+use crate::state::reason::WaitReason;
 use crate::state::text::first_few;
 
 /// Maximum number of evictions of one node that are in flight.
@@ -548,12 +549,12 @@ pub(crate) struct Drain {
 
 impl Drain {
     /// Returns the reason and the message for the status of the node.
-    pub(crate) fn wait_reason(&self) -> (NodeReason, String) {
+    pub(crate) fn wait_reason(&self) -> (WaitReason, String) {
         let is_blocked = self.left.iter().any(|left| left.is_blocked);
         let reason = if is_blocked {
-            NodeReason::DrainBlocked
+            WaitReason::DrainBlocked
         } else {
-            NodeReason::Draining
+            WaitReason::Draining
         };
         (
             reason,

@@ -300,9 +300,9 @@ fn a_drain_names_the_pods_that_block_it_first() {
         left: vec![left(false, "a"), left(true, "b")],
     };
     let message = "the drain waits for 2 Pods: b (why), a (why)".to_owned();
-    assert_eq!(drain.wait_reason(), (NodeReason::DrainBlocked, message));
+    assert_eq!(drain.wait_reason(), (WaitReason::DrainBlocked, message));
     drain.left.pop();
-    assert_eq!(drain.wait_reason().0, NodeReason::Draining);
+    assert_eq!(drain.wait_reason().0, WaitReason::Draining);
 }
 
 #[test]

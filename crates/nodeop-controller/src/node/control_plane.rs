@@ -22,6 +22,7 @@ use crate::cluster::context::Context;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::entry::{is_in_progress, role};
 use crate::state::observed::{is_control_plane, serves_control_plane};
+use crate::state::reason::WaitReason;
 
 /// Name of the Lease that is the lock of the control plane. It is never released: it counts only
 /// while its NodeOp has a control-plane node in progress.
@@ -97,7 +98,7 @@ fn until_reported(
 pub(crate) async fn blocker(
     pass: &ReconcileContext<'_>,
     name: &str,
-) -> Result<Option<(NodeReason, String)>> {
+) -> Result<Option<(WaitReason, String)>> {
     let mut down = None;
     for (other, _) in others(&pass.nodes, name) {
         let Some(node) = claims::read(pass.context, other).await? else {
@@ -110,7 +111,7 @@ pub(crate) async fn blocker(
                 "waiting for NodeOp {}, which disrupts control-plane node {other}",
                 claimant.display()
             );
-            return Ok(Some((NodeReason::ControlPlaneBusy, message)));
+            return Ok(Some((WaitReason::ControlPlaneBusy, message)));
         }
         let cause = match serves_control_plane(&node) {
             Err(cause) => cause,
@@ -121,7 +122,7 @@ pub(crate) async fn blocker(
             format!("waiting until control-plane node {other} is Ready: {cause}; {IF_GONE}");
         // The others are read all the same: with a wrong clock, only a second read shows a
         // heartbeat.
-        down.get_or_insert((NodeReason::ControlPlaneNotReady, message));
+        down.get_or_insert((WaitReason::ControlPlaneNotReady, message));
     }
     if down.is_some() {
         return Ok(down);
@@ -130,7 +131,7 @@ pub(crate) async fn blocker(
     Ok(remaining.map(|_| {
         let message = "waiting for up to 90 s after a change of the leader, until Kubernetes has \
                        reported which control-plane nodes are down";
-        (NodeReason::ControlPlaneBusy, message.to_owned())
+        (WaitReason::ControlPlaneBusy, message.to_owned())
     }))
 }
 

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use api_types::nodeop::{NodeReason, NodeStatus};
+use api_types::nodeop::NodeStatus;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -20,6 +20,7 @@ use crate::drain::{self, DrainPlan};
 use crate::node::control_plane;
 use crate::state::entry::role;
 use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
+use crate::state::reason::WaitReason;
 
 /// Time after which the Node and the control plane are read again. The Pods of a tenant, slow
 /// webhooks and other drains can all delay a check.
@@ -66,7 +67,7 @@ pub(crate) enum Unmet {
     /// The node has rebooted since its preflight, or another operation has worked on it.
     PreflightExpired,
     /// The control plane cannot spare this node.
-    ControlPlane(NodeReason, String),
+    ControlPlane(WaitReason, String),
     /// This Node lacks the operation's claim or its cordon.
     NotClaimed(Box<Node>),
     /// Pods still have to leave the node.
@@ -148,7 +149,7 @@ async fn check_cluster(
     // The node may have become a control-plane node after its claim.
     if is_serialized && !control_plane::keep_lock(pass.context, pass.node_op).await? {
         let message = "waiting for another operation, which disrupts a control-plane node";
-        let reason = NodeReason::ControlPlaneBusy;
+        let reason = WaitReason::ControlPlaneBusy;
         return failed(Unmet::ControlPlane(reason, message.to_owned()));
     }
     Ok(Check::Passed {

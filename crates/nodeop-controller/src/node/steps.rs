@@ -14,7 +14,7 @@ mod verify;
 
 use std::sync::Arc;
 
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
 
@@ -24,6 +24,7 @@ use crate::cluster::reconcile_context::ReconcileContext;
 use crate::node::control_plane::{self, IF_GONE};
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
+use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::unreadable::explain_unreadable;
 
 /// Reconciles one node. Returns its next entry, or `None` if the operation forgets the node because
@@ -74,7 +75,7 @@ async fn finish_or_wait(
         Ok(result) => return Ok(result),
         Err(error) => explain_unreadable(&error).ok_or(error)?,
     };
-    let wait = StepOutcome::Wait(NodeReason::RequestRejected, why);
+    let wait = StepOutcome::Wait(WaitReason::RequestRejected, why);
     match pass.timeouts(name, entry.step).apply(entry, wait, pass.now) {
         failure if failure.is_final() => finish::finish(pass, name, node, entry, failure).await,
         wait => Ok(wait),
@@ -112,7 +113,7 @@ fn rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
         _ => explain_error(&error).or_else(|| explain_unreadable(&error)),
     };
     let why = why.ok_or(error)?;
-    Ok(StepOutcome::Wait(NodeReason::RequestRejected, why))
+    Ok(StepOutcome::Wait(WaitReason::RequestRejected, why))
 }
 
 /// Nothing is expected of a node that is down during a pause or outside the maintenance windows.
@@ -161,11 +162,11 @@ async fn node_is_gone(
             "control-plane node {name} was deleted during its disruption, and counts as down until \
              a replacement is Ready; {IF_GONE}"
         );
-        return Ok(StepOutcome::Wait(NodeReason::ControlPlaneNodeLost, message));
+        return Ok(StepOutcome::Wait(WaitReason::ControlPlaneNodeLost, message));
     }
     let message = format!(
         "the Node {name} was deleted or replaced while the operation worked on it; check on the \
          machine whether the command ran"
     );
-    Ok(StepOutcome::Failed(NodeReason::NodeReplaced, message))
+    Ok(StepOutcome::Failed(FailureReason::NodeReplaced, message))
 }

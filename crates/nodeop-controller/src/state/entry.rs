@@ -10,6 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::names::truncate;
 
 use crate::state::observed::is_control_plane;
+use crate::state::reason::{FailureReason, WaitReason};
 
 /// Maximum size of a node's message, and of each of its warnings, in bytes.
 const MAX_MESSAGE_BYTES: usize = 1000;
@@ -20,7 +21,7 @@ pub(crate) enum StepOutcome {
     /// The step is proceeding normally.
     InProgress,
     /// The step cannot proceed for this reason.
-    Wait(NodeReason, String),
+    Wait(WaitReason, String),
     /// The node moves to this step, which may be an earlier one.
     Next(NodeStep),
     /// The operation succeeded. Contains the termination message of the verify command.
@@ -28,7 +29,7 @@ pub(crate) enum StepOutcome {
     /// There was nothing to do, for this reason.
     Skipped(String),
     /// The operation failed.
-    Failed(NodeReason, String),
+    Failed(FailureReason, String),
 }
 
 impl StepOutcome {
@@ -120,12 +121,11 @@ fn phase(step: NodeStep) -> NodePhase {
     }
 }
 
-/// Writes an outcome into the entry. [`Timeouts::record`](crate::state::timeouts::Timeouts::record) calls
-/// this and then updates the timers.
+/// Writes an outcome into the entry. `Timeouts::record` calls this and then updates the timers.
 pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, activity(entry.step).to_owned()),
-        StepOutcome::Wait(reason, message) => (Some(reason), message),
+        StepOutcome::Wait(reason, message) => (Some(reason.into()), message),
         StepOutcome::Next(step) => {
             entry.step = Some(step);
             entry.phase = phase(step);
@@ -142,7 +142,7 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
         }
         StepOutcome::Failed(reason, message) => {
             finish(entry, NodePhase::Failed);
-            (Some(reason), message)
+            (Some(reason.into()), message)
         }
     };
     entry.reason = reason;

@@ -12,6 +12,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use strum::AsRefStr;
 
 use crate::state::entry::{self, StepOutcome, is_finished};
+use crate::state::reason::{FailureReason, WaitReason};
 
 /// Time that a pull may take as long as it reports no error.
 const PULL_SECONDS: i64 = 2 * 3600;
@@ -76,7 +77,7 @@ pub(crate) enum Timer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expiry {
     /// The node fails for this reason.
-    Fail(NodeReason),
+    Fail(FailureReason),
     /// The node proceeds to this step.
     Next(NodeStep),
     /// The step ends the Job. The node gets its result when no Pod can run the command any more.
@@ -129,14 +130,14 @@ pub(crate) struct Timeouts<'a> {
 impl Timeouts<'_> {
     /// Returns what bounds a node in this step that waits for this reason. The matches have no
     /// wildcard, so a new step or reason does not compile until it has a timeout.
-    pub(crate) fn of(&self, step: NodeStep, reason: Option<NodeReason>) -> Timeout {
-        use NodeReason as Reason;
+    pub(crate) fn of(&self, step: NodeStep, reason: Option<WaitReason>) -> Timeout {
         use NodeStep as Step;
+        use WaitReason as Reason;
         let Some(reason) = reason else {
             return self.of_step(step);
         };
         let node_ready = self.spec.node_ready_timeout_seconds.into();
-        let fail = Expiry::Fail(reason);
+        let fail = Expiry::Fail(FailureReason::Unresolved(reason));
         match reason {
             Reason::Paused | Reason::Protected | Reason::Retrying => Timeout::Requested,
             Reason::NodeClaimed | Reason::ControlPlaneBusy => Timeout::Queued,
@@ -191,7 +192,11 @@ impl Timeouts<'_> {
                 let check = self.spec.preflight.as_ref();
                 let seconds = check.map(|check| check.active_deadline_seconds.into());
                 let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
-                Timeout::Deadline(Timer::Check, seconds, Expiry::Fail(Reason::PreflightFailed))
+                Timeout::Deadline(
+                    Timer::Check,
+                    seconds,
+                    Expiry::Fail(FailureReason::PreflightFailed),
+                )
             }
             Reason::ControlPlaneNotReady => unless_zero(Timer::ControlPlane, node_ready, fail),
             Reason::ControlPlaneNodeLost => {
@@ -210,23 +215,7 @@ impl Timeouts<'_> {
                 let reboot = Expiry::Next(Step::Rebooting);
                 Timeout::Deadline(Timer::Detach, DETACH_SECONDS, reboot)
             }
-            // Results and warnings. They do not change the timeout of the step.
-            Reason::Skipped
-            | Reason::PreflightFailed
-            | Reason::WrongArchitecture
-            | Reason::DrainForbidden
-            | Reason::DrainTimedOut
-            | Reason::CommandFailed
-            | Reason::Rebooted
-            | Reason::JobDeleted
-            | Reason::RebootTimedOut
-            | Reason::VerifyFailed
-            | Reason::NodeReplaced
-            | Reason::Replaced
-            | Reason::PodsKept
-            | Reason::RebootRequestFailed
-            | Reason::RebootForced
-            | Reason::Unknown => self.of_step(step),
+            Reason::RebootRequestFailed => self.of_step(step),
         }
     }
 
@@ -236,36 +225,44 @@ impl Timeouts<'_> {
         let deadline =
             |timer, seconds, reason| Timeout::Deadline(timer, seconds, Expiry::Fail(reason));
         match step {
-            NodeStep::Preflight => deadline(Timer::Pull, PULL_SECONDS, NodeReason::ImagePullFailed),
+            NodeStep::Preflight => deadline(
+                Timer::Pull,
+                PULL_SECONDS,
+                FailureReason::Unresolved(WaitReason::ImagePullFailed),
+            ),
             // A node is in AwaitingReboot without a reason only until its next reconcile.
             NodeStep::Waiting | NodeStep::AwaitingReboot => Timeout::Queued,
             NodeStep::Draining => {
                 let options = spec.drain_options.clone().unwrap_or_default();
-                let expiry = Expiry::Fail(NodeReason::DrainTimedOut);
+                let expiry = Expiry::Fail(FailureReason::DrainTimedOut);
                 unless_zero(Timer::Drain, options.timeout_seconds.into(), expiry)
             }
             NodeStep::Starting => deadline(
                 Timer::JobCreation,
                 JOB_CREATION_SECONDS,
-                NodeReason::PodRejected,
+                FailureReason::Unresolved(WaitReason::PodRejected),
             ),
             // The Job controller enforces spec.activeDeadlineSeconds, if it is set.
             NodeStep::Running => Timeout::Requested,
             NodeStep::Rebooting => {
                 let seconds = spec.reboot_timeout_seconds.into();
-                deadline(Timer::Reboot, seconds, NodeReason::RebootTimedOut)
+                deadline(Timer::Reboot, seconds, FailureReason::RebootTimedOut)
             }
             NodeStep::Verifying => {
                 let check = spec.verify.as_ref();
                 let seconds = check.map(|check| check.active_deadline_seconds.into());
                 let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
-                deadline(Timer::Check, seconds, NodeReason::VerifyFailed)
+                deadline(Timer::Check, seconds, FailureReason::VerifyFailed)
             }
             NodeStep::Soaking if spec.node_ready_timeout_seconds == 0 => Timeout::Requested,
             NodeStep::Soaking => {
                 let soak = i64::from(spec.rollout.min_ready_seconds.unwrap_or_default());
                 let seconds = soak + i64::from(spec.node_ready_timeout_seconds);
-                deadline(Timer::Soak, seconds, NodeReason::NodeNotReady)
+                deadline(
+                    Timer::Soak,
+                    seconds,
+                    FailureReason::Unresolved(WaitReason::NodeNotReady),
+                )
             }
         }
     }
@@ -287,7 +284,7 @@ impl Timeouts<'_> {
     pub(crate) fn remaining(
         &self,
         entry: &NodeStatus,
-        reason: Option<NodeReason>,
+        reason: Option<WaitReason>,
         now: Timestamp,
     ) -> Option<i64> {
         let Timeout::Deadline(timer, seconds, _) = self.of(entry.step?, reason) else {
@@ -333,7 +330,7 @@ impl Timeouts<'_> {
             Expiry::EndJob => outcome,
             Expiry::Next(step) => StepOutcome::Next(step),
             Expiry::Fail(result) => {
-                let what = timed_out(timer, result);
+                let what = timed_out(timer, result.into());
                 StepOutcome::Failed(result, format!("{what} {seconds} s{cause}"))
             }
         }
@@ -349,7 +346,7 @@ impl Timeouts<'_> {
         if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
             entry.timers = None;
         }
-        let timer = match self.of(step, entry.reason) {
+        let timer = match self.of(step, WaitReason::recorded_in(entry)) {
             Timeout::Deadline(timer, ..) => Some(timer),
             Timeout::Requested | Timeout::Queued => None,
         };
@@ -357,7 +354,7 @@ impl Timeouts<'_> {
         if step == NodeStep::Rebooting && step_before != entry.step {
             entry.reboot_not_after = Some(Time(self.reboot_not_after(entry, now)));
         }
-        let remaining = self.remaining(entry, entry.reason, now);
+        let remaining = self.remaining(entry, WaitReason::recorded_in(entry), now);
         let deadline = match remaining {
             // The Job is being ended, and the deadline stays in the past.
             Some(..0) => entry.deadline.as_ref().map(|time| time.0),

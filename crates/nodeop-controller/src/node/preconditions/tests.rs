@@ -108,7 +108,7 @@ async fn a_claimed_control_plane_node_does_not_pass_while_another_operation_hold
     for unmet in unmet_after(lose_lock).await {
         let waits = matches!(
             unmet,
-            Some(Unmet::ControlPlane(NodeReason::ControlPlaneBusy, _))
+            Some(Unmet::ControlPlane(WaitReason::ControlPlaneBusy, _))
         );
         assert!(waits, "{unmet:?}");
     }

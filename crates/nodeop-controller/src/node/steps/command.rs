@@ -26,6 +26,7 @@ use crate::state::observed::{
     DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, boot_id, describe_failure, is_ended,
     job_result, progress, readiness, running_sidecar, state,
 };
+use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
 
 /// Time in which the cache shows a new Job. Only then is the API server asked about its absence.
@@ -69,13 +70,13 @@ pub(super) async fn starting(
     if is_late && entry.reason == Some(NodeReason::PodRejected) {
         // The API server has rejected it each time.
         let message = entry.message.clone().unwrap_or_default();
-        Ok(StepOutcome::Wait(NodeReason::PodRejected, message))
+        Ok(StepOutcome::Wait(WaitReason::PodRejected, message))
     } else if is_late {
         entry.state = Some(NodeState::Changed);
         let message = "the Job of the command was not seen for ten minutes, and may have expired; \
                        check on the node whether the command ran";
         Ok(StepOutcome::Failed(
-            NodeReason::JobDeleted,
+            FailureReason::JobDeleted,
             message.to_owned(),
         ))
     } else if pass.is_replaced {
@@ -102,7 +103,7 @@ async fn create_job(
         boot,
     );
     let name = job.name_any();
-    let rejected = |why| Ok(StepOutcome::Wait(NodeReason::PodRejected, why));
+    let rejected = |why| Ok(StepOutcome::Wait(WaitReason::PodRejected, why));
     match pass.context.requests.create::<Job>(&job).await? {
         Creation::New(_) => {
             pass.context.metrics.jobs_created.inc();
@@ -142,7 +143,7 @@ pub(super) async fn running(
                 let message = "the Job was deleted before its result was seen; check on the node \
                                whether the command ran";
                 return Ok(StepOutcome::Failed(
-                    NodeReason::JobDeleted,
+                    FailureReason::JobDeleted,
                     message.to_owned(),
                 ));
             };
@@ -215,7 +216,7 @@ fn failed(
         let message = terminated.message.as_deref().unwrap_or_default();
         let message = message.trim().trim_start_matches("node-agent: ");
         set_warning(entry, NodeReason::Rebooted, None);
-        return StepOutcome::Failed(NodeReason::Rebooted, message.to_owned());
+        return StepOutcome::Failed(FailureReason::Rebooted, message.to_owned());
     }
     let cause = cause_of_ending(entry, job);
     let was_ended = cause.is_some() || reason == DEADLINE_EXCEEDED;
@@ -223,7 +224,7 @@ fn failed(
         entry.state = Some(NodeState::Unchanged);
     }
     if let Some((cause, message)) = cause {
-        return StepOutcome::Failed(cause, message);
+        return StepOutcome::Failed(FailureReason::Unresolved(cause), message);
     }
     let of_pod = pods
         .iter()
@@ -237,7 +238,7 @@ fn failed(
     };
     let cause = cause.unwrap_or_else(|| message.to_owned());
     let message = format!("{cause}; the Job failed with {reason}");
-    StepOutcome::Failed(NodeReason::CommandFailed, message)
+    StepOutcome::Failed(FailureReason::CommandFailed, message)
 }
 
 fn has_had_pods(job: &Job) -> bool {
@@ -254,14 +255,14 @@ fn has_had_pods(job: &Job) -> bool {
 
 /// Returns why the controller has ended the Job, if it has. Its Pods only say that they were
 /// deleted.
-fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(NodeReason, String)> {
-    let reason = entry.reason.filter(|reason| {
+fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, String)> {
+    let reason = WaitReason::recorded_in(entry).filter(|reason| {
         matches!(
             reason,
-            NodeReason::ImagePullFailed
-                | NodeReason::PodNotStarting
-                | NodeReason::PodStarting
-                | NodeReason::SidecarRunning
+            WaitReason::ImagePullFailed
+                | WaitReason::PodNotStarting
+                | WaitReason::PodStarting
+                | WaitReason::SidecarRunning
         )
     })?;
     is_ended(job).then(|| (reason, entry.message.clone().unwrap_or_default()))
@@ -282,7 +283,7 @@ async fn unfinished(
              gone, \
              delete the Node"
         );
-        return wait(NodeReason::NodeNotReady, message);
+        return wait(WaitReason::NodeNotReady, message);
     }
     if let Some((reason, message)) = cause_of_ending(entry, job) {
         return wait(reason, message);
@@ -297,7 +298,7 @@ async fn unfinished(
             job.name_any(),
             pass.owner.namespace
         );
-        return wait(NodeReason::PodNotStarting, message);
+        return wait(WaitReason::PodNotStarting, message);
     };
     let progress = progress(pod);
     let has_exited = matches!(progress, Progress::Succeeded(_) | Progress::Failed(_));
@@ -308,7 +309,7 @@ async fn unfinished(
              NodeOps from the injection",
             result.as_deref().unwrap_or("the command succeeded")
         );
-        return wait(NodeReason::SidecarRunning, message);
+        return wait(WaitReason::SidecarRunning, message);
     }
     let gone_by = pod.metadata.deletion_timestamp.as_ref();
     if gone_by.is_some_and(|time| pass.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
@@ -318,11 +319,11 @@ async fn unfinished(
              finalizers and the kubelet",
             pod.name_any()
         );
-        return wait(NodeReason::PodNotTerminating, message);
+        return wait(WaitReason::PodNotTerminating, message);
     }
     match progress {
         Progress::Failed(why) => wait(
-            NodeReason::Retrying,
+            WaitReason::Retrying,
             format!(
                 "{}; the Job retries",
                 describe_failure("command", pod).unwrap_or(why)
@@ -330,7 +331,7 @@ async fn unfinished(
         ),
         Progress::Starting(_) => match pods::not_started(pass, node, pod).await? {
             StepOutcome::InProgress if pods::age(pass, &**pod) >= MIN_AGE => wait(
-                NodeReason::PodStarting,
+                WaitReason::PodStarting,
                 "waiting for the Pod of the command to start".to_owned(),
             ),
             outcome => Ok(outcome),
@@ -338,7 +339,7 @@ async fn unfinished(
         Progress::Succeeded(_) if time_since_exit(pass, pod) >= Some(MIN_AGE) => {
             match pods::last_warning(pass, pod).await? {
                 Some(why) => wait(
-                    NodeReason::PodNotStarting,
+                    WaitReason::PodNotStarting,
                     format!("the command succeeded, but its Pod does not end: {why}"),
                 ),
                 None => Ok(StepOutcome::InProgress),
@@ -375,7 +376,7 @@ async fn enforce_deadline(
     let is_ended = cause_of_ending(entry, job).is_some();
     if !is_ended {
         let has_succeeded =
-            *reason == NodeReason::SidecarRunning && exit.is_some_and(|exit| exit.exit_code == 0);
+            *reason == WaitReason::SidecarRunning && exit.is_some_and(|exit| exit.exit_code == 0);
         let ending = if has_succeeded {
             JobEnding::Succeeded
         } else {
@@ -384,14 +385,17 @@ async fn enforce_deadline(
         end_job(pass, job, ending).await?;
     }
     let expects_result = match reason {
-        NodeReason::NodeNotReady | NodeReason::PodNotTerminating => false,
-        NodeReason::PodNotStarting if exit.is_some() && !is_ended => false,
+        WaitReason::NodeNotReady | WaitReason::PodNotTerminating => false,
+        WaitReason::PodNotStarting if exit.is_some() && !is_ended => false,
         _ => !is_ended || remaining > -TERMINATION_SECONDS,
     };
     Ok(if expects_result {
         outcome
     } else {
-        StepOutcome::Failed(*reason, format!("timed out: {message}"))
+        StepOutcome::Failed(
+            FailureReason::Unresolved(*reason),
+            format!("timed out: {message}"),
+        )
     })
 }
 

@@ -16,6 +16,7 @@ use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet};
 use crate::state::entry::{StepOutcome, role, set_warning};
 use crate::state::observed::is_cordoned;
+use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts;
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
@@ -72,21 +73,21 @@ pub(super) async fn satisfy_preconditions(
                 Some(give_up_slot(pass, name, entry, NodeStep::Waiting).await?)
             }
             Unmet::Protected => wait(
-                NodeReason::Protected,
+                WaitReason::Protected,
                 "the reboot waits until the annotation operator.kairos.io/do-not-disrupt is \
                  removed",
             ),
             Unmet::OtherOperation(other) => wait(
-                NodeReason::NodeClaimed,
+                WaitReason::NodeClaimed,
                 &format!("the reboot waits for NodeOp {other}, which works on the node"),
             ),
             Unmet::Paused => wait(
-                NodeReason::Paused,
+                WaitReason::Paused,
                 "the command succeeded; the reboot waits until spec.paused is false",
             ),
             Unmet::NodeNotReady(cause) => Some(node_not_ready(&cause)),
             Unmet::ControlPlane(reason, message) => wait(reason, &message),
-            Unmet::PodRejected(why) => wait(NodeReason::PodRejected, &why),
+            Unmet::PodRejected(why) => wait(WaitReason::PodRejected, &why),
         };
         if outcome.is_some() {
             return Ok(outcome);
@@ -96,7 +97,7 @@ pub(super) async fn satisfy_preconditions(
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is an arm of the match above")]
-fn wait(reason: NodeReason, message: &str) -> Option<StepOutcome> {
+fn wait(reason: WaitReason, message: &str) -> Option<StepOutcome> {
     Some(StepOutcome::Wait(reason, message.to_owned()))
 }
 
@@ -151,12 +152,12 @@ async fn check_before_cordon(
     {
         let message = format!("not cordoned, because the drain cannot finish: {why}");
         return Ok(Some(StepOutcome::Failed(
-            NodeReason::DrainForbidden,
+            FailureReason::DrainForbidden,
             message,
         )));
     }
     if let Some(why) = admission::dry_run(pass, &name).await? {
-        return Ok(Some(StepOutcome::Wait(NodeReason::PodRejected, why)));
+        return Ok(Some(StepOutcome::Wait(WaitReason::PodRejected, why)));
     }
     if control_plane::is_serialized(spec, role(entry, Some(node)))
         && !control_plane::acquire_lock(context, pass.node_op).await?
@@ -235,5 +236,5 @@ pub(super) async fn restore_cordon(
 /// Returns the failure of a node that the next NodeOp of the same name will handle.
 pub(super) fn replaced(when: &str) -> StepOutcome {
     let message = format!("the operation was replaced by a new one {when}");
-    StepOutcome::Failed(NodeReason::Replaced, message)
+    StepOutcome::Failed(FailureReason::Replaced, message)
 }

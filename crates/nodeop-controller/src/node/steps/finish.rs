@@ -14,6 +14,7 @@ use crate::drain::placement::has_no_further_taints;
 use crate::drain::takes_pods;
 use crate::state::entry::{StepOutcome, is_in_progress, set_warning};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
+use crate::state::reason::FailureReason;
 use crate::state::unreadable::explain_unreadable;
 
 /// Maximum size of the cause in a message, in bytes. It leaves room for the advice after it.
@@ -52,7 +53,7 @@ pub(super) async fn finish(
             spec,
             entry.step,
             state,
-            *reason,
+            (*reason).into(),
             capacity(pass, name, state),
         )
     } else if matches!(outcome, StepOutcome::Completed(_)) || is_up_to_date(entry) {
@@ -80,7 +81,7 @@ pub(super) async fn finish(
         StepOutcome::Failed(..) if entry.reason == Some(NodeReason::RequestRejected) => {
             entry.reason
         }
-        StepOutcome::Failed(reason, _) => Some(*reason),
+        StepOutcome::Failed(reason, _) => Some((*reason).into()),
         _ => None,
     };
     let describe = |cause: String| {
@@ -96,7 +97,7 @@ pub(super) async fn finish(
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     };
     Ok(match outcome {
-        StepOutcome::Failed(reason, cause) if reason != NodeReason::Replaced => {
+        StepOutcome::Failed(reason, cause) if reason != FailureReason::Replaced => {
             StepOutcome::Failed(reason, describe(cause))
         }
         StepOutcome::Completed(output) => StepOutcome::Completed(describe(output)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::names::CONTAINER_NAME;
-use api_types::nodeop::{NodeReason, NodeStatus};
+use api_types::nodeop::NodeStatus;
 use k8s_openapi::api::core::v1::{Event, Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
@@ -17,6 +17,7 @@ use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::{Progress, explained, failure, progress, readiness, state};
+use crate::state::reason::WaitReason;
 
 /// Age at which a Pod that does not start is explained, or replaced if the kubelet has given it up.
 pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
@@ -62,7 +63,7 @@ pub(super) async fn create_pod(pass: &ReconcileContext<'_>, pod: Pod) -> Result<
         Creation::Exists(_) => format!("the Pod {name} exists and has another owner; delete it"),
         Creation::Failed(error) => explain_rejection(pass, "Pod", error)?,
     };
-    let outcome = StepOutcome::Wait(NodeReason::PodRejected, why);
+    let outcome = StepOutcome::Wait(WaitReason::PodRejected, why);
     Ok(Created::Rejected(outcome))
 }
 
@@ -73,7 +74,7 @@ pub(super) async fn replace_pod(pass: &ReconcileContext<'_>, pod: &Pod) -> Resul
         cleanup::delete_pod(pass.context, pod).await?;
     }
     let why = failure(pod).unwrap_or_default();
-    Ok(StepOutcome::Wait(NodeReason::PodNotStarting, why))
+    Ok(StepOutcome::Wait(WaitReason::PodNotStarting, why))
 }
 
 pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
@@ -86,7 +87,7 @@ pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> Sig
 pub(super) fn node_not_ready(cause: &str) -> StepOutcome {
     let message =
         format!("the node is not Ready: {cause}; if its machine is gone, delete the Node");
-    StepOutcome::Wait(NodeReason::NodeNotReady, message)
+    StepOutcome::Wait(WaitReason::NodeNotReady, message)
 }
 
 /// Explains why a Pod has not started, from its container, its node or its last Event.
@@ -97,9 +98,9 @@ pub(super) async fn not_started(
 ) -> Result<StepOutcome> {
     if let Progress::Starting(Some(waiting)) = progress(pod) {
         let reason = if waiting.is_image {
-            NodeReason::ImagePullFailed
+            WaitReason::ImagePullFailed
         } else {
-            NodeReason::PodNotStarting
+            WaitReason::PodNotStarting
         };
         return Ok(StepOutcome::Wait(reason, unwrapped(&waiting.message)));
     }
@@ -111,7 +112,7 @@ pub(super) async fn not_started(
     }
     let warning = last_warning(pass, pod).await?;
     Ok(warning.map_or(StepOutcome::InProgress, |warning| {
-        StepOutcome::Wait(NodeReason::PodNotStarting, warning)
+        StepOutcome::Wait(WaitReason::PodNotStarting, warning)
     }))
 }
 

@@ -17,6 +17,7 @@ use crate::state::image::{self, Observation, Request, Verdict};
 use crate::state::observed::{
     Progress, annotation, architecture, describe_failure, is_lost, progress, pull, readiness,
 };
+use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::restart_preflight;
 
 /// Annotation on a preflight Pod: a hash of what its result is based on. All attempts have the same
@@ -71,7 +72,10 @@ pub(super) async fn preflight(
             cleanup::delete_pod(pass.context, &pod).await?;
             Ok(StepOutcome::InProgress)
         }
-        Verdict::Mismatch(message) => Ok(StepOutcome::Failed(NodeReason::ImagePullFailed, message)),
+        Verdict::Mismatch(message) => Ok(StepOutcome::Failed(
+            FailureReason::Unresolved(WaitReason::ImagePullFailed),
+            message,
+        )),
     }
 }
 
@@ -127,7 +131,7 @@ pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStat
 fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
     if let Some(other) = pass.others.busy_nodes.get(&node.name_any()) {
         let message = format!("waiting for NodeOp {other}, which works on the node");
-        return Some(StepOutcome::Wait(NodeReason::NodeClaimed, message));
+        return Some(StepOutcome::Wait(WaitReason::NodeClaimed, message));
     }
     Some(pods::node_not_ready(&readiness(node).err()?))
 }
@@ -162,15 +166,15 @@ async fn follow_pod(
         Progress::Failed(why) => {
             if let Some((_, detail)) = why.split_once(WRONG_ARCHITECTURE) {
                 let detail = detail.trim_start_matches([':', ';', ' ']);
-                StepOutcome::Failed(NodeReason::WrongArchitecture, detail.to_owned())
+                StepOutcome::Failed(FailureReason::WrongArchitecture, detail.to_owned())
             } else {
                 entry.report = pods::report(pod);
                 let message = describe_failure("preflight", pod).unwrap_or(why);
-                StepOutcome::Failed(NodeReason::PreflightFailed, message)
+                StepOutcome::Failed(FailureReason::PreflightFailed, message)
             }
         }
         Progress::Running => {
-            StepOutcome::Wait(NodeReason::Checking, "the preflight is running".to_owned())
+            StepOutcome::Wait(WaitReason::Checking, "the preflight is running".to_owned())
         }
         // The Pod replaces one that did not start, and has shown nothing yet.
         Progress::Starting(None)
@@ -178,7 +182,7 @@ async fn follow_pod(
                 && pods::age(pass, pod) < MIN_AGE =>
         {
             let message = entry.message.clone().unwrap_or_default();
-            StepOutcome::Wait(NodeReason::PodNotStarting, message)
+            StepOutcome::Wait(WaitReason::PodNotStarting, message)
         }
         Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
     })

@@ -16,6 +16,7 @@ use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
 use crate::objects::{RebootLimit, reboot_pod, reboot_pod_name};
 use crate::state::entry::{StepOutcome, set_warning, warning};
 use crate::state::observed::{Progress, is_lost, phase, progress, readiness};
+use crate::state::reason::WaitReason;
 
 /// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.
 pub(super) async fn awaiting_reboot(
@@ -36,7 +37,7 @@ pub(super) async fn awaiting_reboot(
     if entry.boot_id.is_none() {
         let message = "the command succeeded; the reboot waits until the node reports its boot ID";
         return Ok(StepOutcome::Wait(
-            NodeReason::NodeNotReady,
+            WaitReason::NodeNotReady,
             message.to_owned(),
         ));
     }
@@ -44,7 +45,7 @@ pub(super) async fn awaiting_reboot(
         let message = "the command succeeded; the reboot waits until the volumes of evicted Pods \
                        are detached, for two minutes at most";
         return Ok(StepOutcome::Wait(
-            NodeReason::VolumesAttached,
+            WaitReason::VolumesAttached,
             message.to_owned(),
         ));
     }
@@ -79,12 +80,12 @@ pub(super) async fn rebooting(
     }
     withdraw_unless_safe(pass, &name, entry, &pod).await?;
     if let Some(failure) = warning(entry, NodeReason::RebootRequestFailed) {
-        let reason = NodeReason::RebootRequestFailed;
+        let reason = WaitReason::RebootRequestFailed;
         return Ok(StepOutcome::Wait(reason, failure.to_owned()));
     }
     Ok(match progress(&pod) {
         Progress::Starting(Some(waiting)) => {
-            StepOutcome::Wait(NodeReason::PodNotStarting, waiting.message)
+            StepOutcome::Wait(WaitReason::PodNotStarting, waiting.message)
         }
         _ => StepOutcome::InProgress,
     })
@@ -146,9 +147,7 @@ async fn create_reboot_pod(
             return prepare_again;
         }
         let message = entry.message.clone().unwrap_or_default();
-        let last = entry
-            .reason
-            .map(|reason| StepOutcome::Wait(reason, message));
+        let last = WaitReason::recorded_in(entry).map(|reason| StepOutcome::Wait(reason, message));
         return Ok(last.unwrap_or(StepOutcome::InProgress));
     };
     let pod = reboot_pod(pass.node_op, &name, &pass.context.settings, boot, limit);

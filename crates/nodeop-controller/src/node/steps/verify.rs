@@ -1,6 +1,6 @@
 //! The steps that prove that the node works: Verifying and Soaking.
 
-use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Soak};
+use api_types::nodeop::{NodeOpSpec, NodeStatus, NodeStep, Soak};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -15,6 +15,7 @@ use crate::state::entry::StepOutcome;
 use crate::state::observed::{
     Progress, describe_failure, is_lost, progress, readiness, readiness_since,
 };
+use crate::state::reason::{FailureReason, WaitReason};
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
 pub(super) async fn verifying(
@@ -43,7 +44,7 @@ pub(super) async fn verifying(
         Progress::Succeeded(output) => after_verification(spec, output),
         Progress::Failed(why) => {
             let message = describe_failure("verify", &pod).unwrap_or(why);
-            StepOutcome::Failed(NodeReason::VerifyFailed, message)
+            StepOutcome::Failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,
@@ -86,7 +87,7 @@ pub(super) async fn soaking(
             "the command succeeded, but the node is no longer Ready: {cause}; if its machine is \
              gone, delete the Node"
         );
-        return Ok(StepOutcome::Wait(NodeReason::NodeNotReady, message));
+        return Ok(StepOutcome::Wait(WaitReason::NodeNotReady, message));
     }
     let required = spec.rollout.min_ready_seconds.unwrap_or_default();
     Ok(

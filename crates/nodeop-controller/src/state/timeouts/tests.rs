@@ -56,7 +56,11 @@ fn cell<T: DeserializeOwned>(text: &str) -> Option<T> {
     (text != "-").then(|| parse(&json!(text)))
 }
 
-fn wait(reason: NodeReason) -> StepOutcome {
+fn wait_cell(text: &str) -> Option<WaitReason> {
+    cell(text).map(|reason| WaitReason::of(reason).unwrap())
+}
+
+fn wait(reason: WaitReason) -> StepOutcome {
     StepOutcome::Wait(reason, "the cause".to_owned())
 }
 
@@ -99,7 +103,7 @@ fn each_situation_that_can_last_has_one_timeout() {
         Soaking        NodeNotReady         50   NodeNotReady";
     for line in timeouts.lines().skip(1) {
         let cells: Vec<&str> = line.split_whitespace().collect();
-        let reason: Option<NodeReason> = cell(cells[1]);
+        let reason = wait_cell(cells[1]);
         let outcome = reason.map_or(StepOutcome::InProgress, wait);
         let step = cell(cells[0]).unwrap();
         let (seconds, end) = case.end(step, &outcome).unwrap();
@@ -107,13 +111,13 @@ fn each_situation_that_can_last_has_one_timeout() {
             panic!("{line} ends with {end:?}");
         };
         assert_eq!(seconds.to_string(), cells[2], "{line}");
-        assert_eq!(Some(result), cell(cells[3]), "{line}");
+        assert_eq!(Some(NodeReason::from(result)), cell(cells[3]), "{line}");
         assert!(message.contains(&format!(" {seconds} s")), "{message}");
         let has_cause = message.ends_with(": the cause");
         assert_eq!(has_cause, reason.is_some(), "{message}");
         assert_eq!(deadline(&case.entry(step, &outcome)), Some(at(seconds)));
     }
-    let detach = wait(NodeReason::VolumesAttached);
+    let detach = wait(WaitReason::VolumesAttached);
     let reboots = Some((120, StepOutcome::Next(NodeStep::Rebooting)));
     assert_eq!(case.end(NodeStep::AwaitingReboot, &detach), reboots);
 }
@@ -122,11 +126,11 @@ fn each_situation_that_can_last_has_one_timeout() {
 fn a_job_that_cannot_finish_has_a_deadline_that_its_step_enforces() {
     let mut case = Case::new(&all_timeouts());
     for (reason, seconds) in [
-        (NodeReason::NodeNotReady, 50),
-        (NodeReason::ImagePullFailed, 600),
-        (NodeReason::PodStarting, 7200),
-        (NodeReason::SidecarRunning, 60),
-        (NodeReason::PodNotTerminating, 600),
+        (WaitReason::NodeNotReady, 50),
+        (WaitReason::ImagePullFailed, 600),
+        (WaitReason::PodStarting, 7200),
+        (WaitReason::SidecarRunning, 60),
+        (WaitReason::PodNotTerminating, 600),
     ] {
         let mut entry = case.entry(NodeStep::Running, &wait(reason));
         assert_eq!(case.end(NodeStep::Running, &wait(reason)), None);
@@ -163,7 +167,7 @@ fn what_an_administrator_or_another_operation_decides_has_no_timeout() {
         Soaking        NodeNotReady";
     for line in unlimited.lines().skip(1) {
         let cells: Vec<&str> = line.split_whitespace().collect();
-        let outcome = cell(cells[1]).map_or(StepOutcome::InProgress, wait);
+        let outcome = wait_cell(cells[1]).map_or(StepOutcome::InProgress, wait);
         let step = cell(cells[0]).unwrap();
         assert_eq!(case.end(step, &outcome), None, "{line}");
         assert_eq!(case.entry(step, &outcome).deadline, None, "{line}");
@@ -175,17 +179,17 @@ fn the_time_of_a_wait_adds_up_until_the_node_leaves_its_loop_of_steps() {
     let case = Case::new(&all_timeouts());
     let mut entry = new_entry(NodeStep::Draining, None, at(0));
     for (second, outcome, expected) in [
-        (0, wait(NodeReason::Draining), Some(70)),
-        (5, wait(NodeReason::DrainBlocked), Some(70)),
+        (0, wait(WaitReason::Draining), Some(70)),
+        (5, wait(WaitReason::DrainBlocked), Some(70)),
         // Another timer runs, and then none.
-        (10, wait(NodeReason::NodeNotReady), Some(60)),
-        (15, wait(NodeReason::ControlPlaneBusy), None),
-        (1000, wait(NodeReason::Draining), Some(1060)),
-        (1010, wait(NodeReason::NodeNotReady), Some(1055)),
+        (10, wait(WaitReason::NodeNotReady), Some(60)),
+        (15, wait(WaitReason::ControlPlaneBusy), None),
+        (1000, wait(WaitReason::Draining), Some(1060)),
+        (1010, wait(WaitReason::NodeNotReady), Some(1055)),
         (1011, StepOutcome::Next(NodeStep::Starting), Some(1611)),
         (1012, StepOutcome::Next(NodeStep::Draining), Some(1062)),
         (1013, StepOutcome::Next(NodeStep::Running), None),
-        (1014, wait(NodeReason::NodeNotReady), Some(1064)),
+        (1014, wait(WaitReason::NodeNotReady), Some(1064)),
     ] {
         case.timeouts()
             .record(&mut entry, outcome.clone(), at(second));
@@ -249,14 +253,14 @@ fn a_reboot_pod_gets_two_thirds_of_the_remaining_timeout_and_at_most_ten_minutes
 #[test]
 fn a_repeated_preflight_has_its_full_time_but_a_node_that_is_down_does_not() {
     let case = Case::new(&all_timeouts());
-    let mut entry = case.entry(NodeStep::Preflight, &wait(NodeReason::Checking));
+    let mut entry = case.entry(NodeStep::Preflight, &wait(WaitReason::Checking));
     let timeouts = case.timeouts();
-    timeouts.record(&mut entry, wait(NodeReason::NodeNotReady), at(10));
+    timeouts.record(&mut entry, wait(WaitReason::NodeNotReady), at(10));
     timeouts.record(&mut entry, StepOutcome::InProgress, at(20));
     restart_preflight(&mut entry);
     let remaining = |reason| timeouts.remaining(&entry, Some(reason), at(20));
-    assert_eq!(remaining(NodeReason::Checking), Some(20));
-    assert_eq!(remaining(NodeReason::NodeNotReady), Some(40));
+    assert_eq!(remaining(WaitReason::Checking), Some(20));
+    assert_eq!(remaining(WaitReason::NodeNotReady), Some(40));
 }
 
 #[test]
@@ -277,8 +281,8 @@ fn a_shortened_reboot_timeout_does_not_end_while_the_reboot_pod_may_act() {
 #[test]
 fn a_timer_that_has_not_counted_a_second_leaves_nothing_in_the_status() {
     let case = Case::new(&all_timeouts());
-    let mut entry = case.entry(NodeStep::Draining, &wait(NodeReason::Draining));
-    let queued = wait(NodeReason::ControlPlaneBusy);
+    let mut entry = case.entry(NodeStep::Draining, &wait(WaitReason::Draining));
+    let queued = wait(WaitReason::ControlPlaneBusy);
     case.timeouts().record(&mut entry, queued, at(0));
     assert_eq!(entry.timers, None);
 }
@@ -288,15 +292,15 @@ fn a_drain_that_has_not_started_has_its_full_time_but_a_node_that_is_down_does_n
     let case = Case::new(&all_timeouts());
     let timeouts = case.timeouts();
     for (running, node_ready_seconds) in
-        [(NodeReason::Draining, 50), (NodeReason::NodeNotReady, 10)]
+        [(WaitReason::Draining, 50), (WaitReason::NodeNotReady, 10)]
     {
         let mut entry = case.entry(NodeStep::Draining, &StepOutcome::InProgress);
         timeouts.record(&mut entry, wait(running), at(60));
         restart_drain(&mut entry, at(100));
         let remaining = |reason| timeouts.remaining(&entry, Some(reason), at(100));
-        assert_eq!(remaining(NodeReason::Draining), Some(70), "{running:?}");
+        assert_eq!(remaining(WaitReason::Draining), Some(70), "{running:?}");
         assert_eq!(
-            remaining(NodeReason::NodeNotReady),
+            remaining(WaitReason::NodeNotReady),
             Some(node_ready_seconds)
         );
     }

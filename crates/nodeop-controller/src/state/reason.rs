@@ -1,0 +1,106 @@
+//! Why a node waits, and why it has failed. The status has one [`NodeReason`] for both, which
+//! documents each value. These narrower types keep a failure from being used as a wait. Pure.
+
+use api_types::nodeop::{NodeReason, NodeStatus};
+use strum::{EnumIter, IntoEnumIterator as _};
+
+/// Why a step cannot proceed. Each has a timeout in `timeouts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter)]
+pub(crate) enum WaitReason {
+    NodeNotReady,
+    ImagePullFailed,
+    PodNotStarting,
+    PodRejected,
+    RequestRejected,
+    ControlPlaneNotReady,
+    ControlPlaneNodeLost,
+    PodNotTerminating,
+    SidecarRunning,
+    Checking,
+    PodStarting,
+    Draining,
+    DrainBlocked,
+    Retrying,
+    Paused,
+    NodeClaimed,
+    ControlPlaneBusy,
+    Protected,
+    VolumesAttached,
+    RebootRequestFailed,
+}
+
+impl WaitReason {
+    /// Returns the wait that a reason in the status stands for, if it is one.
+    pub(crate) fn of(reason: NodeReason) -> Option<Self> {
+        Self::iter().find(|wait| NodeReason::from(*wait) == reason)
+    }
+
+    /// Returns the wait that an entry has recorded.
+    pub(crate) fn recorded_in(entry: &NodeStatus) -> Option<Self> {
+        entry.reason.and_then(Self::of)
+    }
+}
+
+impl From<WaitReason> for NodeReason {
+    fn from(reason: WaitReason) -> Self {
+        match reason {
+            WaitReason::NodeNotReady => Self::NodeNotReady,
+            WaitReason::ImagePullFailed => Self::ImagePullFailed,
+            WaitReason::PodNotStarting => Self::PodNotStarting,
+            WaitReason::PodRejected => Self::PodRejected,
+            WaitReason::RequestRejected => Self::RequestRejected,
+            WaitReason::ControlPlaneNotReady => Self::ControlPlaneNotReady,
+            WaitReason::ControlPlaneNodeLost => Self::ControlPlaneNodeLost,
+            WaitReason::PodNotTerminating => Self::PodNotTerminating,
+            WaitReason::SidecarRunning => Self::SidecarRunning,
+            WaitReason::Checking => Self::Checking,
+            WaitReason::PodStarting => Self::PodStarting,
+            WaitReason::Draining => Self::Draining,
+            WaitReason::DrainBlocked => Self::DrainBlocked,
+            WaitReason::Retrying => Self::Retrying,
+            WaitReason::Paused => Self::Paused,
+            WaitReason::NodeClaimed => Self::NodeClaimed,
+            WaitReason::ControlPlaneBusy => Self::ControlPlaneBusy,
+            WaitReason::Protected => Self::Protected,
+            WaitReason::VolumesAttached => Self::VolumesAttached,
+            WaitReason::RebootRequestFailed => Self::RebootRequestFailed,
+        }
+    }
+}
+
+/// Why a node has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailureReason {
+    PreflightFailed,
+    WrongArchitecture,
+    DrainForbidden,
+    DrainTimedOut,
+    CommandFailed,
+    Rebooted,
+    JobDeleted,
+    RebootTimedOut,
+    VerifyFailed,
+    NodeReplaced,
+    Replaced,
+    /// This wait has timed out, or cannot end.
+    Unresolved(WaitReason),
+}
+
+impl From<FailureReason> for NodeReason {
+    fn from(reason: FailureReason) -> Self {
+        match reason {
+            FailureReason::PreflightFailed => Self::PreflightFailed,
+            FailureReason::WrongArchitecture => Self::WrongArchitecture,
+            FailureReason::DrainForbidden => Self::DrainForbidden,
+            FailureReason::DrainTimedOut => Self::DrainTimedOut,
+            FailureReason::CommandFailed => Self::CommandFailed,
+            FailureReason::Rebooted => Self::Rebooted,
+            FailureReason::JobDeleted => Self::JobDeleted,
+            FailureReason::RebootTimedOut => Self::RebootTimedOut,
+            FailureReason::VerifyFailed => Self::VerifyFailed,
+            FailureReason::NodeReplaced => Self::NodeReplaced,
+            FailureReason::Replaced => Self::Replaced,
+            FailureReason::Unresolved(wait) => wait.into(),
+        }
+    }
+}
