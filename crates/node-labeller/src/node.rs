@@ -71,9 +71,6 @@ struct Record {
 /// Drops the largest parts of a Node, which are unused, because the controller caches all Nodes.
 pub(crate) fn trim(node: &mut Node) {
     node.metadata.managed_fields = None;
-    if let Some(status) = &mut node.status {
-        status.images = None;
-    }
 }
 
 /// Returns when the node needs a detection.
@@ -193,7 +190,8 @@ mod tests {
         };
         let status =
             json!({"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": system});
-        serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap()
+        operator_runtime::untrusted::from_json(&json!({"metadata": metadata, "status": status}))
+            .unwrap()
     }
 
     fn kairos() -> Values {

@@ -31,7 +31,7 @@ use crate::health::HealthChecks;
 use crate::reconcile;
 use crate::state::observed::{
     boot_id, controller, job_result, label, progress, readiness_since, serves_control_plane,
-    trim_job, trim_node, trim_pod,
+    trim_node, trim_pod,
 };
 use crate::teardown::sweep::sweep_forever;
 
@@ -74,7 +74,7 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let mut node_op_events = node_op_watch.reflect(node_op_writer).boxed();
     let of_node_ops = watcher::Config::default().labels(LABEL_NODEOP);
     let job_watch = args.namespaces.watch::<Job>(&client, &of_node_ops);
-    let job_watch = in_namespaces_of(node_ops.clone(), job_watch).modify(trim_job);
+    let job_watch = in_namespaces_of(node_ops.clone(), job_watch);
     let mut job_changes = changes(job_watch, job_writer, facts_of_job);
     let pod_watch = args.namespaces.watch::<Pod>(&client, &of_node_ops);
     let pod_watch = in_namespaces_of(node_ops.clone(), pod_watch).modify(trim_pod);

@@ -11,7 +11,7 @@ use crate::cluster::context::{Caches, Context};
 use crate::cluster::drain_memory_limit::Size;
 use crate::cluster::other_operations::OtherOperations;
 use crate::testing::{
-    THROTTLED, World, context, cordon, node_op, node_path, parse, plain, requests,
+    THROTTLED, World, as_read, context, cordon, node_op, node_path, parse, plain, requests,
 };
 
 /// Namespace, kind, name and UID of the `NodeOp` of [`node_op`].
@@ -29,8 +29,8 @@ fn context_with_owner([namespace, kind, name, uid]: [&str; 4]) -> Context {
     }});
     let caches = Caches {
         nodes: cache([]),
-        jobs: cache([parse(&object)]),
-        pods: cache([parse(&object)]),
+        jobs: cache([as_read(&object)]),
+        pods: cache([as_read(&object)]),
         node_ops: cache([parse(&json!(node_op(&plain())))]),
     };
     let server = ApiServer::with(&std::sync::Arc::default());

@@ -14,6 +14,7 @@ use kube::runtime::reflector::{self, Lookup};
 use kube::runtime::watcher::Event;
 use operator_runtime::api::{Requests, Result};
 use operator_runtime::reconcile::Next;
+use operator_runtime::untrusted::{self, Untrusted};
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ use crate::cluster::metrics::Metrics;
 use crate::health::HealthChecks;
 use crate::objects::BuildSettings;
 use crate::reconcile::reconcile;
-use crate::state::observed::{trim_job, trim_node, trim_pod};
+use crate::state::observed::{trim_node, trim_pod};
 use crate::teardown::sweep::sweep_forever;
 
 /// Returns the settings of a controller without flags.
@@ -66,10 +67,15 @@ pub(crate) fn node(name: &str, labels: &Value) -> Arc<Node> {
     let node = json!({"metadata": {"name": name, "uid": format!("uid-of-{name}"), "labels": labels},
         "status": {"conditions": [{"type": "Ready", "status": "True"}],
         "nodeInfo": {"bootID": "boot-1"}}});
-    Arc::new(parse(&node))
+    Arc::new(as_read(&node))
 }
 
-/// Returns the object that this JSON describes.
+/// Returns the object that this JSON describes, without the fields that the controller never gets.
+pub(crate) fn as_read<K: Untrusted>(object: &Value) -> K {
+    untrusted::from_json(object).unwrap()
+}
+
+/// Returns the value that this JSON describes. Use [`as_read`] for Nodes, Pods and other objects.
 pub(crate) fn parse<T: DeserializeOwned>(object: &Value) -> T {
     T::deserialize(object).unwrap()
 }
@@ -151,7 +157,7 @@ impl Watches {
         let objects = list(objects, kind, "");
         match kind {
             "nodes" => fill(&mut self.nodes, &objects, trim_node),
-            "jobs" => fill(&mut self.jobs, &objects, trim_job),
+            "jobs" => fill(&mut self.jobs, &objects, |_| {}),
             "pods" => fill(&mut self.pods, &objects, trim_pod),
             _ => fill(&mut self.node_ops, &objects, |_| {}),
         }
@@ -160,11 +166,11 @@ impl Watches {
 
 fn fill<K>(writer: &mut Writer<K>, objects: &[&Value], trim: fn(&mut K))
 where
-    K: Lookup<DynamicType = ()> + Clone + DeserializeOwned + 'static,
+    K: Lookup<DynamicType = ()> + Untrusted,
 {
     writer.apply_watcher_event(&Event::Init);
     for object in objects {
-        let mut object = parse(object);
+        let mut object = as_read(object);
         trim(&mut object);
         writer.apply_watcher_event(&Event::InitApply(object));
     }
@@ -369,7 +375,7 @@ impl World {
     pub(crate) async fn freeze_caches_with_placeholders(&mut self) {
         let api = kube::Api::<Node>::all(self.server.client());
         let all = kube::api::ListParams::default();
-        for node in operator_runtime::untrusted::list(&api, &all).await.unwrap() {
+        for node in untrusted::list(&api, &all).await.unwrap() {
             self.watches.nodes.apply_watcher_event(&Event::Apply(node));
         }
         self.are_caches_stale = true;

@@ -80,6 +80,12 @@ pub fn stream<K: Untrusted>(
     })
 }
 
+/// Returns an object as a controller would read it: with only the fields in [`Untrusted::FIELDS`].
+/// Tests build their fixtures with it, so that code which reads another field fails them.
+pub fn from_json<K: Untrusted>(object: &serde_json::Value) -> serde_json::Result<K> {
+    fields::project(object.to_string().as_bytes(), K::FIELDS, None).and_then(serde_json::from_value)
+}
+
 /// Sends a request and parses the whole object in the response, except for `managedFields`.
 pub async fn request<T: DeserializeOwned>(client: &Client, request: Prepared) -> kube::Result<T> {
     let request = request.map_err(kube::Error::BuildRequest)?;

@@ -89,7 +89,7 @@ impl Fixture {
     }
 
     fn node(&self) -> Node {
-        serde_json::from_value(self.get(NODE)).unwrap()
+        operator_runtime::untrusted::from_json(&self.get(NODE)).unwrap()
     }
 
     fn label(&self, name: &str) -> Value {

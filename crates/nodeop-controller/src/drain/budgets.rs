@@ -154,7 +154,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::testing::parse;
+    use crate::testing::{as_read, parse};
 
     fn budget(changes: &Value) -> PodDisruptionBudget {
         let mut budget = json!({"metadata": {"name": "web", "namespace": "shop", "generation": 2},
@@ -163,12 +163,12 @@ mod tests {
             "currentHealthy": 3,
                 "disruptionsAllowed": 0}});
         fake_apiserver::merge(&mut budget, changes);
-        parse(&budget)
+        as_read(&budget)
     }
 
     fn pod(is_ready: bool) -> Pod {
         let ready = if is_ready { "True" } else { "False" };
-        parse(
+        as_read(
             &json!({"metadata": {"name": "web", "namespace": "shop", "labels": {"app": "web"}},
             "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]}}),
         )

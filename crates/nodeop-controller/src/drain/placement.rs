@@ -149,11 +149,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::testing::as_read;
 
     fn node(taints: &Value) -> Node {
         let labels = json!({"zone": "a", "gpu": "2"});
         let node = json!({"metadata": {"name": "n", "labels": labels}, "spec": {"taints": taints}});
-        serde_json::from_value(node).unwrap()
+        as_read(&node)
     }
 
     #[test]
@@ -201,7 +202,7 @@ mod tests {
                 true,
             ),
         ] {
-            let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+            let pod: Pod = as_read(&json!({"spec": spec}));
             assert_eq!(
                 admits(&node(&taints), &pod, &[]),
                 is_admitted,
@@ -211,7 +212,7 @@ mod tests {
         let local: NodeSelector = serde_json::from_value(json!({"nodeSelectorTerms": [
             {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["b"]}]}]}))
         .unwrap();
-        let pod: Pod = serde_json::from_value(json!({"spec": {}})).unwrap();
+        let pod: Pod = as_read(&json!({"spec": {}}));
         assert!(!admits(&node(&json!([])), &pod, &[local]));
     }
 }

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::testing::{at, node, parse};
+use crate::testing::{as_read, at, node, parse};
 
 fn options() -> DrainOptions {
     DrainOptions {
@@ -47,7 +47,7 @@ fn pod(changes: &Value) -> Pod {
     let mut pod = json!({"metadata": {"name": "web", "namespace": "shop", "ownerReferences": owner},
         "spec": {"containers": []}, "status": {"phase": "Running"}});
     fake_apiserver::merge(&mut pod, changes);
-    parse(&pod)
+    as_read(&pod)
 }
 
 fn owner(version: &str, kind: &str, uid: &str) -> Value {
@@ -176,7 +176,7 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
         let mut all = nodes(&["a"]);
         let mut node = serde_json::to_value(&*two["b"]).unwrap();
         fake_apiserver::merge(&mut node, changes);
-        all.insert("b".to_owned(), Arc::new(parse(&node)));
+        all.insert("b".to_owned(), Arc::new(as_read(&node)));
         all
     };
     let closed = with_b(&json!({"spec": {"unschedulable": true}}));

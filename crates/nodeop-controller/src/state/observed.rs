@@ -8,7 +8,7 @@ use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, NodeSystemInfo,
-    Pod, PodTemplateSpec,
+    Pod,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     ManagedFieldsEntry, ObjectMeta, OwnerReference,
@@ -96,33 +96,15 @@ impl OwnerId {
     }
 }
 
-/// Drops the parts of a Node that nobody reads and that are large: the controller caches all Nodes.
+/// Drops the field managers of a Node that have not cordoned it: the controller caches all Nodes.
 pub(crate) fn trim_node(node: &mut Node) {
     if let Some(managers) = &mut node.metadata.managed_fields {
         managers.retain(manages_cordon);
     }
-    if let Some(status) = &mut node.status {
-        status.images = None;
-        status.features = None;
-        status.capacity = None;
-        status.allocatable = None;
-        status.config = None;
-        status.volumes_attached = None;
-        status.volumes_in_use = None;
-    }
 }
 
-/// Does the same for a Job of this controller.
-pub(crate) fn trim_job(job: &mut Job) {
-    job.metadata.managed_fields = None;
-    if let Some(spec) = &mut job.spec {
-        spec.template = PodTemplateSpec::default();
-    }
-}
-
-/// Does the same for a Pod of this controller.
+/// Drops the parts of one of this controller's Pods that only a drain reads.
 pub(crate) fn trim_pod(pod: &mut Pod) {
-    pod.metadata.managed_fields = None;
     if let Some(spec) = &mut pod.spec {
         spec.init_containers = None;
         spec.volumes = None;
@@ -500,7 +482,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::testing::{node, parse};
+    use crate::testing::{as_read, node};
 
     /// Returns a Pod whose containers have these names and states.
     fn pod(phase: &str, containers: &[(&str, Value)]) -> Pod {
@@ -508,7 +490,7 @@ mod tests {
             json!({"name": name, "state": state, "image": "", "imageID": "", "ready": false,
                 "restartCount": 0})
         });
-        parse(&json!({"status": {"phase": phase,
+        as_read(&json!({"status": {"phase": phase,
                 "containerStatuses": containers.collect::<Vec<_>>()}}))
     }
 
@@ -564,9 +546,9 @@ mod tests {
         ] {
             let mut lost = serde_json::to_value(&failed).unwrap();
             fake_apiserver::merge(&mut lost, &changes);
-            assert!(is_lost(&parse(&lost)), "{changes}");
+            assert!(is_lost(&as_read(&lost)), "{changes}");
         }
-        let evicted: Pod = parse(
+        let evicted: Pod = as_read(
             &json!({"status": {"phase": "Failed", "reason": "Evicted", "message": "disk full"}}),
         );
         assert_eq!(failure(&evicted).as_deref(), Some("Evicted: disk full"));
@@ -577,7 +559,7 @@ mod tests {
         let job = |condition: &str, status: &str| -> Job {
             let condition =
                 json!({"type": condition, "status": status, "reason": "R", "message": "m"});
-            parse(&json!({"status": {"conditions": [condition]}}))
+            as_read(&json!({"status": {"conditions": [condition]}}))
         };
         let failed = JobResult::Failed {
             reason: "R",
@@ -605,7 +587,7 @@ mod tests {
             assert_eq!(is_control_plane(&node("a", &labels)), expected, "{labels}");
         }
         let annotations = json!({ANNOTATION_CONTROL_PLANE: "true"});
-        assert!(is_control_plane(&parse(
+        assert!(is_control_plane(&as_read(
             &json!({"metadata": {"annotations": annotations}})
         )));
     }
@@ -616,7 +598,7 @@ mod tests {
             let mut conditions =
                 vec![json!({"type": "Ready", "status": ready, "message": "It stopped."})];
             conditions.extend(voter.map(|voter| json!({"type": "EtcdIsVoter", "status": voter})));
-            serves_control_plane(&parse(&json!({"status": {"conditions": conditions}})))
+            serves_control_plane(&as_read(&json!({"status": {"conditions": conditions}})))
         };
         assert_eq!(server("True", None), Ok(()));
         assert_eq!(server("True", Some("True")), Ok(()));

@@ -2,7 +2,7 @@ use fake_apiserver::merge;
 
 use super::*;
 use crate::state::observed::trim_node;
-use crate::testing::{World, node_path, parse, plain};
+use crate::testing::{World, as_read, node_path, parse, plain};
 
 const OWN: &str = "shop/rollout@uid-2";
 const OTHER: &str = "shop/rollout@uid-1";
@@ -16,7 +16,7 @@ fn node(cordoned_by: Option<&str>, claimed_by: Option<&str>, is_cordoned: bool) 
         &mut node,
         &json!({"metadata": {"annotations": annotations}}),
     );
-    parse(&node)
+    as_read(&node)
 }
 
 fn owner(text: &str) -> Owner {
@@ -26,7 +26,7 @@ fn owner(text: &str) -> Owner {
 fn patched(node: &Node, patch: &Value) -> Node {
     let mut node = json!(node);
     merge(&mut node, patch);
-    parse(&node)
+    as_read(&node)
 }
 
 #[test]
@@ -240,7 +240,7 @@ async fn a_cordon_is_forgotten_only_if_it_is_gone() {
         let world = world_with(&node(Some(OWN), Some(OWN), is_cordoned));
         let forgotten = forget_cordon(world.context(), "a", &owner(OWN)).await;
         forgotten.unwrap();
-        let node: Node = parse(&world.get(&node_path("a")));
+        let node: Node = as_read(&world.get(&node_path("a")));
         assert_eq!(annotation(&node, ANNOTATION_CORDONED_BY), expected);
         assert_eq!(world.claim_and_cordon("a"), (true, is_cordoned));
     }
