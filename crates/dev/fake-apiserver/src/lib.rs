@@ -22,13 +22,12 @@
 mod cache;
 mod call;
 mod objects;
-mod patch;
 mod server;
 mod user_input;
 
 pub use cache::cache;
 pub use call::Call;
+pub use json_patch::merge;
 pub use objects::Objects;
-pub use patch::merge;
 pub use server::{ApiServer, Reply};
 pub use user_input::{hostile, places};

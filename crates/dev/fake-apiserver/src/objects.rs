@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::call::{Answer, Call, rejection};
-use crate::patch::merge;
+use json_patch::merge;
 
 /// Objects by request path. Writes follow the API server's rules: names are unique, preconditions
 /// are enforced, and finalizers delay deletion.
