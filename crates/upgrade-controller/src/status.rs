@@ -1,4 +1,5 @@
 //! Builds the status of a NodeOpUpgrade from that of its NodeOp, and decides when to write it.
+//! Pure.
 
 mod transitions;
 

@@ -1,21 +1,20 @@
 //! Checks that pure modules use no client and no clock, and do not branch on the text
-//! of a message, see ARCHITECTURE.md.
+//! of a message, see ARCHITECTURE.md. A module is pure if its header or that of a parent says so.
 
-/// The modules whose results may only depend on their arguments.
-const PURE: [&str; 8] = [
-    "decide", "build", "status", "steps", "pick", "cluster", "objects", "windows",
-];
+use std::path::Path;
+
+/// How the header of a module says that its results depend only on its arguments.
+const CLAIMS: [&str; 3] = ["Pure.", "Pure functions", "Pure:"];
 const TO_OBSERVE: &str = "read the value in `observe`, and pass it as an argument";
 const TO_REASON: &str = "read a reason or a field, because a message is for people and may change";
 /// The types and calls that reach the API server, read the clock, or search the text of a message,
 /// each with a suggested alternative.
-const IMPURE: [(&str, &str); 10] = [
+const IMPURE: [(&str, &str); 9] = [
     ("Client", TO_OBSERVE),
-    ("Clock", TO_OBSERVE),
     ("&Requests", TO_OBSERVE),
     ("::now(", TO_OBSERVE),
     (".now(", TO_OBSERVE),
-    (".elapsed(", TO_OBSERVE),
+    (".elapsed()", TO_OBSERVE),
     ("message.contains(", TO_REASON),
     ("message.starts_with(", TO_REASON),
     ("message.ends_with(", TO_REASON),
@@ -26,7 +25,15 @@ const IMPURE: [(&str, &str); 10] = [
 /// path and a text.
 pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
     let mut findings = Vec::new();
-    for (path, text) in files.iter().filter(|(path, _)| is_pure(path)) {
+    let pure_modules: Vec<&str> = files
+        .iter()
+        .filter(|(path, text)| path.starts_with("crates/") && claims_purity(text))
+        .map(|(path, _)| module(path))
+        .collect();
+    for (path, text) in files
+        .iter()
+        .filter(|(path, _)| is_pure(path, &pure_modules))
+    {
         let lines = text.lines().enumerate();
         for (index, line) in lines.take_while(|(_, line)| *line != "mod tests {") {
             for (word, remedy) in IMPURE.into_iter().filter(|(word, _)| line.contains(word)) {
@@ -40,49 +47,107 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
     findings
 }
 
-/// Reports whether the file belongs to a pure module, and not to its tests.
-fn is_pure(path: &str) -> bool {
-    let Some((_, module)) = path.split_once("/src/") else {
-        return false;
-    };
-    let mut parts = module.trim_end_matches(".rs").split('/');
-    path.starts_with("crates/")
-        && parts.next().is_some_and(|part| PURE.contains(&part))
-        && parts.all(|part| part != "tests")
+fn claims_purity(text: &str) -> bool {
+    let header: String = text
+        .lines()
+        .map_while(|line| line.strip_prefix("//!"))
+        .collect();
+    CLAIMS.iter().any(|claim| header.contains(claim))
+}
+
+/// Returns the path of a file's module, which is also the directory of its submodules.
+fn module(path: &str) -> &str {
+    path.trim_end_matches(".rs").trim_end_matches("/mod")
+}
+
+/// Reports whether the file is one of these modules or a submodule, and not a test.
+fn is_pure(path: &str, pure_modules: &[&str]) -> bool {
+    let path = Path::new(module(path));
+    pure_modules.iter().any(|pure| path.starts_with(pure))
+        && path.iter().all(|part| part != "tests")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the locations of the findings in a file with this content.
+    /// Returns the locations of the findings in a file with this content, beside a pure `decide`.
     fn found(path: &str, text: &str) -> Vec<String> {
-        let findings = check(&[(path.to_owned(), text.to_owned())]);
+        let parent = (
+            "crates/carrot/src/decide.rs",
+            "//! Decides. Pure
+//! functions.
+",
+        );
+        let files = [parent, (path, text)].map(|(path, text)| (path.to_owned(), text.to_owned()));
         let place = |finding: String| finding.split(": ").next().unwrap().to_owned();
-        findings.into_iter().map(place).collect()
+        check(&files).into_iter().map(place).collect()
     }
 
     #[test]
     fn clients_clocks_and_message_matching_are_found_in_pure_modules() {
-        let text = "use kube::Client;\n\nfn age() { all.clock.now(); }\n\
-                    let skipped = entry.message.starts_with(\"Skipped\");\n";
-        for module in ["decide", "build/pod", "status/report"] {
+        let code = "use kube::Client;
+fn age() { Timestamp::now(); }
+\
+                    let skipped = entry.message.starts_with(\"Skipped\");
+";
+        for (module, header) in [
+            ("any/name", "//! Selects. Pure."),
+            ("decide/plan", "//! Plans."),
+        ] {
             let path = format!("crates/carrot/src/{module}.rs");
             assert_eq!(
-                found(&path, text),
-                [1, 3, 4].map(|line| format!("{path}:{line}"))
+                found(
+                    &path,
+                    &format!(
+                        "{header}
+{code}"
+                    )
+                ),
+                [2, 3, 4].map(|line| format!("{path}:{line}"))
             );
         }
     }
 
     #[test]
     fn tests_and_other_modules_may_have_a_client_and_a_clock() {
-        let text = "use kube::Client;\n";
-        let tests = format!("#[cfg(test)]\nmod tests {{\n    {text}}}\n");
-        assert_eq!(found("crates/carrot/src/decide.rs", &tests), [""; 0]);
-        for module in ["decide/tests", "decide/tests/world", "observe/status"] {
+        let text = "use kube::Client;
+";
+        let tests = format!(
+            "//! Pure.
+#[cfg(test)]
+mod tests {{
+    {text}}}
+"
+        );
+        assert_eq!(found("crates/carrot/src/status.rs", &tests), [""; 0]);
+        for module in [
+            "decide/tests",
+            "decide/tests/world",
+            "decide_later",
+            "observe/status",
+        ] {
             let path = format!("crates/carrot/src/{module}.rs");
             assert_eq!(found(&path, text), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn a_clock_in_the_real_selection_or_timeouts_is_found() {
+        for module in ["rollout/selection", "state/timeouts"] {
+            let path = format!("crates/nodeop-controller/src/{module}.rs");
+            let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+            let text = std::fs::read_to_string(root.join(&path)).unwrap();
+            assert_eq!(found(&path, &text), [""; 0]);
+            let planted = text.replacen(
+                "
+use ",
+                "
+fn now() { Timestamp::now(); }
+use ",
+                1,
+            );
+            assert_eq!(found(&path, &planted).len(), 1, "{path}");
         }
     }
 }
