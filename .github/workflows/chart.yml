@@ -20,4 +20,4 @@ jobs:
         persist-credentials: false
     # Some tools are taken from Debian packages, whose signatures Ubuntu cannot check without this.
     - run: sudo apt-get install --yes debian-archive-keyring
-    - run: cargo xtask test --chart
+    - run: cargo xtask test api

@@ -21,4 +21,4 @@ jobs:
     # Some tools are taken from Debian packages, whose signatures Ubuntu cannot check without this.
     - run: sudo apt-get install --yes debian-archive-keyring
     - run: cargo xtask tidy
-    - run: cargo xtask test --unit
+    - run: cargo xtask test unit model

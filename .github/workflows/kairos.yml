@@ -25,17 +25,17 @@ jobs:
         persist-credentials: false
     # The build needs 14 GiB on its node, which is all that a runner has.
     - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-    - run: sudo --preserve-env=HOME,PATH env cargo xtask test --kairos --kairos-tools "$IMAGES"
+    - run: sudo --preserve-env=HOME,PATH env cargo xtask test nodes --only kairos_build --kairos-tools "$IMAGES"
   machine:
     strategy:
       fail-fast: false
       matrix:
         include:
-        - {test: kairos-vm, firmware: bios, kubernetes: kubelet}
-        - {test: kairos-vm, firmware: bios, kubernetes: k3s}
-        - {test: kairos-vm, firmware: uefi, kubernetes: k3s}
-        - {test: kairos-vm-watchdog, firmware: bios, kubernetes: k3s}
-        - {test: kairos-vm-trusted-boot, firmware: uefi, kubernetes: kubelet}
+        - {test: vm_upgrade, firmware: bios, kubernetes: kubelet}
+        - {test: vm_upgrade, firmware: bios, kubernetes: k3s}
+        - {test: vm_upgrade, firmware: uefi, kubernetes: k3s}
+        - {test: vm_watchdog, firmware: bios, kubernetes: k3s}
+        - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -58,7 +58,7 @@ jobs:
         K3S_SHA256: e406ca6e47673d747ab4665c90a9285615fe082e2593343725ed043ae163abbf
     - run: |
         sudo --preserve-env=HOME,PATH env KAIROS_E2E_FIRMWARE="$FIRMWARE" \
-          cargo xtask test "--$TEST" --kairos-tools "$IMAGES" ${K3S:+--k3s "$K3S"}
+          cargo xtask test vm --only "$TEST" --kairos-tools "$IMAGES" ${K3S:+--k3s "$K3S"}
       env:
         TEST: ${{ matrix.test }}
         FIRMWARE: ${{ matrix.firmware }}

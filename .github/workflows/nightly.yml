@@ -23,7 +23,7 @@ jobs:
         persist-credentials: false
     # Some tools are taken from Debian packages, whose signatures Ubuntu cannot check without this.
     - run: sudo apt-get install --yes debian-archive-keyring
-    - run: cargo xtask test --api --kubernetes "$VERSION"
+    - run: cargo xtask test api --only api_server --only cluster --kubernetes "$VERSION"
       env:
         VERSION: ${{ matrix.version }}
   advisories:
@@ -36,19 +36,6 @@ jobs:
       with:
         persist-credentials: false
     - run: cargo xtask deny --advisories
-  unit:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    permissions:
-      contents: read
-    steps:
-    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-      with:
-        persist-credentials: false
-    # The same tests for each change always have the same random input.
-    - run: cargo xtask test --unit
-      env:
-        PROPTEST_RNG_SEED: ${{ github.run_number }}
   faults:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -58,8 +45,10 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
-    - run: cargo xtask test --unit
+    # The same tests for each change always have the same random input.
+    - run: cargo xtask test unit model
       env:
+        PROPTEST_RNG_SEED: ${{ github.run_number }}
         MODEL_TIMES: 40
         MODEL_SEED: ${{ github.run_number }}000000
   guarantees:

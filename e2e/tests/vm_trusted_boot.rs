@@ -1,6 +1,6 @@
 //! Upgrades a virtual machine with Trusted Boot: OVMF enforces Secure Boot, and the installer of
 //! Kairos has encrypted the disk with a key in swtpm. Only `cargo xtask test
-//! --kairos-vm-trusted-boot` runs it.
+//! vm` runs it.
 
 #![allow(
     clippy::panic,

@@ -1,6 +1,6 @@
 //! Upgrades a virtual machine that boots Kairos through GRUB (editing the upgrade midway), rolls it
 //! back to its previous image, and upgrades it to an image that does not boot. Only `cargo xtask
-//! test --kairos-vm` runs it.
+//! test vm --only vm_upgrade` runs it.
 
 #![allow(
     clippy::panic,

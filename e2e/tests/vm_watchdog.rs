@@ -1,5 +1,5 @@
 //! Upgrades a virtual machine to images that boot but do not join the cluster. The machine falls
-//! back to its previous image automatically. Only `cargo xtask test --kairos-vm-watchdog` runs it.
+//! back to its previous image automatically. Only `cargo xtask test vm` runs it.
 
 #![allow(
     clippy::panic,

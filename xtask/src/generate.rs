@@ -70,7 +70,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 }
 
 /// Returns the paths that differ from the generated content: missing, changed, or left over in a
-/// generated directory. Skips files that need helm, which `cargo xtask test --chart` checks.
+/// generated directory. Skips files that need helm, which `cargo xtask test api` checks.
 pub(crate) fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
     differing(workspace, &files(workspace)?)
 }

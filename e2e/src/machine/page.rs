@@ -54,7 +54,7 @@ impl Computer {
     ) -> anyhow::Result<Self> {
         let installation = env::var_os(INSTALLATION).map(PathBuf::from).context(
             "the k3s bundle is missing; \
-             run this test with `cargo xtask test --kairos-vm --k3s FILE`",
+             run this test with `cargo xtask test vm --only vm_upgrade --k3s FILE`",
         )?;
         let images = installation.parent().context("the file has no directory")?;
         let containers = directory.join(".config/containers");

@@ -82,7 +82,9 @@ pub(crate) fn put(store: &Store) -> PathBuf {
             store.put(TOOLS, tools).unwrap();
             put_official(store, &cache, &names)
         }
-        None => panic!("run it by `cargo xtask test --kairos --kairos-tools DIRECTORY`"),
+        None => panic!(
+            "run it by `cargo xtask test nodes --only kairos_build --kairos-tools DIRECTORY`"
+        ),
     };
     let sources = CONVERSION.concat();
     cached(&cache, &format!("{VERSION} {kairos_init} {sources}"))

@@ -1,5 +1,5 @@
 //! Tests a build with the real Kairos binaries: converts a Debian system into a Kairos image, an
-//! ISO, a raw disk and netboot files. Only `cargo xtask test --kairos` runs it.
+//! ISO, a raw disk and netboot files. Only `cargo xtask test nodes --only kairos_build` runs it.
 
 #![allow(
     clippy::panic,

@@ -7,13 +7,13 @@ mod runner;
 
 use std::{path::PathBuf, process::ExitCode, time::Instant};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use assets::KairosTools;
 
 use crate::{
     agent, deny, inputs,
-    parts::{self, Part},
     root::{Preparation, Root},
+    suites::{self, Suite},
     tidy,
     workspace::Workspace,
 };
@@ -22,61 +22,24 @@ use rbac::Requests;
 use report::{Counts, Report, Row};
 use runner::Plan;
 
-/// Run all tests with tidy and deny, or only the selected parts.
+/// Run all tests with tidy and deny, or only some suites.
 ///
-/// unit needs nothing. api and sim start an API server on loopback. nodes starts real kubelets in
-/// namespaces of their own and needs root, for which this command asks.
-/// CONTRIBUTING.md describes the parts.
+/// CONTRIBUTING.md describes the suites. This command asks before it runs anything as root.
 #[derive(Debug, clap::Args)]
-// A switch for each part is what users expect of a command line.
-#[allow(clippy::struct_excessive_bools)]
-#[command(group = clap::ArgGroup::new("machine")
-    .args(["kairos_vm", "kairos_vm_watchdog"])
-    .multiple(true))]
 pub(crate) struct Arguments {
-    /// Only tests without an API server, with simulated faults.
-    #[arg(long)]
-    unit: bool,
-    /// Only tests with an API server and without nodes.
-    #[arg(long)]
-    api: bool,
-    /// Only tests with simulated nodes.
-    #[arg(long)]
-    sim: bool,
-    /// Only tests with real nodes (root).
-    #[arg(long)]
-    nodes: bool,
-    /// Only builds of OSArtifacts on a real node (root).
-    #[arg(long)]
-    artifact: bool,
-    /// Only metrics, dashboards and alerts, with a real Prometheus.
-    #[arg(long)]
-    observe: bool,
-    /// Only the Helm chart and kustomize, with an API server.
-    #[arg(long)]
-    chart: bool,
-    /// Only a build with the real binaries of Kairos on a real node (root). Takes half an hour and
-    /// never runs by default.
-    #[arg(long, requires = "kairos_tools")]
-    kairos: bool,
-    /// Only upgrades of a virtual machine that boots Kairos (root). Takes up to an hour without
-    /// hardware virtualization, and never runs by default.
-    #[arg(long, requires = "kairos_tools")]
-    kairos_vm: bool,
-    /// Only upgrades of such a machine to images that do not join the cluster, which trigger an
-    /// automatic fallback (root). Takes up to two hours, and never runs by default.
-    #[arg(long, requires = "kairos_tools")]
-    kairos_vm_watchdog: bool,
-    /// Only upgrades of a virtual machine with Trusted Boot (root). Takes about an hour without
-    /// hardware virtualization, and never runs by default.
-    #[arg(long, requires = "kairos_tools")]
-    kairos_vm_trusted_boot: bool,
-    /// Fail if a default part cannot run on this machine, instead of reporting it as not run.
+    /// The suites to run. Default: all except vm.
+    #[arg(value_name = "SUITE", requires_if("vm", "kairos_tools"))]
+    suites: Vec<Suite>,
+    /// Run only this test file of these suites, such as `node_reboot`. Some slow files, such as
+    /// `kairos_build`, run only if they are named here.
+    #[arg(long, value_name = "FILE", requires = "suites")]
+    only: Vec<String>,
+    /// Fail if a default suite cannot run on this machine, instead of reporting it as not run.
     #[arg(long)]
     strict: bool,
     /// Build and use this Kubernetes version instead of the pinned one, for example v1.33.5, or
-    /// v1.33.x for the newest 1.33 (with --api or --sim).
-    #[arg(long, value_name = "VERSION")]
+    /// v1.33.x for the newest 1.33.
+    #[arg(long, value_name = "VERSION", requires = "suites")]
     kubernetes: Option<String>,
     /// Test with real Kairos binaries instead of stand-ins.
     ///
@@ -86,29 +49,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIRECTORY|IMAGES", value_parser = inputs::parse_kairos_tools)]
     kairos_tools: Option<String>,
     /// Run this released k3s binary on the virtual machine instead of a plain kubelet.
-    #[arg(long, value_name = "FILE", requires = "machine", value_parser = inputs::parse_k3s)]
+    #[arg(long, value_name = "FILE", requires = "suites", value_parser = inputs::parse_k3s)]
     k3s: Option<PathBuf>,
 }
 
 impl Arguments {
-    fn parts(&self) -> Vec<Part> {
-        let switches = [
-            (self.unit, Part::Unit),
-            (self.api, Part::Api),
-            (self.sim, Part::Sim),
-            (self.nodes, Part::Nodes),
-            (self.artifact, Part::Artifact),
-            (self.observe, Part::Observe),
-            (self.chart, Part::Chart),
-            (self.kairos, Part::Kairos),
-            (self.kairos_vm, Part::KairosVm),
-            (self.kairos_vm_watchdog, Part::KairosVmWatchdog),
-            (self.kairos_vm_trusted_boot, Part::KairosVmTrustedBoot),
-        ];
-        let selected = switches.into_iter().filter(|(is_on, _)| *is_on);
-        selected.map(|(_, part)| part).collect()
-    }
-
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
         let mut environment = vec![workspace.binaries_variable()];
@@ -134,23 +79,37 @@ impl Arguments {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let named = arguments.parts();
+    let named = arguments.suites.clone();
     let all = named.is_empty();
-    let has_its_own_kubernetes = |part: &Part| !matches!(part, Part::Api | Part::Sim);
+    let has_vm = named.contains(&Suite::Vm);
     ensure!(
-        arguments.kubernetes.is_none() || !all && !named.iter().any(has_its_own_kubernetes),
-        "--kubernetes works only with --api and --sim: add one of them"
+        arguments.kubernetes.is_none() || !has_vm,
+        "--kubernetes does not work with the suite vm"
     );
+    ensure!(
+        arguments.k3s.is_none() || has_vm,
+        "--k3s works only with the suite vm"
+    );
+    let known = suites::files(workspace, &named, &arguments.only);
+    if let Some(file) = arguments
+        .only
+        .iter()
+        .find(|file| !known.contains(&file.as_str()))
+    {
+        bail!("these suites have no test file {file}");
+    }
     inputs::check_k3s_user(arguments.k3s.as_deref())?;
-    let mut selected = if all { Part::DEFAULT.into() } else { named };
+    let mut selected = if all { Suite::DEFAULT.into() } else { named };
     let mut report = Report::default();
-    // Unit tests alone need nothing else, and do not fail if another part does not compile.
-    let only_unit = selected == [Part::Unit];
+    // These suites need nothing else, and do not fail if another one does not compile.
+    let only_unit = selected
+        .iter()
+        .all(|suite| matches!(suite, Suite::Unit | Suite::Model));
     if !only_unit {
         assets::check_requirements(&assets::OTHERS)?;
     }
 
-    let needs_root = selected.iter().any(|part| part.needs_real_nodes());
+    let needs_root = selected.iter().any(|suite| suite.needs_real_nodes());
     let root = match needs_root.then(Root::obtain).transpose() {
         Ok(root) => root,
         Err(reason) => {
@@ -161,7 +120,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             }
             println!("continuing without {what}");
             report.not_run.push(what);
-            selected.retain(|part| !part.needs_real_nodes());
+            selected.retain(|suite| !suite.needs_real_nodes());
             None
         }
     };
@@ -194,7 +153,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let all_passed = all && root.is_some() && report.tests.iter().all(Row::is_good);
     report.checks.extend(requests.row(workspace, all_passed)?);
     report.not_run.extend(plan.skipped.iter().map(|opt_in| {
-        let parts::OptIn { binary, file, .. } = opt_in;
+        let suites::OptIn { binary, file, .. } = opt_in;
         format!("opt-in tests in {file} with the real {binary}; supply it with --kairos-tools")
     }));
     Ok(report.print())
@@ -204,16 +163,16 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 fn plan<'a>(
     workspace: &'a Workspace,
     arguments: &Arguments,
-    selected: &[Part],
+    selected: &[Suite],
     root: Option<&'a Root>,
 ) -> anyhow::Result<Plan<'a>> {
     let mut environment = arguments.environment(workspace);
     if let Some(k3s) = &arguments.k3s {
         environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
-    let mut files = parts::files(workspace, selected);
+    let mut files = suites::files(workspace, selected, &arguments.only);
     let tools = arguments.kairos_tools.as_deref().map(KairosTools::parse);
-    let (supplied, skipped): (Vec<_>, Vec<_>) = parts::OPT_IN
+    let (supplied, skipped): (Vec<_>, Vec<_>) = suites::OPT_IN
         .iter()
         .filter(|opt_in| files.contains(&opt_in.file))
         .partition(|opt_in| {
@@ -222,7 +181,7 @@ fn plan<'a>(
                 .is_some_and(|tools| tools.provides(opt_in.binary))
         });
     if supplied.is_empty() {
-        files.retain(|file| *file != parts::KAIROS_NODE);
+        files.retain(|file| *file != suites::KAIROS_NODE);
     }
     Ok(Plan {
         files,
@@ -232,7 +191,7 @@ fn plan<'a>(
     })
 }
 
-/// Fetches everything that the default parts use, so that no test waits for it.
+/// Fetches everything that the default suites use, so that no test waits for it.
 fn get_assets(root: Option<&Root>) -> anyhow::Result<()> {
     let Some(root) = root else {
         return assets::get_cluster_binaries();
@@ -257,10 +216,10 @@ fn lint(workspace: &Workspace) -> anyhow::Result<[Row; 2]> {
 }
 
 /// Builds everything before the tests start, because they have deadlines.
-fn build(workspace: &Workspace, selected: &[Part]) -> anyhow::Result<Row> {
+fn build(workspace: &Workspace, selected: &[Suite]) -> anyhow::Result<Row> {
     let start = Instant::now();
     let compiles = runner::build(workspace)?;
-    if compiles && selected.iter().any(|part| part.reboots()) {
+    if compiles && selected.iter().any(|suite| suite.needs_real_nodes()) {
         report_and_continue(agent::build(workspace));
     }
     Ok(Row::ran("build", Counts::single(compiles), start.elapsed()))

@@ -13,8 +13,8 @@ use anyhow::{Context, bail};
 
 use super::report::{Counts, Row};
 use crate::{
-    parts::{self, OptIn, Part},
     root::Root,
+    suites::{self, OptIn, Suite},
     workspace::{Workspace, compile},
 };
 
@@ -40,11 +40,11 @@ pub(super) struct Plan<'a> {
 impl Plan<'_> {
     /// Returns the arguments of `cargo test` for one file.
     fn arguments(&self, file: &str) -> Vec<String> {
-        let part = Part::of("e2e", file).unwrap_or(Part::Unit);
-        let is_on_request = !Part::DEFAULT.contains(&part);
+        let suite = Suite::of("e2e", file).unwrap_or(Suite::Unit);
+        let is_on_request = suites::is_on_request(file);
         // Cargo itself runs as the user, and starts the test binary through this command line.
         let mut runner = match self.root {
-            Some(root) if part.needs_real_nodes() => root.prefix(&self.environment),
+            Some(root) if suite.needs_real_nodes() => root.prefix(&self.environment),
             _ => Vec::new(),
         };
         if !is_on_request {
@@ -57,13 +57,13 @@ impl Plan<'_> {
         if !runner.is_empty() {
             arguments.extend(["--config", &config]);
         }
-        if file == parts::UNIT {
+        if file == suites::UNIT {
             arguments.extend(["--lib", "--bins"]);
         } else {
             arguments.extend(["--test", file]);
         }
         // Most tests wait for Pods, so more of them run at once than there are CPUs.
-        let threads = if part.has_machine() { "1" } else { "6" };
+        let threads = if suite == Suite::Vm { "1" } else { "6" };
         arguments.extend(["--", "--test-threads", threads]);
         if is_on_request {
             // They print how long each step takes.
@@ -269,7 +269,7 @@ mod tests {
             ("vm_upgrade", true),
             ("kwok_nodeop", false),
             ("process", false),
-            (parts::UNIT, false),
+            (suites::UNIT, false),
         ] {
             let line = plan.arguments(file).join(" ");
             assert_eq!(line.contains(r#"runner = ["sudo""#), expected, "{line}");

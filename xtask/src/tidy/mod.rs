@@ -14,7 +14,7 @@ use std::{
 use anyhow::Context;
 use assets::Tool;
 
-use crate::{generate, parts, workspace::Workspace};
+use crate::{generate, suites, workspace::Workspace};
 
 /// Directory of the workflows.
 const WORKFLOWS: &str = ".github/workflows/";
@@ -66,7 +66,7 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
     report("versions of images", print(&images::check(&files)));
     let pages = read(workspace, &["md"])?;
     report("links", print(&links::check(&pages, &workspace.files()?)));
-    report("test names", print(&parts::misnamed(workspace)));
+    report("test names", print(&suites::misnamed(workspace)));
     report("generated files", print(&stale(workspace)?));
     let mut format = workspace.cargo(["fmt", "--all", "--check"]);
     report("format", passes(&mut format)?);

@@ -1,4 +1,4 @@
-# Series that make each alert fire, and series that do not. Run `cargo xtask test --observe`.
+# Series that make each alert fire, and series that do not. Run `cargo xtask test kwok --only observe_controllers`.
 rule_files: [../../../../charts/kairos-operator/alerts/artifact.yaml]
 evaluation_interval: 1m
 tests:
