@@ -26,6 +26,20 @@ jobs:
     - run: cargo xtask test api --only api_server --only cluster --kubernetes "$VERSION"
       env:
         VERSION: ${{ matrix.version }}
+  newest-kubernetes-on-nodes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - run: sudo apt-get install --yes debian-archive-keyring
+    # New images of Kairos have such versions of Kubernetes and containerd.
+    - run: >-
+        sudo --preserve-env=HOME,PATH env
+        cargo xtask test nodes --only node_agent --kubernetes v1.36.3
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

@@ -132,11 +132,7 @@ pub fn get_cluster_binaries() -> anyhow::Result<()> {
 /// Gets the additional binaries that tests with real nodes use. Needs no root.
 pub fn get_node_binaries() -> anyhow::Result<()> {
     get(&NODE)?;
-    get(&[Tool::Ctr])?;
-    for needed in CONTROL_PLANE.into_iter().chain(NODE) {
-        tool_for(needed, Some(NEWEST_KUBERNETES))?;
-    }
-    Ok(())
+    get(&[Tool::Ctr])
 }
 
 /// Builds the root file systems and installs the packages that tests with real nodes use. Needs

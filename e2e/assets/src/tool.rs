@@ -4,7 +4,7 @@
 /// The default Kubernetes version of clusters. conda-forge has prebuilt binaries for it, and it is
 /// compatible with the images in the examples.
 pub const KUBERNETES_VERSION: &str = "v1.34.3";
-/// The version of Kubernetes that the module in `e2e/tools` pins. One cluster of the tests runs it,
+/// The version of Kubernetes that the module in `e2e/tools` pins. One nightly test runs it,
 /// with containerd 2, because new images of Kairos contain such versions. Go builds them.
 pub const NEWEST_KUBERNETES: &str = "v1.36.3";
 

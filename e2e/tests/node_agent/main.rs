@@ -11,7 +11,6 @@ mod pods;
 
 use std::time::{Duration, Instant};
 
-use e2e::assets::NEWEST_KUBERNETES;
 use e2e::cluster::Cluster;
 use e2e::nodes::{End, Node, NodeSpec};
 use e2e::operator;
@@ -25,9 +24,7 @@ use serde_json::json;
 async fn the_agent_reboots_nodes_once_and_only_out_of_the_boot_that_it_names() {
     let machine = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let specs = ["plain", "deaf", "dark"].map(NodeSpec::new);
-    // New images of Kairos have such versions of Kubernetes and containerd. No other test has them.
-    let builder = Cluster::builder().kubernetes(NEWEST_KUBERNETES);
-    let (cluster, nodes) = builder.start_with_nodes(&specs).await.unwrap();
+    let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     operator::agent_image(&nodes).unwrap();
     let pods = Pods::of(&cluster).await;
     let [plain, deaf, dark] = ["plain", "deaf", "dark"].map(|name| nodes.get(name).unwrap());
