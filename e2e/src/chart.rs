@@ -100,8 +100,9 @@ pub fn components() -> anyhow::Result<BTreeMap<String, String>> {
 
 /// Returns the arguments that disable all controllers but one.
 fn only(key: &str) -> Vec<String> {
-    let others = CONTROLLERS.iter().filter(|(other, _)| *other != key);
-    others
+    CONTROLLERS
+        .iter()
+        .filter(|(other, _)| *other != key)
         .map(|(other, _)| format!("--set={other}.enabled=false"))
         .collect()
 }

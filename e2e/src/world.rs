@@ -94,16 +94,18 @@ impl Status for OSArtifactStatus {
 
 /// Returns the condition of this type. Panics if there is none.
 pub fn condition<'a>(status: &'a impl Status, name: &str) -> &'a Condition {
-    let mut conditions = status.conditions().iter();
-    conditions
+    status
+        .conditions()
+        .iter()
         .find(|condition| condition.type_ == name)
         .unwrap_or_else(|| panic!("no condition {name} in {status:?}"))
 }
 
 /// Reports whether a NodeOp or NodeOpUpgrade is finished, according to its conditions.
 pub fn has_finished(status: &impl Status) -> bool {
-    let mut conditions = status.conditions().iter();
-    conditions
+    status
+        .conditions()
+        .iter()
         .any(|found| ["Complete", "Failed"].contains(&&*found.type_) && found.status == "True")
 }
 
@@ -296,8 +298,10 @@ where
     /// Waits until the condition `Progressing` has this reason.
     pub async fn reason(&self, name: &str, reason: &str) -> K::Status {
         self.until(name, reason, |status| {
-            let mut conditions = status.conditions().iter();
-            conditions.any(|found| found.type_ == "Progressing" && found.reason == reason)
+            status
+                .conditions()
+                .iter()
+                .any(|found| found.type_ == "Progressing" && found.reason == reason)
         })
         .await
     }

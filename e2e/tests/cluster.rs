@@ -46,9 +46,10 @@ fn the_victim_starts_processes_and_waits() {
 /// Counts the processes of a run.
 fn processes(run: &Path) -> usize {
     let marker = format!("{RUN_VARIABLE}={}\0", run.display());
-    let all = fs::read_dir("/proc").unwrap().flatten();
-    let environments = all.filter_map(|entry| fs::read(entry.path().join("environ")).ok());
-    environments
+    fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .filter_map(|entry| fs::read(entry.path().join("environ")).ok())
         .filter(|text| String::from_utf8_lossy(text).contains(&marker))
         .count()
 }

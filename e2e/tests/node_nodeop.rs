@@ -289,18 +289,21 @@ async fn the_recipe_validates_a_cloud_config_and_writes_it_once(
 fn traces(directory: &Path, name: &str) -> Vec<String> {
     // The name ends with a process ID, which can be a prefix of another run's process ID.
     let has_name = |text: &str| {
-        let mut parts = text.split(name).skip(1);
-        parts.any(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
+        text.split(name)
+            .skip(1)
+            .any(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
     };
     let mut traces = Vec::new();
     if directory.exists() {
         traces.push(directory.display().to_string());
     }
     let groups = Path::new("/sys/fs/cgroup");
-    let hierarchies = names_in(groups).into_iter().map(|name| groups.join(name));
-    for place in hierarchies.chain([groups.to_owned(), "/run/netns".into()]) {
-        let names = names_in(&place).into_iter();
-        traces.extend(names.filter(|found| has_name(found)));
+    let directories = names_in(groups)
+        .into_iter()
+        .map(|name| groups.join(name))
+        .chain([groups.to_owned(), "/run/netns".into()]);
+    for place in directories {
+        traces.extend(names_in(&place).into_iter().filter(|found| has_name(found)));
     }
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
     let directory = directory.display().to_string();
@@ -317,8 +320,10 @@ fn traces(directory: &Path, name: &str) -> Vec<String> {
 }
 
 fn names_in(directory: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
+    std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
         .filter_map(|entry| entry.file_name().into_string().ok())
         .collect()
 }

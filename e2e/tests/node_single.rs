@@ -201,8 +201,9 @@ async fn running(client: &Client, namespace: &str, labels: &str) -> String {
 }
 
 fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| &status.conditions);
-    conditions
+    pod.status
+        .iter()
+        .flat_map(|status| &status.conditions)
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

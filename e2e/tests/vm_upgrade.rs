@@ -153,8 +153,10 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
 
 /// The file with the digest has two lines in the list: its mode, and its checksum.
 fn only_the_digest_file_differs(differences: &str) {
-    let lines = differences.lines();
-    let files: Vec<&str> = lines.filter(|line| line.starts_with(['<', '>'])).collect();
+    let files: Vec<&str> = differences
+        .lines()
+        .filter(|line| line.starts_with(['<', '>']))
+        .collect();
     let is_digest = |line: &&str| line.starts_with('<') && line.contains("/kairos-image-digest");
     assert!(
         files.len() == 2 && files.iter().all(is_digest),

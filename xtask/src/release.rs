@@ -153,11 +153,10 @@ fn copy_bill(package: &str, from: &Path, name: &str, to: &Path) -> anyhow::Resul
 /// Combines a controller's images for all architectures into an index, and copies their SBOMs.
 /// Returns the digest of the index.
 fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<String> {
-    let archives = arguments
+    let blobs = arguments
         .images
         .iter()
-        .map(|directory| directory.join(format!("{name}.tar")));
-    let blobs = archives
+        .map(|directory| directory.join(format!("{name}.tar")))
         .map(|path| archive::read(&path))
         .collect::<anyhow::Result<Vec<_>>>()?;
     for (directory, blobs) in arguments.images.iter().zip(&blobs) {
@@ -212,8 +211,9 @@ fn package(
 ) -> anyhow::Result<Vec<u8>> {
     let tag = &arguments.tag;
     let directory = format!("{CHARTS}{chart}/");
-    let own = files.iter().filter(|path| path.starts_with(&directory));
-    let contents = own
+    let contents = files
+        .iter()
+        .filter(|path| path.starts_with(&directory))
         .map(|path| {
             let mut content = fs::read(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))?;

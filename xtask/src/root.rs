@@ -179,8 +179,8 @@ fn refresh_sudo() -> bool {
 }
 
 fn sudo_prefix() -> anyhow::Result<Vec<String>> {
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let inherited: Vec<String> = names
+    let inherited: Vec<String> = env::vars_os()
+        .filter_map(|(name, _)| name.into_string().ok())
         .filter(|name| name.starts_with("KAIROS_E2E_") || PRESERVED.contains(&&**name))
         .collect();
     let mut prefix = vec!["sudo".to_owned(), "--non-interactive".to_owned()];

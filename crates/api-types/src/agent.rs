@@ -127,8 +127,12 @@ impl UpgradeOptions {
             format!("--options={options}"),
         ];
         // The kubelet expands `$(NAME)`, and turns `$$` into `$`.
-        let paths = exclude_paths.iter().map(|path| path.replace('$', "$$"));
-        command.extend(paths.map(|path| format!("--exclude-path={path}")));
+        command.extend(
+            exclude_paths
+                .iter()
+                .map(|path| path.replace('$', "$$"))
+                .map(|path| format!("--exclude-path={path}")),
+        );
         command
     }
 }

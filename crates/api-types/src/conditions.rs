@@ -139,8 +139,9 @@ pub mod reasons {
 /// Reports whether a NodeOp or NodeOpUpgrade with these conditions is finished.
 pub fn has_finished(conditions: &[Condition]) -> bool {
     let ends = [types::COMPLETE, types::FAILED];
-    let mut conditions = conditions.iter();
-    conditions.any(|known| known.status == "True" && ends.contains(&&*known.type_))
+    conditions
+        .iter()
+        .any(|known| known.status == "True" && ends.contains(&&*known.type_))
 }
 
 /// Derives the conditions by which kstatus, which Flux uses to wait for objects, tells whether a

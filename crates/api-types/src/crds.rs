@@ -127,10 +127,11 @@ fn tidy(schema: &mut JSONSchemaProps) {
     schema.format = format.filter(|format| !format.starts_with("uint"));
     // Line breaks of our comments would appear in `kubectl explain`.
     if let Some(description) = &mut schema.description {
-        let paragraphs = description
+        *description = description
             .split("\n\n")
-            .map(|paragraph| paragraph.replace('\n', " "));
-        *description = paragraphs.collect::<Vec<_>>().join("\n\n");
+            .map(|paragraph| paragraph.replace('\n', " "))
+            .collect::<Vec<_>>()
+            .join("\n\n");
     }
 }
 

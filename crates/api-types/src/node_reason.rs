@@ -130,12 +130,19 @@ mod tests {
     #[test]
     fn the_page_about_reasons_explains_every_reason_of_a_node() {
         let schema = schemars::schema_for!(NodeReason).to_value();
-        let values = schema["oneOf"].as_array().unwrap().iter();
-        let reasons: Vec<&str> = values.map(|one| one["const"].as_str().unwrap()).collect();
+        let reasons: Vec<&str> = schema["oneOf"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| one["const"].as_str().unwrap())
+            .collect();
         let header = "| reason of a node | meaning | what to do |";
         let (_, table) = PAGE.split_once(header).unwrap();
-        let rows = table.lines().skip(2);
-        let explained: Vec<&str> = rows.map_while(|row| row.split('`').nth(1)).collect();
+        let explained: Vec<&str> = table
+            .lines()
+            .skip(2)
+            .map_while(|row| row.split('`').nth(1))
+            .collect();
         assert_eq!(explained, reasons);
     }
 }

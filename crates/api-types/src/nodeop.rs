@@ -286,8 +286,11 @@ const NO_NEW_DRAIN: &str = "self.spec.cordon || self.spec.rebootOnSuccess || \
 
 /// Reports whether `includeNodes` or `excludeNodes` lists a Node, by its name or its UID.
 pub fn lists_node(list: &[String], node: &Node) -> bool {
-    let mut keys = node.metadata.name.iter().chain(&node.metadata.uid);
-    keys.any(|key| list.contains(key))
+    node.metadata
+        .name
+        .iter()
+        .chain(&node.metadata.uid)
+        .any(|key| list.contains(key))
 }
 
 /// Returns a selector that selects no node, for operations that list their nodes.

@@ -295,8 +295,10 @@ impl OSArtifactSpec {
     /// creates.
     pub fn own_volume(&self) -> Option<&Volume> {
         let name = self.artifacts.as_ref()?.volume.as_ref()?;
-        let mut volumes = self.volumes.iter().flatten();
-        volumes.find(|volume| volume.name == *name)
+        self.volumes
+            .iter()
+            .flatten()
+            .find(|volume| volume.name == *name)
     }
 }
 

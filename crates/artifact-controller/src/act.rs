@@ -64,9 +64,11 @@ pub(crate) async fn remove_go_operator_finalizer(
     requests: &Requests,
     artifact: &ObjectMeta,
 ) -> Result<()> {
-    let finalizers = artifact.finalizers.iter().flatten();
-    let (removed, kept): (Vec<_>, Vec<_>) =
-        finalizers.partition(|name| *name == FINALIZER_GO_OPERATOR_OSARTIFACT);
+    let (removed, kept): (Vec<_>, Vec<_>) = artifact
+        .finalizers
+        .iter()
+        .flatten()
+        .partition(|name| *name == FINALIZER_GO_OPERATOR_OSARTIFACT);
     if removed.is_empty() {
         return Ok(());
     }

@@ -113,15 +113,16 @@ fn adopt(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Plan, phas
     let retry = observed.retry().cloned();
     let name = builder_name(observed.artifact, plan, retry.as_deref());
     if phase == ArtifactPhase::Ready {
-        let exporters = (0..).zip(observed.artifact.spec.exporters.iter().flatten());
-        let succeeded = exporters.map(|(index, exporter)| ExporterStatus {
-            index,
-            hash: run_hash(exporter, &name, retry.as_deref()),
-            retry: retry.clone(),
-            phase: ExporterPhase::Succeeded,
-            message: None,
-        });
-        decision.status.exporters = succeeded.collect();
+        decision.status.exporters = (0..)
+            .zip(observed.artifact.spec.exporters.iter().flatten())
+            .map(|(index, exporter)| ExporterStatus {
+                index,
+                hash: run_hash(exporter, &name, retry.as_deref()),
+                retry: retry.clone(),
+                phase: ExporterPhase::Succeeded,
+                message: None,
+            })
+            .collect();
         decision.status.claim_name = claim::name(observed.artifact);
         decision.set_phase(ArtifactPhase::Ready, reasons::ADOPTED, "");
     } else {

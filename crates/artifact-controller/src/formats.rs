@@ -167,8 +167,11 @@ impl Format {
 
 /// Returns the steps that make the files of these formats from the root file system.
 pub(crate) fn output_steps(formats: &[Format]) -> BTreeSet<StepName> {
-    let steps = formats.iter().flat_map(|format| format.row().steps);
-    steps.copied().collect()
+    formats
+        .iter()
+        .flat_map(|format| format.row().steps)
+        .copied()
+        .collect()
 }
 
 /// A file that a plan produces.

@@ -11,8 +11,10 @@ const ELLIPSIS: &str = " … ";
 /// A long line loses its middle, because Go errors start with the action and end with the cause.
 pub(crate) fn last_error(output: &str) -> Option<String> {
     let output = strip_ansi_codes(output);
-    let mut lines = output.split(['\n', '\r']).map(str::trim);
-    let line = lines.rfind(|line| !line.is_empty() && !is_bare_exit_status(line))?;
+    let line = output
+        .split(['\n', '\r'])
+        .map(str::trim)
+        .rfind(|line| !line.is_empty() && !is_bare_exit_status(line))?;
     if line.len() <= MAX_BYTES {
         return Some(line.to_owned());
     }

@@ -67,8 +67,9 @@ impl Metrics {
     pub(crate) fn count_failure(&self, before: &OSArtifactStatus, after: &OSArtifactStatus) {
         let failed = |status: &OSArtifactStatus| status.phase == Some(ArtifactPhase::Error);
         if !failed(before) && failed(after) {
-            let mut known = FAILURE_REASONS.into_iter();
-            let reason = known.find(|known| *known == reason(after));
+            let reason = FAILURE_REASONS
+                .into_iter()
+                .find(|known| *known == reason(after));
             let label = [("reason", reason.unwrap_or(OTHER))];
             self.failures.get_or_create(&label).inc();
         }
@@ -110,8 +111,16 @@ impl Collector for PhaseCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
         let existing = self.0.state();
         let counts = PHASES.map(|(phase, label)| {
-            let found = existing.iter().filter(|artifact| artifact.phase == phase);
-            (label, i64::try_from(found.count()).unwrap_or(i64::MAX))
+            (
+                label,
+                i64::try_from(
+                    existing
+                        .iter()
+                        .filter(|artifact| artifact.phase == phase)
+                        .count(),
+                )
+                .unwrap_or(i64::MAX),
+            )
         });
         let help = "OSArtifacts by phase";
         encode_gauges(&mut encoder, "artifacts", help, "phase", counts)

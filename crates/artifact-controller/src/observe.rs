@@ -41,9 +41,13 @@ pub(crate) async fn observe<'a>(
         events: BTreeMap::new(),
         rejections: BTreeMap::new(),
     };
-    let stalled = observed.stalled_objects().into_iter();
-    let uids = stalled.filter_map(|object| object.uid.clone());
-    for uid in uids.take(MAX_STALLED_OBJECTS).collect::<Vec<_>>() {
+    let stalled = observed
+        .stalled_objects()
+        .into_iter()
+        .filter_map(|object| object.uid.clone())
+        .take(MAX_STALLED_OBJECTS)
+        .collect::<Vec<_>>();
+    for uid in stalled {
         let events = list_events(requests, artifact, &uid).await?;
         observed.events.insert(uid, events);
     }

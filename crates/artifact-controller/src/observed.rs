@@ -83,11 +83,10 @@ impl Observed<'_> {
     /// Returns the builder Pods of this and earlier builds. Download Pods have the same owner.
     /// The Go operator does not mark the OSArtifact as the controller of its objects.
     pub(crate) fn builder_pods(&self) -> impl Iterator<Item = &Pod> {
-        let owned = self
-            .pods
+        self.pods
             .iter()
-            .filter(|pod| is_owned_by(*pod, self.artifact));
-        owned.filter(|pod| pod.metadata.generate_name.as_deref() != Some(DOWNLOAD_POD))
+            .filter(|pod| is_owned_by(*pod, self.artifact))
+            .filter(|pod| pod.metadata.generate_name.as_deref() != Some(DOWNLOAD_POD))
     }
 
     /// Returns the Pods of a Job.
@@ -167,13 +166,17 @@ impl Observed<'_> {
 
 /// Returns the result of a Job, once it is certain. `FailureTarget` already counts as failed.
 pub(crate) fn job_result(job: &Job) -> Option<JobResult> {
-    let conditions = job.status.as_ref()?.conditions.iter().flatten();
-    let mut holding = conditions.filter(|condition| condition.status == "True");
-    holding.find_map(|condition| match condition.type_.as_str() {
-        "Complete" => Some(JobResult::Complete),
-        "Failed" | "FailureTarget" => Some(JobResult::Failed {
-            reason: condition.reason.clone().unwrap_or_default(),
-        }),
-        _ => None,
-    })
+    job.status
+        .as_ref()?
+        .conditions
+        .iter()
+        .flatten()
+        .filter(|condition| condition.status == "True")
+        .find_map(|condition| match condition.type_.as_str() {
+            "Complete" => Some(JobResult::Complete),
+            "Failed" | "FailureTarget" => Some(JobResult::Failed {
+                reason: condition.reason.clone().unwrap_or_default(),
+            }),
+            _ => None,
+        })
 }

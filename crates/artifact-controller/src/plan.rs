@@ -227,8 +227,11 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
     validate_strings(&mut files)?;
 
     let credentials = image.image_credentials_secret_ref.take();
-    let references = spec.image_pull_secrets.iter().flatten();
-    let names = references.map(|secret| &secret.name);
+    let names = spec
+        .image_pull_secrets
+        .iter()
+        .flatten()
+        .map(|secret| &secret.name);
     let mut pull_secrets: Vec<SecretKeySelector> = credentials.iter().cloned().collect();
     for name in names.chain(&settings.image_pull_secrets) {
         if !name.is_empty() && pull_secrets.iter().all(|known| known.name != *name) {
@@ -253,7 +256,6 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         .status
         .as_ref()
         .and_then(|status| status.rebuild.as_ref());
-    let status = artifact.status.iter();
     let plan = Plan {
         artifact: artifact.name_any(),
         names: name_overrides(spec),
@@ -268,14 +270,20 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         image,
         files,
         rebuild: rebuild.or(last_rebuild).cloned(),
-        previous_files: status
+        previous_files: artifact
+            .status
+            .iter()
             .flat_map(|status| &status.artifacts)
             .map(|file| file.file.trim_end_matches('/').to_owned())
             .collect(),
     };
     let mut known = BTreeSet::new();
-    let mut names = plan.output_files().into_iter().map(|file| file.name);
-    match names.find(|name| !known.insert(name.clone())) {
+    match plan
+        .output_files()
+        .into_iter()
+        .map(|file| file.name)
+        .find(|name| !known.insert(name.clone()))
+    {
         Some(name) => invalid(format!(
             "two files have the name {name}; set different names in nameOverride"
         )),
@@ -570,8 +578,10 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
 /// Returns the names in `nameOverride`, by the kind of files. Its fields have the same names.
 fn name_overrides(spec: &OSArtifactSpec) -> BTreeMap<String, String> {
     let fields = serde_json::to_value(&spec.name_override).unwrap_or_default();
-    let fields = fields.as_object().into_iter().flatten();
     fields
+        .as_object()
+        .into_iter()
+        .flatten()
         .filter_map(|(kind, name)| Some((kind.clone(), name.as_str()?.to_owned())))
         .filter(|(_, name)| !name.is_empty())
         .collect()

@@ -171,37 +171,50 @@ pub(crate) fn unschedulable(pod: &Pod) -> Option<String> {
 /// Returns since when no container of the Pod has run, or `None` while one is running. Native
 /// sidecars do not count, because they also run while everything else is stuck.
 pub(crate) fn idle_since(pod: &Pod) -> Option<Timestamp> {
-    let steps = step_names(pod).into_iter();
-    let is_working = steps
+    let is_working = step_names(pod)
+        .into_iter()
         .filter_map(|name| status_of(pod, name))
         .any(is_running);
     if is_working && pod.metadata.deletion_timestamp.is_none() {
         return None;
     }
     let exits = statuses(pod).filter_map(|status| {
-        let mut states = status.last_state.iter().chain(&status.state);
-        states.find_map(|state| state.terminated.as_ref()?.finished_at.as_ref())
+        status
+            .last_state
+            .iter()
+            .chain(&status.state)
+            .find_map(|state| state.terminated.as_ref()?.finished_at.as_ref())
     });
-    let created = pod.metadata.creation_timestamp.iter();
-    let times = created.chain(&pod.metadata.deletion_timestamp).chain(exits);
-    times.map(|time| time.0).max()
+    pod.metadata
+        .creation_timestamp
+        .iter()
+        .chain(&pod.metadata.deletion_timestamp)
+        .chain(exits)
+        .map(|time| time.0)
+        .max()
 }
 
 /// Returns the sidecar that keeps the Pod running although all of `own` have exited for good.
 pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<HeldBySidecar<'a>> {
-    let exits = own
+    let exits: Vec<_> = own
         .iter()
-        .map(|container| terminated(status_of(pod, &container.name)?));
-    let exits: Vec<_> = exits.collect::<Option<_>>()?;
+        .map(|container| terminated(status_of(pod, &container.name)?))
+        .collect::<Option<_>>()?;
     let has_succeeded = exits.iter().all(|exit| exit.exit_code == 0);
     let restart_policy = pod.spec.as_ref()?.restart_policy.as_deref();
     if is_terminal(pod) || !has_succeeded && restart_policy != Some("Never") {
         return None;
     }
-    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
     let finished = exits.iter().filter_map(|exit| exit.finished_at.as_ref());
     Some(HeldBySidecar {
-        sidecar: &containers.find(|status| is_running(status))?.name,
+        sidecar: &pod
+            .status
+            .as_ref()?
+            .container_statuses
+            .iter()
+            .flatten()
+            .find(|status| is_running(status))?
+            .name,
         since: finished.max()?.0,
         has_succeeded,
     })
@@ -233,31 +246,39 @@ fn describe_exit(container: &str, exit: &ContainerStateTerminated) -> String {
 /// Returns the first container that has failed. Native sidecars come last, because they are killed
 /// when another container fails.
 fn failed_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminated)> {
-    let steps = step_names(pod)
+    step_names(pod)
         .into_iter()
-        .filter_map(|name| status_of(pod, name));
-    steps.chain(statuses(pod)).find_map(|status| {
-        let exit = terminated(status).filter(|exit| exit.exit_code != 0)?;
-        Some((&*status.name, exit))
-    })
+        .filter_map(|name| status_of(pod, name))
+        .chain(statuses(pod))
+        .find_map(|status| {
+            let exit = terminated(status).filter(|exit| exit.exit_code != 0)?;
+            Some((&*status.name, exit))
+        })
 }
 
 /// Returns the names of the containers in the order in which they start, without native sidecars.
 fn step_names(pod: &Pod) -> Vec<&str> {
-    let containers = pod.spec.iter().flat_map(|spec| {
-        let init_containers = spec.init_containers.iter().flatten();
-        init_containers.chain(&spec.containers)
-    });
-    let steps =
-        containers.filter(|container| container.restart_policy.as_deref() != Some("Always"));
-    steps.map(|container| &*container.name).collect()
+    pod.spec
+        .iter()
+        .flat_map(|spec| {
+            spec.init_containers
+                .iter()
+                .flatten()
+                .chain(&spec.containers)
+        })
+        .filter(|container| container.restart_policy.as_deref() != Some("Always"))
+        .map(|container| &*container.name)
+        .collect()
 }
 
 /// Returns the statuses of the init containers, then of the main containers.
 fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status.iter().flat_map(|status| {
-        let init_containers = status.init_container_statuses.iter().flatten();
-        init_containers.chain(status.container_statuses.iter().flatten())
+        status
+            .init_container_statuses
+            .iter()
+            .flatten()
+            .chain(status.container_statuses.iter().flatten())
     })
 }
 
@@ -275,6 +296,10 @@ fn is_running(status: &ContainerStatus) -> bool {
 }
 
 fn condition<'a>(pod: &'a Pod, type_: &str, status: &str) -> Option<&'a PodCondition> {
-    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
-    conditions.find(|condition| condition.type_ == type_ && condition.status == status)
+    pod.status
+        .as_ref()?
+        .conditions
+        .iter()
+        .flatten()
+        .find(|condition| condition.type_ == type_ && condition.status == status)
 }

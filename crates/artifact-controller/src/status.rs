@@ -140,9 +140,12 @@ pub(crate) fn ready_message(artifact: &OSArtifact, status: &OSArtifactStatus) ->
 
 /// Returns the built files with their sizes, such as `demo.iso (1.5 GiB), demo.raw (32.0 GiB)`.
 pub(crate) fn list_files(status: &OSArtifactStatus) -> String {
-    let files = status.artifacts.iter();
-    let files = files.map(|file| format!("{} ({})", file.file, format_size(file.bytes)));
-    files.collect::<Vec<_>>().join(", ")
+    status
+        .artifacts
+        .iter()
+        .map(|file| format!("{} ({})", file.file, format_size(file.bytes)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn format_size(bytes: i64) -> String {

@@ -61,8 +61,11 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
         plan.add_changes(&mut steps);
     }
     steps.extend(after);
-    let outputs = output_steps(&plan.formats).into_iter();
-    steps.extend(outputs.map(|name| plan.output(name)));
+    steps.extend(
+        output_steps(&plan.formats)
+            .into_iter()
+            .map(|name| plan.output(name)),
+    );
     steps.push(step(StepName::Collect, &[], Vec::new()));
     steps
 }
@@ -178,9 +181,14 @@ impl Plan {
 
     /// Adds the steps that change the root file system.
     fn add_changes(&self, steps: &mut Vec<Step>) {
-        let bundles = self.files.bundles.iter().flatten();
         let unpack = |bundle| auroraboot::unpack(&auroraboot::registry(bundle), &self.pull());
-        let unpacks: Vec<Argv> = bundles.map(|bundle| unpack(bundle)).collect();
+        let unpacks: Vec<Argv> = self
+            .files
+            .bundles
+            .iter()
+            .flatten()
+            .map(|bundle| unpack(bundle))
+            .collect();
         if !unpacks.is_empty() {
             steps.push(step(StepName::UnpackBundles, &[], unpacks));
         }

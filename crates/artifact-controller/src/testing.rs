@@ -52,9 +52,12 @@ pub(crate) fn settings() -> Settings {
 /// and the next one is in the state `current`.
 pub(crate) fn pod_status(pod: &Value, phase: &str, done: usize, current: &Value) -> Value {
     let names = |field: &str| {
-        let containers = pod["spec"][field].as_array().into_iter().flatten();
-        let names = containers.map(|container| container["name"].as_str().unwrap().to_owned());
-        names.collect::<Vec<_>>()
+        pod["spec"][field]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|container| container["name"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
     };
     let first = names("initContainers");
     let main = names("containers");
@@ -188,8 +191,9 @@ impl World {
     /// Returns the Events that the controller has published, in order, as `TYPE REASON`.
     pub(crate) fn published(&self) -> Vec<String> {
         let objects = self.objects.lock().unwrap();
-        let stored = objects.objects.iter();
-        let mut events: Vec<_> = stored
+        let mut events: Vec<_> = objects
+            .objects
+            .iter()
             .filter(|(path, _)| path.contains("/events/"))
             .collect();
         let text = |value: &Value| value.as_str().unwrap().to_owned();
@@ -205,8 +209,12 @@ impl World {
     /// Returns the paths of all Pods.
     pub(crate) fn pods(&self) -> Vec<String> {
         let objects = self.objects.lock().unwrap();
-        let paths = objects.objects.keys().cloned();
-        paths.filter(|path| path.starts_with(PODS)).collect()
+        objects
+            .objects
+            .keys()
+            .filter(|path| path.starts_with(PODS))
+            .cloned()
+            .collect()
     }
 
     /// Changes the only Pod.
@@ -230,9 +238,12 @@ fn serve(objects: &mut Objects, events: &[Value], call: &Call) -> Reply {
     }
     if call.method == "GET" && ["pods", "jobs"].contains(&kind) {
         let prefix = format!("{}/", call.path);
-        let stored = objects.objects.iter();
-        let items = stored.filter(|(path, _)| path.starts_with(&prefix));
-        let items: Vec<&Value> = items.map(|(_, object)| object).collect();
+        let items: Vec<&Value> = objects
+            .objects
+            .iter()
+            .filter(|(path, _)| path.starts_with(&prefix))
+            .map(|(_, object)| object)
+            .collect();
         return Reply::Json(200, json!({"metadata": {}, "items": items}));
     }
     let mut call = call.clone();

@@ -61,8 +61,10 @@ impl Boot {
     /// Detects the boot state from this kernel command line, falling back to the marker files of
     /// `host`.
     pub fn new(command_line: &str, host: &HostRoot) -> Self {
-        let mut parts = COMMAND_LINE.iter();
-        let state = match parts.find(|(part, _)| command_line.contains(part)) {
+        let state = match COMMAND_LINE
+            .iter()
+            .find(|(part, _)| command_line.contains(part))
+        {
             // A system that runs in memory counts as active, wherever it was loaded from.
             _ if runs_in_memory(command_line) => BootState::Active,
             Some((_, state)) => *state,
@@ -86,9 +88,10 @@ impl Boot {
 }
 
 fn runs_in_memory(command_line: &str) -> bool {
-    let parameters = command_line.split_whitespace();
-    let mut suffixes = parameters.filter_map(|parameter| parameter.strip_prefix("kairos.ram"));
-    suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(['=', '.']))
+    command_line
+        .split_whitespace()
+        .filter_map(|parameter| parameter.strip_prefix("kairos.ram"))
+        .any(|suffix| suffix.is_empty() || suffix.starts_with(['=', '.']))
 }
 
 fn marked_state(host: &HostRoot) -> BootState {

@@ -54,11 +54,12 @@ impl Commands {
     /// Searches `PATH` for an executable file.
     pub fn find(&self, binary: &str) -> Option<PathBuf> {
         let directories = std::env::split_paths(self.variables.get(OsStr::new("PATH"))?);
-        let mut candidates = directories.map(|directory| directory.join(binary));
-        candidates.find(|path| {
-            let metadata = path.metadata();
-            metadata.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-        })
+        directories
+            .map(|directory| directory.join(binary))
+            .find(|path| {
+                let metadata = path.metadata();
+                metadata.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+            })
     }
 
     /// Runs a command, and returns its exit status. Fails only if it cannot be started.

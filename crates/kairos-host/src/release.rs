@@ -55,8 +55,9 @@ impl Release {
             } else if key == "ID" {
                 // The name must be a separate word, as in Kairos-core-ubuntu.
                 let id = value.unwrap_or_default();
-                let mut words = id.split(|character: char| !character.is_ascii_alphanumeric());
-                release.has_kairos_id = words.any(|word| word.eq_ignore_ascii_case("kairos"));
+                release.has_kairos_id = id
+                    .split(|character: char| !character.is_ascii_alphanumeric())
+                    .any(|word| word.eq_ignore_ascii_case("kairos"));
             }
         }
         release
@@ -189,8 +190,9 @@ fn is_literal(source: &str, value: &str) -> bool {
     match source.chars().next() {
         Some('\'') => true,
         Some('"') => {
-            let escapes = ["\\\\", "\\$", "\\`"].iter();
-            let unescaped = escapes.fold(source.to_owned(), |text, pair| text.replace(pair, ""));
+            let unescaped = ["\\\\", "\\$", "\\`"]
+                .iter()
+                .fold(source.to_owned(), |text, pair| text.replace(pair, ""));
             !(value.contains(EXPANSIONS) && unescaped.contains(EXPANSIONS))
         }
         _ => !value.contains(EXPANSIONS) && !value.contains(OPERATORS),

@@ -14,25 +14,28 @@ impl Version<'_> {
 
     /// Reports whether this version has a higher precedence, which ignores build metadata.
     pub fn is_newer_than(self, other: Self) -> bool {
-        let both = self.semver().zip(other.semver());
-        both.is_some_and(|(own, other)| own.cmp_precedence(&other).is_gt())
+        self.semver()
+            .zip(other.semver())
+            .is_some_and(|(own, other)| own.cmp_precedence(&other).is_gt())
     }
 
     /// Like [`Self::is_newer_than`], but build metadata breaks a tie, because Kubernetes
     /// distributions number their builds there: `+k3s2` follows `+k3s1`.
     pub fn is_newer_build_than(self, other: Self) -> bool {
-        let both = self.semver().zip(other.semver());
-        both.is_some_and(|(own, other)| own > other)
+        self.semver()
+            .zip(other.semver())
+            .is_some_and(|(own, other)| own > other)
     }
 
     /// Compares versions of kairos-init as kairos-agent does. They come from `git describe`, so
     /// `v4.4.0-2-gabc` and `v4.4.0+2.gabc` are two commits after `v4.4.0`, not a pre-release.
     pub fn is_newer_commit_than(self, other: Self) -> bool {
-        let both = self.described().zip(other.described());
-        both.is_some_and(|((own, own_commits), (other, other_commits))| {
-            let by_tag = own.cmp_precedence(&other);
-            by_tag.then(own_commits.cmp(&other_commits)).is_gt()
-        })
+        self.described().zip(other.described()).is_some_and(
+            |((own, own_commits), (other, other_commits))| {
+                let by_tag = own.cmp_precedence(&other);
+                by_tag.then(own_commits.cmp(&other_commits)).is_gt()
+            },
+        )
     }
 
     /// Returns the tag, and the number of commits after it.
@@ -66,8 +69,11 @@ impl KubernetesMinor {
     /// Returns 36 for `v1.36.4+k3s1` and `1.36`.
     pub fn parse(version: &str) -> Option<Self> {
         let rest = version.trim_start_matches('v').strip_prefix("1.")?;
-        let mut numbers = rest.split(|character: char| !character.is_ascii_digit());
-        numbers.next()?.parse().ok().map(Self)
+        rest.split(|character: char| !character.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
+            .map(Self)
     }
 
     /// Returns the version that is this many minor versions older or, if positive, newer.

@@ -196,8 +196,12 @@ mod tests {
     fn last_line(binary: &str, flags: &str, path: &Path) -> Vec<String> {
         let output = Command::new(binary).arg(flags).arg(path).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        let words = text.lines().last().unwrap().split_whitespace();
-        words.map(str::to_owned).collect()
+        text.lines()
+            .last()
+            .unwrap()
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect()
     }
 
     #[test]

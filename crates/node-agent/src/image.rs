@@ -80,9 +80,10 @@ fn find(program: &str, path: &str) -> Option<PathBuf> {
     if program.contains('/') {
         return Some(PathBuf::from(program)).filter(|file| file.is_file());
     }
-    let directories = path.split(':').filter(|directory| !directory.is_empty());
-    let mut files = directories.map(|directory| Path::new(directory).join(program));
-    files.find(|file| file.is_file())
+    path.split(':')
+        .filter(|directory| !directory.is_empty())
+        .map(|directory| Path::new(directory).join(program))
+        .find(|file| file.is_file())
 }
 
 /// Returns the `e_machine` of an ELF file, or none for any other file.

@@ -121,9 +121,11 @@ impl PeFile {
     /// Finds a section of the default profile. In a UKI with profiles, each `.profile` section
     /// starts one, and the sections of a profile override those before the first.
     fn section(&self, name: &str) -> Option<&Range<u64>> {
-        let parts = self.sections.split(|(found, _)| found == b".profile");
-        let sections = parts.take(2).flatten();
-        let (_, range) = sections
+        let (_, range) = self
+            .sections
+            .split(|(found, _)| found == b".profile")
+            .take(2)
+            .flatten()
             .filter(|(found, _)| found == name.as_bytes())
             .last()?;
         Some(range)
@@ -161,8 +163,11 @@ mod tests {
             (".pcrsig .profile .pcrsig .profile .pcrsig", Some(2)),
             (".linux .profile .cmdline .profile .pcrsig", None),
         ] {
-            let sections = names.split(' ').zip(0..);
-            file.sections = sections.map(|(name, at)| (name.into(), at..at)).collect();
+            file.sections = names
+                .split(' ')
+                .zip(0..)
+                .map(|(name, at)| (name.into(), at..at))
+                .collect();
             let found = file.section(".pcrsig").map(|range| range.start);
             assert_eq!(found, expected, "{names}");
         }

@@ -148,14 +148,16 @@ impl HostPower {
 fn reboot_commands(root: &Path) -> anyhow::Result<Vec<&'static [&'static str]>> {
     let host = HostRoot::open(root)?;
     let mut known = BTreeSet::new();
-    let present = COMMANDS.into_iter().filter(|command| {
-        let opened = command
-            .first()
-            .map(|path| host.open_file(path, OFlags::PATH));
-        let Some(Ok(file)) = opened else { return false };
-        fstat(&file).is_ok_and(|stat| known.insert((stat.st_dev, stat.st_ino, command.len())))
-    });
-    Ok(present.collect())
+    Ok(COMMANDS
+        .into_iter()
+        .filter(|command| {
+            let opened = command
+                .first()
+                .map(|path| host.open_file(path, OFlags::PATH));
+            let Some(Ok(file)) = opened else { return false };
+            fstat(&file).is_ok_and(|stat| known.insert((stat.st_dev, stat.st_ino, command.len())))
+        })
+        .collect())
 }
 
 #[cfg(test)]

@@ -72,11 +72,10 @@ impl RunningSystem {
             BootState::Passive => [Slot::Passive, Slot::Active],
             _ => [Slot::Active, Slot::Passive],
         };
-        let mut intact = slots.into_iter().filter_map(|slot| {
+        let (slot, verified, file) = slots.into_iter().find_map(|slot| {
             let file = running_uki(host, &layout, slot)?;
             Some((slot, file.verify().ok()?, file))
-        });
-        let (slot, verified, file) = intact.next().context(
+        }).context(
             "neither active.efi nor passive.efi in /efi/EFI/kairos is a signed, intact copy of the \
              running system with its kernel command line",
         )?;
@@ -105,9 +104,11 @@ impl RunningSystem {
                     signer.name()
                 );
             }
-            let mut revoked = self.revocations.windows(verified.hash.len());
             ensure!(
-                !revoked.any(|hash| hash == verified.hash),
+                !self
+                    .revocations
+                    .windows(verified.hash.len())
+                    .any(|hash| hash == verified.hash),
                 "its hash is revoked in the dbx variable"
             );
             Ok((file, verified))

@@ -81,8 +81,10 @@ fn pod_changes(client: Client, namespace: &str) -> BoxStream<'static, ObjectRef<
 }
 
 fn node_of(pod: &PartialObjectMeta<Pod>) -> Option<ObjectRef<Node>> {
-    let mut owners = pod.owner_references().iter();
-    let owner = owners.find(|owner| owner.kind == Node::kind(&()))?;
+    let owner = pod
+        .owner_references()
+        .iter()
+        .find(|owner| owner.kind == Node::kind(&()))?;
     Some(ObjectRef::new(&owner.name))
 }
 

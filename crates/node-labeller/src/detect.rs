@@ -16,8 +16,9 @@ const MAX_VALUE_CHARACTERS: usize = 150;
 /// Derives the label and annotation values from the host's files.
 pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
     let release = Release::read(host)?;
-    let names = RELEASE_LABELS.into_iter().chain(ANNOTATIONS);
-    let mut values: Values = names
+    let mut values: Values = RELEASE_LABELS
+        .into_iter()
+        .chain(ANNOTATIONS)
         .filter_map(|name| {
             let value = release.assigned(&name.to_uppercase().replace('-', "_"))?;
             let value = value.chars().take(MAX_VALUE_CHARACTERS).collect();

@@ -130,8 +130,11 @@ impl Detections {
     /// Assigns the free slots to the oldest queued detections.
     pub(crate) fn admit(&self) {
         let mut state = self.state.lock();
-        let detections = state.by_node.values();
-        let occupied = detections.filter(|found| found.holds_slot()).count();
+        let occupied = state
+            .by_node
+            .values()
+            .filter(|found| found.holds_slot())
+            .count();
         for _ in occupied..MAX_SLOTS {
             let Some(node) = state.queue.pop_front() else {
                 break;

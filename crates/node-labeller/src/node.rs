@@ -79,8 +79,11 @@ pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
         return Due::Never;
     };
     let is_linux = system(node).is_some_and(|system| system.operating_system == "linux");
-    let mut conditions = status.conditions.iter().flatten();
-    let is_ready = conditions.any(|found| found.type_ == "Ready" && found.status == "True");
+    let is_ready = status
+        .conditions
+        .iter()
+        .flatten()
+        .any(|found| found.type_ == "Ready" && found.status == "True");
     // A virtual kubelet reports Linux, but has no host whose files a Pod could read.
     let node_type = node.labels().get("type");
     let is_virtual = node_type.is_some_and(|value| value == "virtual-kubelet");

@@ -52,7 +52,6 @@ pub(crate) fn pod(node: &Node, mounts: Mounts, args: &Args) -> serde_json::Resul
     let volumes = volumes.map(
         |(name, path, type_)| json!({"name": name, "hostPath": {"path": path, "type": type_}}),
     );
-    let secrets = args.image_pull_secrets.iter();
     serde_json::from_value(json!({
         "metadata": {
             "name": name(&node.uid().unwrap_or_default()),
@@ -71,7 +70,7 @@ pub(crate) fn pod(node: &Node, mounts: Mounts, args: &Args) -> serde_json::Resul
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "priorityClassName": args.priority_class_name,
-            "imagePullSecrets": secrets.map(|name| json!({"name": name})).collect::<Value>(),
+            "imagePullSecrets": args.image_pull_secrets.iter().map(|name| json!({"name": name})).collect::<Value>(),
             "securityContext": {
                 "runAsUser": 65_532,
                 "runAsGroup": 65_532,
@@ -133,15 +132,23 @@ pub(crate) fn wait_reason(pod: &Pod) -> String {
 
 /// Returns the state of our container. A service mesh, for example, may have injected others.
 fn container(pod: &Pod) -> Option<&ContainerState> {
-    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
-    let ours = containers.find(|status| status.name == CONTAINER)?;
+    let ours = pod
+        .status
+        .as_ref()?
+        .container_statuses
+        .iter()
+        .flatten()
+        .find(|status| status.name == CONTAINER)?;
     ours.state.as_ref()
 }
 
 /// Joins a reason and its message to one line.
 fn text(reason: Option<&String>, message: Option<&String>) -> String {
-    let texts = [reason, message].into_iter().flatten();
-    let texts: Vec<&str> = texts.map(|text| text.trim()).collect();
+    let texts: Vec<&str> = [reason, message]
+        .into_iter()
+        .flatten()
+        .map(|text| text.trim())
+        .collect();
     texts.join(": ").replace(char::is_control, " ")
 }
 

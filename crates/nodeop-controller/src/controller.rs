@@ -191,25 +191,27 @@ where
         hasher.finish()
     };
     let mut known: HashMap<ObjectRef<K>, u64> = HashMap::new();
-    let changed = watch.reflect(writer).filter_map(move |event| {
-        future::ready(match event {
-            Ok(Event::Apply(object) | Event::InitApply(object)) => {
-                let facts = hash(&object);
-                let before = known.insert(ObjectRef::from_obj(&object), facts);
-                (before != Some(facts)).then_some(object)
-            }
-            Ok(Event::Delete(object)) => {
-                known.remove(&ObjectRef::from_obj(&object)).map(|_| object)
-            }
-            // Objects may have been deleted while the watch was down.
-            Ok(Event::Init) => {
-                known.clear();
-                None
-            }
-            Ok(Event::InitDone) | Err(_) => None,
+    watch
+        .reflect(writer)
+        .filter_map(move |event| {
+            future::ready(match event {
+                Ok(Event::Apply(object) | Event::InitApply(object)) => {
+                    let facts = hash(&object);
+                    let before = known.insert(ObjectRef::from_obj(&object), facts);
+                    (before != Some(facts)).then_some(object)
+                }
+                Ok(Event::Delete(object)) => {
+                    known.remove(&ObjectRef::from_obj(&object)).map(|_| object)
+                }
+                // Objects may have been deleted while the watch was down.
+                Ok(Event::Init) => {
+                    known.clear();
+                    None
+                }
+                Ok(Event::InitDone) | Err(_) => None,
+            })
         })
-    });
-    changed.boxed()
+        .boxed()
 }
 
 fn facts_of_node(node: &Node) -> impl Hash + use<> {
@@ -284,8 +286,9 @@ async fn own_image(requests: &Requests) -> Option<String> {
         delay = (delay * 2).min(MAX_DELAY);
     };
     let containers = found.and_then(|pod| pod.spec).map(|spec| spec.containers);
-    let mut containers = containers.unwrap_or_default().into_iter();
     let image = containers
+        .unwrap_or_default()
+        .into_iter()
         .find(|found| found.name == container)
         .and_then(|own| own.image);
     if image.is_none() {

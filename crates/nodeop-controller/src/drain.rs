@@ -227,10 +227,15 @@ fn protection(pod: &Pod, is_daemon: bool, options: &DrainOptions) -> Option<&'st
 
 /// Reports whether another node admits the Pod, now or soon.
 fn fits_elsewhere(pod: &Pod, rules: &Rules<'_>) -> bool {
-    let affinities = claims(pod).filter_map(|claim| rules.volumes.get(&claim));
-    let affinities: Vec<NodeSelector> = affinities.cloned().collect();
-    let mut others = rules.nodes.iter().filter(|(name, _)| **name != rules.node);
-    others.any(|(_, node)| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
+    let affinities: Vec<NodeSelector> = claims(pod)
+        .filter_map(|claim| rules.volumes.get(&claim))
+        .cloned()
+        .collect();
+    rules
+        .nodes
+        .iter()
+        .filter(|(name, _)| **name != rules.node)
+        .any(|(_, node)| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
 }
 
 /// Reports whether a node accepts Pods now, or will after an operation or a short outage. Otherwise
@@ -249,13 +254,16 @@ pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
 /// down.
 fn has_storage_budget(pod: &Pod, rules: &Rules<'_>) -> bool {
     let budgets = budgets::covering(&rules.budgets, pod);
-    let mut budgets = budgets.iter();
-    rules.nodes.len() > 1 && budgets.any(|budget| budgets::custom_resource(budget, pod).is_some())
+    rules.nodes.len() > 1
+        && budgets
+            .iter()
+            .any(|budget| budgets::custom_resource(budget, pod).is_some())
 }
 
 fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
-    let spec = pod.spec.iter();
-    spec.flat_map(|spec| spec.volumes.iter().flatten())
+    pod.spec
+        .iter()
+        .flat_map(|spec| spec.volumes.iter().flatten())
 }
 
 /// Returns namespace and name of the volume claims of a Pod.
@@ -279,8 +287,10 @@ fn all_containers_exited(pod: &Pod) -> bool {
         .as_ref()
         .and_then(|status| status.container_statuses.as_ref());
     containers.is_some_and(|containers| {
-        let mut states = containers.iter().map(|container| container.state.as_ref());
-        states.all(|state| state.is_some_and(|state| state.terminated.is_some()))
+        containers
+            .iter()
+            .map(|container| container.state.as_ref())
+            .all(|state| state.is_some_and(|state| state.terminated.is_some()))
     })
 }
 
@@ -440,9 +450,10 @@ async fn budgets_of(
         Ok(Some(budget))
     };
     let mut cache = pass.budgets.lock().await;
-    let namespaces = pods.iter().filter_map(|pod| pod.namespace());
-    let (cached, missing): (BTreeSet<_>, BTreeSet<_>) =
-        namespaces.partition(|namespace| cache.get(namespace).is_some());
+    let (cached, missing): (BTreeSet<_>, BTreeSet<_>) = pods
+        .iter()
+        .filter_map(|pod| pod.namespace())
+        .partition(|namespace| cache.get(namespace).is_some());
     let mut found = Vec::new();
     for budget in cached.iter().filter_map(|name| cache.get(name)).flatten() {
         let kept = keep(budget.clone()).map_err(|source| ApiError::Failed {
@@ -473,8 +484,10 @@ async fn budgets_of(
 /// Returns all NodeOps, and the Jobs that belong to one of them.
 fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
     let node_ops = context.caches.node_ops.state();
-    let node_ops = node_ops.iter().map(|node_op| OwnerId::of(&**node_op));
-    let mut owners: BTreeSet<OwnerId> = node_ops.collect();
+    let mut owners: BTreeSet<OwnerId> = node_ops
+        .iter()
+        .map(|node_op| OwnerId::of(&**node_op))
+        .collect();
     let mut jobs = context.caches.jobs.state();
     jobs.retain(|job| {
         OwnerId::named_by(&job.metadata).is_some_and(|owner| owners.contains(&owner))
@@ -574,8 +587,9 @@ impl DrainPlan {
     pub(crate) fn kept_pods(&self) -> Option<String> {
         let mut kept: Vec<&RemainingPod> = self.choice.kept.iter().collect();
         kept.sort_unstable();
-        let shown = kept.iter().take(KEPT_PODS_SHOWN);
-        let mut names: Vec<_> = shown
+        let mut names: Vec<_> = kept
+            .iter()
+            .take(KEPT_PODS_SHOWN)
             .map(|left| format!("{} ({})", left.pod, left.why))
             .collect();
         if kept.len() > KEPT_PODS_SHOWN {
@@ -659,8 +673,10 @@ async fn remove_pods_with_sibling_outside(
             candidates.push((pod, owner, budget));
         }
     }
-    let namespaces = candidates.iter().filter_map(|(pod, ..)| pod.namespace());
-    let namespaces: BTreeSet<String> = namespaces.collect();
+    let namespaces: BTreeSet<String> = candidates
+        .iter()
+        .filter_map(|(pod, ..)| pod.namespace())
+        .collect();
     let mut removed = BTreeSet::new();
     for namespace in namespaces {
         let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
@@ -707,8 +723,11 @@ fn may_be_budget(error: &ApiError) -> bool {
     let Some(status) = error.status() else {
         return false;
     };
-    let causes = status.details.iter().flat_map(|details| &details.causes);
-    let mut reasons = causes.map(|cause| cause.reason.as_str());
+    let mut reasons = status
+        .details
+        .iter()
+        .flat_map(|details| &details.causes)
+        .map(|cause| cause.reason.as_str());
     status.code == 500 || reasons.any(|reason| reason == CAUSE_BUDGET)
 }
 
@@ -744,18 +763,20 @@ pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) 
     let attachments = context
         .list::<VolumeAttachment>(&ListParams::default())
         .await?;
-    let of_node = attachments
+    let attached: BTreeSet<String> = attachments
         .into_iter()
-        .filter(|found| found.spec.node_name == node);
-    let attached: BTreeSet<String> = of_node
+        .filter(|found| found.spec.node_name == node)
         .filter_map(|found| found.spec.source.persistent_volume_name)
         .collect();
     if attached.is_empty() {
         return Ok(false);
     }
-    let volumes = volumes_of_cluster(pass).await?.iter();
-    let volumes = volumes.filter(|volume| attached.contains(name(*volume)));
-    let mut unused: BTreeSet<(String, String)> = volumes.filter_map(claim_of).collect();
+    let mut unused: BTreeSet<(String, String)> = volumes_of_cluster(pass)
+        .await?
+        .iter()
+        .filter(|volume| attached.contains(name(*volume)))
+        .filter_map(claim_of)
+        .collect();
     // No Pod is held in memory.
     let remove_used = |pod: Pod| {
         if !is_terminal(&pod) {

@@ -178,8 +178,10 @@ impl Cluster {
     }
 
     fn node_ops(&self) -> Vec<NodeOp> {
-        let found = list(&self.objects, "nodeops", "").into_iter();
-        found.map(parse).collect()
+        list(&self.objects, "nodeops", "")
+            .into_iter()
+            .map(parse)
+            .collect()
     }
 
     fn check_write(&mut self, call: &Call, before: Option<&Value>, after: &Value) {
@@ -233,8 +235,13 @@ impl Cluster {
             }
             let object = self.objects.objects[path].clone();
             let owner = &object["metadata"]["ownerReferences"][0]["uid"];
-            let mut others = self.objects.objects.values();
-            if !owner.is_null() && !others.any(|other| other["metadata"]["uid"] == *owner) {
+            if !owner.is_null()
+                && !self
+                    .objects
+                    .objects
+                    .values()
+                    .any(|other| other["metadata"]["uid"] == *owner)
+            {
                 self.act("DELETE", path, json!({}));
             } else if path.contains("/jobs/") {
                 self.end_job(path, &object);

@@ -192,7 +192,13 @@ async fn slow_or_throttled_evictions_end_the_batch() {
         world.reject("/eviction", code);
         world.reconcile().await.unwrap();
         let calls = world.server.requests();
-        let evictions = calls.iter().filter(|call| call.path.ends_with("/eviction"));
-        assert_eq!(evictions.count(), 8, "those that were in flight; {code}");
+        assert_eq!(
+            calls
+                .iter()
+                .filter(|call| call.path.ends_with("/eviction"))
+                .count(),
+            8,
+            "those that were in flight; {code}"
+        );
     }
 }

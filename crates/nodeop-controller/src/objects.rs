@@ -132,8 +132,10 @@ pub fn label_value(name: &str) -> String {
 /// Returns the metadata of an object for one node. `purpose` is a further label that says what the
 /// object is for.
 fn metadata(node_op: &NodeOp, node: &str, name: String, purpose: Option<&str>) -> ObjectMeta {
-    let purpose = purpose.map(|purpose| (purpose.to_owned(), VALUE_TRUE.to_owned()));
-    let mut labels: BTreeMap<String, String> = purpose.into_iter().collect();
+    let mut labels: BTreeMap<String, String> = purpose
+        .map(|purpose| (purpose.to_owned(), VALUE_TRUE.to_owned()))
+        .into_iter()
+        .collect();
     let mut annotations = BTreeMap::new();
     for (key, value) in [
         (LABEL_NODEOP, node_op.name_any()),
@@ -462,8 +464,12 @@ fn about_cluster(
         .map_or(NodeRole::Worker, |node| role_of(node));
     let ready = workers.into_iter().filter(|node| readiness(node).is_ok());
     let is_drained = node_op.spec.drains() && nodes.len() > 1;
-    let api_servers = control_plane.into_iter().map(kubelet_version);
-    let api_servers = minor_versions(api_servers.chain(api_server_version));
+    let api_servers = minor_versions(
+        control_plane
+            .into_iter()
+            .map(kubelet_version)
+            .chain(api_server_version),
+    );
     let workers = minor_versions(ready.map(kubelet_version));
     [
         variable(ENV_NODE_ROLE, role.as_ref()),
@@ -494,10 +500,11 @@ fn minor_versions<'a>(versions: impl Iterator<Item = &'a str>) -> String {
         Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
     };
     let sorted: BTreeSet<(u32, u32)> = versions.filter_map(minor).collect();
-    let texts = sorted
+    sorted
         .iter()
-        .map(|(major, minor)| format!("{major}.{minor}"));
-    texts.collect::<Vec<_>>().join(" ")
+        .map(|(major, minor)| format!("{major}.{minor}"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Returns the Pod that has to succeed on a node after the command and the reboot. Without a verify
@@ -679,8 +686,10 @@ fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&st
 
 /// Returns these arguments as they are: the kubelet replaces `$(NAME)`, and turns `$$` into `$`.
 fn plain(arguments: &[&str]) -> Vec<String> {
-    let escaped = arguments.iter().map(|argument| argument.replace('$', "$$"));
-    escaped.collect()
+    arguments
+        .iter()
+        .map(|argument| argument.replace('$', "$$"))
+        .collect()
 }
 
 fn variable(name: &str, value: &str) -> EnvVar {

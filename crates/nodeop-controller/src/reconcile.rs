@@ -322,8 +322,11 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
         if !deleted.is_empty() && new_nodes::exclusion(view, &selection::select(view)).is_some() {
             deleted.clear();
         }
-        let names = deleted.into_iter().map(|(name, _)| name.clone());
-        names.take(MAX_PRUNED).collect::<Vec<_>>()
+        deleted
+            .into_iter()
+            .map(|(name, _)| name.clone())
+            .take(MAX_PRUNED)
+            .collect::<Vec<_>>()
     })?;
     let before = node_op.status.as_ref()?;
     let mut after = None;
@@ -342,8 +345,9 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
 /// Reconciles all unfinished nodes. An error on one node leaves its entry as it was, and does not
 /// stop the others.
 async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entries, Errors) {
-    let unfinished = before.iter().filter(|(_, entry)| !is_finished(entry));
-    let reconciles: Vec<_> = unfinished
+    let reconciles: Vec<_> = before
+        .iter()
+        .filter(|(_, entry)| !is_finished(entry))
         .map(|(name, entry)| async move {
             let span = tracing::info_span!("node", node = name);
             let result = reconcile_node(pass, name, entry).instrument(span).await;

@@ -307,8 +307,12 @@ impl World {
     /// Returns the paths of the objects whose path contains this text.
     pub(crate) fn paths(&self, part: &str) -> Vec<String> {
         let objects = self.objects.lock().unwrap();
-        let paths = objects.objects.keys().filter(|path| path.contains(part));
-        paths.cloned().collect()
+        objects
+            .objects
+            .keys()
+            .filter(|path| path.contains(part))
+            .cloned()
+            .collect()
     }
 
     /// Lets the API server answer requests with this code if their method and path contain this
@@ -494,8 +498,12 @@ pub(crate) fn node_path(name: &str) -> String {
 pub(crate) fn list<'a>(objects: &'a Objects, kind: &str, directory: &str) -> Vec<&'a Value> {
     let is_of_kind =
         |path: &str| path.rsplit('/').nth(1) == Some(kind) && path.starts_with(directory);
-    let found = objects.objects.iter().filter(|(path, _)| is_of_kind(path));
-    found.map(|(_, object)| object).collect()
+    objects
+        .objects
+        .iter()
+        .filter(|(path, _)| is_of_kind(path))
+        .map(|(_, object)| object)
+        .collect()
 }
 
 /// Serves a request. Label selectors are ignored, because the controller also checks owners.

@@ -78,8 +78,9 @@ impl RuntimeArgs {
     /// Returns namespace and name of the Leases that must be free before this process leads.
     /// `namespace` is that of this controller.
     pub(crate) fn yields_to<'a>(&'a self, namespace: &'a str) -> Vec<(&'a str, &'a str)> {
-        let given = self.yield_to_lease.iter().map(|lease| lease.trim());
-        given
+        self.yield_to_lease
+            .iter()
+            .map(|lease| lease.trim())
             .filter(|lease| !["", "none"].contains(lease))
             .map(|lease| lease.split_once('/').unwrap_or((namespace, lease)))
             .collect()

@@ -74,8 +74,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn objects_that_fail_together_retry_at_different_times_and_are_forgotten() {
         let mut backoff = Backoff::default();
-        let delays = (0..100).map(|uid| backoff.fail(&uid.to_string()));
-        assert!(delays.collect::<BTreeSet<_>>().len() > 50);
+        assert!(
+            (0..100)
+                .map(|uid| backoff.fail(&uid.to_string()))
+                .collect::<BTreeSet<_>>()
+                .len()
+                > 50
+        );
         tokio::time::advance(FORGET_AFTER).await;
         backoff.fail("new");
         assert_eq!(backoff.0.len(), 1);

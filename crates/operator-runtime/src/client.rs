@@ -147,8 +147,7 @@ impl ApiError {
     /// What a webhook or a policy denies may be allowed later.
     pub fn is_invalid(&self) -> bool {
         self.status().is_some_and(|status| {
-            let details = status.details.iter();
-            let mut causes = details.flat_map(|details| &details.causes);
+            let mut causes = status.details.iter().flat_map(|details| &details.causes);
             // The cause of a policy has no reason, and most webhooks deny with 400 and no reason.
             // Source: `pkg/admission/plugin/policy/validating/dispatcher.go` in k8s.io/apiserver.
             matches!(status.reason.as_str(), "BadRequest" | "Invalid")

@@ -93,11 +93,16 @@ mod tests {
             let changes = namespaces.watch::<Job>(&server.client(), &watcher::Config::default());
             let events: Vec<Event<Job>> =
                 changes.take(shown.len() + 2).try_collect().await.unwrap();
-            let listed = events.iter().filter_map(|event| match event {
-                Event::InitApply(job) => job.namespace(),
-                _ => None,
-            });
-            assert_eq!(listed.collect::<String>(), shown);
+            assert_eq!(
+                events
+                    .iter()
+                    .filter_map(|event| match event {
+                        Event::InitApply(job) => job.namespace(),
+                        _ => None,
+                    })
+                    .collect::<String>(),
+                shown
+            );
         }
     }
 }

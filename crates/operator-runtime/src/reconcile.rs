@@ -139,8 +139,9 @@ mod tests {
         drop(tokio::time::timeout(Duration::from_secs(200), Box::pin(run)).await);
 
         let times = times.lock();
-        let delays = times.windows(2).map(|pair| pair[1] - pair[0]);
-        let seconds: Vec<_> = delays
+        let seconds: Vec<_> = times
+            .windows(2)
+            .map(|pair| pair[1] - pair[0])
             .map(|delay| (delay.as_millis() + 500) / 1000)
             .collect();
         assert_eq!(seconds, [1, 2, 30, 100, 1]);

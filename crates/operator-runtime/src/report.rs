@@ -119,8 +119,11 @@ mod tests {
                 .await;
         };
         let counted = |method: &str| {
-            let calls = server.requests().into_iter();
-            calls.filter(|call| call.method == method).count()
+            server
+                .requests()
+                .into_iter()
+                .filter(|call| call.method == method)
+                .count()
         };
         publish("1", "Failed", "a", "one text").await;
         publish("1", "Failed", "a", "another text").await;

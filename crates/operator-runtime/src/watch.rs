@@ -231,11 +231,17 @@ mod tests {
             names.join(" "),
             "init listed done applied deleted init done"
         );
-        let versions = server.requests().into_iter().map(|call| {
-            assert!(call.query.contains("labelSelector=ours"), "{}", call.query);
-            let version = call.query.split_once("resourceVersion=");
-            version.map_or("-".to_owned(), |(_, rest)| rest[..1].to_owned())
-        });
-        assert_eq!(versions.collect::<String>(), "-12334-");
+        assert_eq!(
+            server
+                .requests()
+                .into_iter()
+                .map(|call| {
+                    assert!(call.query.contains("labelSelector=ours"), "{}", call.query);
+                    let version = call.query.split_once("resourceVersion=");
+                    version.map_or("-".to_owned(), |(_, rest)| rest[..1].to_owned())
+                })
+                .collect::<String>(),
+            "-12334-"
+        );
     }
 }

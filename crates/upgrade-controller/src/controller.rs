@@ -81,28 +81,31 @@ fn edits(
     watch: BoxStream<'static, watcher::Result<Event<WatchedUpgrade>>>,
 ) -> BoxStream<'static, ()> {
     let mut generations = HashMap::new();
-    let edits = watch.filter_map(move |event| {
-        let is_edit = match event {
-            Ok(Event::Apply(upgrade) | Event::InitApply(upgrade)) => {
-                let generation = upgrade.metadata.generation;
-                generations.insert(upgrade.uid(), generation) != Some(generation)
-            }
-            Ok(Event::Delete(upgrade)) => generations.remove(&upgrade.uid()).is_some(),
-            // Upgrades may have been deleted while the watch was down.
-            Ok(Event::Init) => {
-                generations.clear();
-                false
-            }
-            Ok(Event::InitDone) | Err(_) => false,
-        };
-        future::ready(is_edit.then_some(()))
-    });
-    let batches = edits.ready_chunks(MAX_BATCH);
+    let batches = watch
+        .filter_map(move |event| {
+            let is_edit = match event {
+                Ok(Event::Apply(upgrade) | Event::InitApply(upgrade)) => {
+                    let generation = upgrade.metadata.generation;
+                    generations.insert(upgrade.uid(), generation) != Some(generation)
+                }
+                Ok(Event::Delete(upgrade)) => generations.remove(&upgrade.uid()).is_some(),
+                // Upgrades may have been deleted while the watch was down.
+                Ok(Event::Init) => {
+                    generations.clear();
+                    false
+                }
+                Ok(Event::InitDone) | Err(_) => false,
+            };
+            future::ready(is_edit.then_some(()))
+        })
+        .ready_chunks(MAX_BATCH);
     batches.then(|_| tokio::time::sleep(WATCH_SKEW)).boxed()
 }
 
 fn owner_of(node_op: &WatchedNodeOp) -> Option<ObjectRef<WatchedUpgrade>> {
-    let mut owners = node_op.owner_references().iter();
-    let owner = owners.find(|owner| owner.kind == NodeOpUpgrade::kind(&()))?;
+    let owner = node_op
+        .owner_references()
+        .iter()
+        .find(|owner| owner.kind == NodeOpUpgrade::kind(&()))?;
     Some(ObjectRef::new(&owner.name).within(node_op.metadata.namespace.as_deref()?))
 }

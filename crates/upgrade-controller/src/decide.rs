@@ -248,9 +248,10 @@ fn name_is_taken(
     now: Timestamp,
 ) -> Plan {
     let name = upgrade.name_any();
-    let mut owners = node_op.owner_references().iter();
-    let has_previous_owner =
-        owners.any(|owner| owner.kind == NodeOpUpgrade::kind(&()) && owner.name == name);
+    let has_previous_owner = node_op
+        .owner_references()
+        .iter()
+        .any(|owner| owner.kind == NodeOpUpgrade::kind(&()) && owner.name == name);
     if has_previous_owner || node_op.metadata.deletion_timestamp.is_some() {
         let message = format!(
             "waiting until an older nodeop/{name} is deleted; if it remains, check its Events and \

@@ -161,15 +161,19 @@ fn all_nodes(
     let known = |name: &String| before.node_statuses.get(name).cloned();
     let done = done_nodes(&before.node_statuses, node_op);
     let done = done.map(|(name, entry)| (name.clone(), entry.clone()));
-    let waiting = node_op.spec.include_nodes.iter().map(|name| {
-        let reason = known(name).and_then(|entry| entry.reason);
-        let entry = NodeStatus {
-            reason: reason.filter(|reason| *reason == NodeReason::Replaced),
-            ..NodeStatus::default()
-        };
-        (name.clone(), entry)
-    });
-    let waiting = waiting.filter(|_| !is_complete);
+    let waiting = node_op
+        .spec
+        .include_nodes
+        .iter()
+        .map(|name| {
+            let reason = known(name).and_then(|entry| entry.reason);
+            let entry = NodeStatus {
+                reason: reason.filter(|reason| *reason == NodeReason::Replaced),
+                ..NodeStatus::default()
+            };
+            (name.clone(), entry)
+        })
+        .filter(|_| !is_complete);
     let mut nodes: BTreeMap<String, NodeStatus> = done.chain(waiting).collect();
     for (name, mut entry) in reported {
         // A node that has never rebooted has not tried the new system, so it needs no fallback.
@@ -244,9 +248,10 @@ fn with_done_nodes(
 /// Adds the upgrade's result to its history. A later result for the same image replaces the entry,
 /// except that an image that was installed remains so.
 fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Option<String>) {
-    let active = status.node_statuses.iter();
     let recovery = status.recovery.iter().flat_map(|recovery| &recovery.nodes);
-    let nodes: Vec<_> = active
+    let nodes: Vec<_> = status
+        .node_statuses
+        .iter()
         .map(|(name, node)| (name, node.phase, node.reason))
         .chain(recovery.map(|(name, node)| (name, node.phase, node.reason)))
         .collect();

@@ -109,10 +109,17 @@ fn summarize(upgrade: &NodeOpUpgrade) -> Summary {
     let progressing = conditions::find(&status.conditions, types::PROGRESSING);
     let waits = progressing.is_some_and(|known| EXPECTED_WAITS.contains(&&*known.reason));
     let expects_progress = phase == UpgradePhase::Running && !upgrade.spec.paused && !waits;
-    let recovery = status.recovery.iter().flat_map(|it| it.nodes.values());
-    let recovery = recovery.filter_map(|node| Some(node.last_updated.as_ref()?.0));
-    let active = status.node_statuses.values().filter_map(last_progress);
-    let latest = active.chain(recovery).max();
+    let recovery = status
+        .recovery
+        .iter()
+        .flat_map(|it| it.nodes.values())
+        .filter_map(|node| Some(node.last_updated.as_ref()?.0));
+    let latest = status
+        .node_statuses
+        .values()
+        .filter_map(last_progress)
+        .chain(recovery)
+        .max();
     Summary {
         phase,
         is_finished: is_finished(upgrade),

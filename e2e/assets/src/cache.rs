@@ -39,9 +39,10 @@ pub fn cache_directory() -> anyhow::Result<PathBuf> {
 
 /// Returns the absolute path of `entry` in the first cache that has it.
 pub(super) fn find_cached(entry: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let read_only = std::env::var_os(READ_ONLY_CACHE_VARIABLE).map(PathBuf::from);
-    let caches = read_only.into_iter().chain([cache_directory()?]);
-    Ok(caches
+    Ok(std::env::var_os(READ_ONLY_CACHE_VARIABLE)
+        .map(PathBuf::from)
+        .into_iter()
+        .chain([cache_directory()?])
         .map(|cache| cache.join(entry))
         .find(|path| path.exists()))
 }

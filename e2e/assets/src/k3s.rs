@@ -41,8 +41,9 @@ impl K3s {
 
 /// Finds the version in the output of `k3s --version`, which starts with the name of the file.
 fn parse_version(output: &str) -> Option<&str> {
-    let mut words = output.split_whitespace();
-    words.find(|word| word.starts_with('v') && word.contains("+k3s"))
+    output
+        .split_whitespace()
+        .find(|word| word.starts_with('v') && word.contains("+k3s"))
 }
 
 #[cfg(test)]

@@ -80,10 +80,10 @@ fn newest(directory: &Path, minor: &str) -> anyhow::Result<String> {
 }
 
 fn newest_of(list: &str, minor: &str) -> Option<String> {
-    let patches = list
-        .split_whitespace()
-        .filter_map(|version| version.strip_prefix(minor)?.parse::<u32>().ok());
-    patches.max().map(|patch| format!("{minor}{patch}"))
+    list.split_whitespace()
+        .filter_map(|version| version.strip_prefix(minor)?.parse::<u32>().ok())
+        .max()
+        .map(|patch| format!("{minor}{patch}"))
 }
 
 fn generate(

@@ -64,15 +64,19 @@ fn run(pod: Pod, image_minor: u8) -> Exit {
     let inside = |path: &str| root.join(path.trim_start_matches('/'));
 
     let mut spec = pod.spec.unwrap();
-    let volumes = spec.volumes.iter().flatten().map(|volume| {
-        let source = match &volume.host_path {
-            Some(path) => host.join(path.path.trim_start_matches('/')),
-            None => directory.path().join("volumes").join(&volume.name),
-        };
-        fs::create_dir_all(&source).unwrap();
-        (volume.name.as_str(), source)
-    });
-    let volumes: BTreeMap<&str, PathBuf> = volumes.collect();
+    let volumes: BTreeMap<&str, PathBuf> = spec
+        .volumes
+        .iter()
+        .flatten()
+        .map(|volume| {
+            let source = match &volume.host_path {
+                Some(path) => host.join(path.path.trim_start_matches('/')),
+                None => directory.path().join("volumes").join(&volume.name),
+            };
+            fs::create_dir_all(&source).unwrap();
+            (volume.name.as_str(), source)
+        })
+        .collect();
 
     let copy = &spec.init_containers.as_ref().unwrap()[0];
     assert_eq!(copy.image.as_deref(), Some(AGENT_IMAGE));
@@ -100,17 +104,21 @@ fn run(pod: Pod, image_minor: u8) -> Exit {
     let node_agent::Step::Upgrade(arguments) = node_agent::Args::parse_from(command).step else {
         panic!("the container runs no step of an upgrade");
     };
-    let environment = container.env.unwrap().into_iter().map(|variable| {
-        let value = variable.value.unwrap();
-        let value = if value.starts_with('/') {
-            inside(&value).into()
-        } else {
-            value.into()
-        };
-        (variable.name.into(), value)
-    });
     // With this PATH, a step finds no command that could change this machine.
-    let environment = environment.chain([("PATH".into(), root.clone().into())]);
+    let environment = container
+        .env
+        .unwrap()
+        .into_iter()
+        .map(|variable| {
+            let value = variable.value.unwrap();
+            let value = if value.starts_with('/') {
+                inside(&value).into()
+            } else {
+                value.into()
+            };
+            (variable.name.into(), value)
+        })
+        .chain([("PATH".into(), root.clone().into())]);
     let container = Container {
         commands: Commands::new(environment, tempfile::tempfile().unwrap()),
         root: root.clone(),

@@ -51,8 +51,9 @@ fn flag<'a>(call: &'a check::Checked, name: &str) -> Option<&'a str> {
 }
 
 fn setting<'a>(call: &'a check::Checked, key: &str) -> Option<&'a str> {
-    let settings = call.flags.iter().filter(|(flag, _)| flag == "--set");
-    settings
+    call.flags
+        .iter()
+        .filter(|(flag, _)| flag == "--set")
         .filter_map(|(_, text)| text.split_once('='))
         .find(|(name, _)| *name == key)
         .map(|(_, value)| value)
@@ -211,8 +212,14 @@ fn boot_record(tree: &Path) -> anyhow::Result<()> {
     let options = ["--format=i386-pc-eltorito", "--prefix=/boot/grub2"];
     let modules = ["biosdisk", "iso9660", "normal", "linux"];
     let output = ["--output".as_ref(), record.as_os_str()];
-    let all = options.iter().map(AsRef::<OsStr>::as_ref).chain(output);
-    run("grub-mkimage", all.chain(modules.iter().map(AsRef::as_ref)))
+    run(
+        "grub-mkimage",
+        options
+            .iter()
+            .map(AsRef::<OsStr>::as_ref)
+            .chain(output)
+            .chain(modules.iter().map(AsRef::as_ref)),
+    )
 }
 
 fn netboot(call: &check::Checked) -> anyhow::Result<()> {

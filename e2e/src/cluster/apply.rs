@@ -99,8 +99,10 @@ async fn apply(
     let apply = async {
         let patch = Patch::Apply(&object);
         let applied = api.patch(&name, &parameters, &patch).await?;
-        let mut subresources = capabilities.subresources.iter();
-        let has_status = subresources.any(|(resource, _)| resource.plural == "status");
+        let has_status = capabilities
+            .subresources
+            .iter()
+            .any(|(resource, _)| resource.plural == "status");
         if has_status && object.data.get("status").is_some() {
             return api.patch_status(&name, &parameters, &patch).await;
         }

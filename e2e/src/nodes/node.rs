@@ -325,8 +325,9 @@ fn is_ready(node: &KubernetesNode, boot_id: &str) -> bool {
 
 /// Reports whether the Node has the condition Ready.
 pub(super) fn has_condition_ready(node: &KubernetesNode) -> bool {
-    let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    conditions
+    node.status
+        .iter()
+        .flat_map(|status| &status.conditions)
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

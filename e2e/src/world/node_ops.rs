@@ -124,8 +124,13 @@ impl World<NodeOp> {
     /// Creates simulated nodes, and waits until they are Ready. Their names start with the
     /// namespace.
     pub async fn nodes(&self, count: usize, labels: &[(&str, &str)]) -> Vec<String> {
-        let names = (0..count).map(|index| format!("{}-node-{index}", self.name()));
-        self.named_nodes(names.collect(), labels).await
+        self.named_nodes(
+            (0..count)
+                .map(|index| format!("{}-node-{index}", self.name()))
+                .collect(),
+            labels,
+        )
+        .await
     }
 
     /// Like [`Self::nodes`], with other names.
@@ -147,8 +152,9 @@ impl World<NodeOp> {
     pub async fn wait_until_ready(&self, name: &str) {
         self.eventually(&format!("node {name} is Ready"), async || {
             let status = self.node(name).await.status?;
-            let mut conditions = status.conditions?.into_iter();
-            conditions
+            status
+                .conditions?
+                .into_iter()
                 .any(|found| found.type_ == "Ready" && found.status == "True")
                 .then_some(())
         })

@@ -24,9 +24,11 @@ impl World<NodeOp> {
         let boot = self.boot_id(node).await;
         let pods = self.reboot_pods(node).await;
         let names_boot = |pod: &Pod| {
-            let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-            let mut arguments = containers.flat_map(|container| container.args.iter().flatten());
-            arguments.any(|argument| *argument == boot)
+            pod.spec
+                .iter()
+                .flat_map(|spec| &spec.containers)
+                .flat_map(|container| container.args.iter().flatten())
+                .any(|argument| *argument == boot)
         };
         pods.iter().any(names_boot)
     }

@@ -33,12 +33,14 @@ fn missing(wanted: &Value, found: &Value, path: &str) -> Option<String> {
                 &format!("{path}.{name}"),
             )
         }),
-        (Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => {
-            let pairs = wanted.iter().zip(found).enumerate();
-            pairs.into_iter().find_map(|(index, (wanted, found))| {
+        (Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => wanted
+            .iter()
+            .zip(found)
+            .enumerate()
+            .into_iter()
+            .find_map(|(index, (wanted, found))| {
                 missing(wanted, found, &format!("{path}[{index}]"))
-            })
-        }
+            }),
         // A missing bool means false.
         (Value::Bool(false), Value::Null) => None,
         // A quantity may be written as a number. The Kubernetes types write it as a string.

@@ -251,8 +251,10 @@ async fn kubectl_get_shows_phase_progress_and_message() {
             .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
             .body(Vec::new());
         let table: Value = client.request(request.unwrap()).await.unwrap();
-        let columns = table["columnDefinitions"].as_array().unwrap().iter();
-        let cells: Vec<String> = columns
+        let cells: Vec<String> = table["columnDefinitions"]
+            .as_array()
+            .unwrap()
+            .iter()
             .zip(table["rows"][0]["cells"].as_array().unwrap())
             .skip(1)
             .map(|(column, cell)| match cell {

@@ -97,10 +97,12 @@ pub(crate) async fn own_volumes_spare_the_node_s_disk(cluster: &Cluster, fixture
     fixture.create(name, spec).await;
     fixture.end_ready(name).await;
     let samples = fixture.log(name, "sample").await;
-    let kibibytes = samples
+    let peak: u64 = samples
         .lines()
-        .map(|line| line.split_whitespace().next()?.parse().ok());
-    let peak: u64 = kibibytes.max().flatten().unwrap();
+        .map(|line| line.split_whitespace().next()?.parse().ok())
+        .max()
+        .flatten()
+        .unwrap();
     println!("{name}: the emptyDir had at most {peak} KiB");
     assert!((1..1024).contains(&peak), "{peak} KiB");
 }

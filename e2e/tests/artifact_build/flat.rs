@@ -82,8 +82,7 @@ async fn supply(fixture: &Fixture) {
 }
 
 async fn is_built(fixture: &Fixture, name: &str) {
-    let mut known = FILES.iter();
-    let (_, expected) = known.find(|(known, _)| *known == name).unwrap();
+    let (_, expected) = FILES.iter().find(|(known, _)| *known == name).unwrap();
     let status = fixture.end_ready(name).await;
     let files: Vec<&str> = status.artifacts.iter().map(|file| &*file.file).collect();
     assert_eq!(files.join(" "), *expected);

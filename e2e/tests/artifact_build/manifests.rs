@@ -71,8 +71,11 @@ pub(crate) async fn every_manifest_is_built(
     fixture: &Fixture,
     certificate: &str,
 ) {
-    let lines = certificate.lines().filter(|line| !line.starts_with('-'));
-    let certificate = lines.collect::<Vec<_>>().join("\n    ");
+    let certificate = certificate
+        .lines()
+        .filter(|line| !line.starts_with('-'))
+        .collect::<Vec<_>>()
+        .join("\n    ");
     let mut builds = Vec::new();
     for entry in fs::read_dir(DIRECTORY).unwrap() {
         let path = entry.unwrap().path();

@@ -44,8 +44,10 @@ async fn run(cluster: &Cluster, arguments: &str, code: i32) -> String {
 
 async fn download_pods(fixture: &Fixture) -> usize {
     let pods = fixture.pods().list(&ListParams::default()).await.unwrap();
-    let names = pods.iter().map(ResourceExt::name_any);
-    names.filter(|name| name.starts_with(DOWNLOAD_POD)).count()
+    pods.iter()
+        .map(ResourceExt::name_any)
+        .filter(|name| name.starts_with(DOWNLOAD_POD))
+        .count()
 }
 
 pub(crate) async fn a_build_is_followed_and_its_files_are_downloaded(

@@ -105,8 +105,10 @@ async fn server(fixture: &Fixture, name: &str, port: u16, command: &str) {
     objects::create(&pods, pod).await;
     eventually(name, async || {
         let status = pods.get(name).await.unwrap().status?;
-        let mut conditions = status.conditions?.into_iter();
-        let ready = conditions.find(|condition| condition.type_ == "Ready")?;
+        let ready = status
+            .conditions?
+            .into_iter()
+            .find(|condition| condition.type_ == "Ready")?;
         (ready.status == "True").then_some(())
     })
     .await;

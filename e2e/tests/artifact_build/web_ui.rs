@@ -38,8 +38,8 @@ pub(crate) async fn the_web_ui_builds_receives_and_cancels(cluster: &Cluster, fi
         println!("the web UI is not tested: supply auroraboot with --kairos-tools");
         return;
     };
-    let mut manifests = EXAMPLE.split("---\n");
-    let role = manifests
+    let role = EXAMPLE
+        .split("---\n")
         .find(|manifest| manifest.contains("\nkind: Role\n"))
         .unwrap();
     for objects in [role, ACCOUNT] {

@@ -254,14 +254,19 @@ async fn taken_over(fixture: &Fixture) {
     let leases: Api<Lease> = Api::namespaced(fixture.client.clone(), NAMESPACE);
     eventually("each Lease has a holder", async || {
         let listed = leases.list(&ListParams::default()).await.unwrap();
-        let held = listed.items.iter().filter(|lease| {
-            let holder = lease
-                .spec
-                .as_ref()
-                .and_then(|spec| spec.holder_identity.as_deref());
-            holder.is_some_and(|holder| !holder.is_empty())
-        });
-        (held.count() == CONTROLLERS.len()).then_some(())
+        (listed
+            .items
+            .iter()
+            .filter(|lease| {
+                let holder = lease
+                    .spec
+                    .as_ref()
+                    .and_then(|spec| spec.holder_identity.as_deref());
+                holder.is_some_and(|holder| !holder.is_empty())
+            })
+            .count()
+            == CONTROLLERS.len())
+        .then_some(())
     })
     .await;
     // Before a controller acquires its Lease, it checks whether the Go operator holds its own.

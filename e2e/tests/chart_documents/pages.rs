@@ -42,12 +42,12 @@ pub(crate) fn pieces(page: &str) -> Vec<Piece> {
 fn piece(language: &str, text: &str) -> Piece {
     match language {
         "sh" => Piece::Commands(text.to_owned()),
-        "console" => {
-            let typed = text
-                .lines()
-                .filter_map(|line| line.trim_start().strip_prefix("$ "));
-            Piece::Commands(typed.flat_map(|line| [line, "\n"]).collect())
-        }
+        "console" => Piece::Commands(
+            text.lines()
+                .filter_map(|line| line.trim_start().strip_prefix("$ "))
+                .flat_map(|line| [line, "\n"])
+                .collect(),
+        ),
         "yaml" => Piece::Manifest(text.to_owned()),
         other => {
             panic!(

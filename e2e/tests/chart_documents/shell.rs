@@ -151,10 +151,10 @@ impl Shell {
     /// Runs commands as written, and returns their output. The first command that fails ends the
     /// test.
     pub(crate) async fn run(&self, page: &str, commands: &str) -> String {
-        let words =
-            commands.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter));
-        let mut names = words.filter_map(|word| word.rsplit('/').next());
-        let forbidden = names.find(|name| FORBIDDEN.contains(name));
+        let forbidden = commands
+            .split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter))
+            .filter_map(|word| word.rsplit('/').next())
+            .find(|name| FORBIDDEN.contains(name));
         assert_eq!(
             forbidden, None,
             "{page} would change this machine; start the block with ```console:\n{commands}"

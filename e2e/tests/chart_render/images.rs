@@ -63,10 +63,8 @@ fn flags(container: &Value) -> Vec<String> {
         .arg("--help")
         .output();
     let help = String::from_utf8(output.unwrap().stdout).unwrap();
-    let flags = help
-        .split_whitespace()
-        .filter(|word| word.starts_with("--") && word.ends_with("-image"));
-    flags
+    help.split_whitespace()
+        .filter(|word| word.starts_with("--") && word.ends_with("-image"))
         .map(|flag| {
             let variable = flag[2..].to_uppercase().replace('-', "_");
             let list = |key: &str| container[key].as_array().unwrap().iter();

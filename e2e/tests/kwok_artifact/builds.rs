@@ -60,9 +60,14 @@ async fn a_build_is_followed_to_its_files_and_an_edit_restarts_it() {
     let path = cluster().await.directory().join("artifact-controller.log");
     let log = std::fs::read_to_string(path).unwrap();
     let span = format!("osartifact{{namespace=\"{}\" name=\"my\"}}", world.name());
-    let lines = log.lines().filter(|line| line.contains(&span));
-    let completed = lines.filter(|line| line.contains("INFO") && line.contains("BuildCompleted"));
-    assert_eq!(completed.count(), 1, "{log}");
+    assert_eq!(
+        log.lines()
+            .filter(|line| line.contains(&span))
+            .filter(|line| line.contains("INFO") && line.contains("BuildCompleted"))
+            .count(),
+        1,
+        "{log}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

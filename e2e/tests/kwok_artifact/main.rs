@@ -104,8 +104,10 @@ async fn report(world: &World, step: Option<&str>) -> Pod {
         })
         .await;
     let spec = pod.spec.as_ref().unwrap();
-    let first = spec.init_containers.iter().flatten();
-    let steps: Vec<&str> = first
+    let steps: Vec<&str> = spec
+        .init_containers
+        .iter()
+        .flatten()
         .chain(&spec.containers)
         .map(|container| container.name.as_str())
         .collect();

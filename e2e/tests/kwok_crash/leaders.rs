@@ -59,8 +59,10 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
     world.node_op("op", spec).await;
     world
         .until("op", "a node has its result, and others run", |status| {
-            let mut entries = status.node_statuses.values();
-            entries.any(|entry| entry.phase == NodePhase::Completed)
+            status
+                .node_statuses
+                .values()
+                .any(|entry| entry.phase == NodePhase::Completed)
         })
         .await;
     frozen.signal(Signal::STOP).unwrap();

@@ -14,9 +14,11 @@ use crate::world::{assert_others_are_served, shared};
 
 /// Returns the condition that says why the controller does nothing.
 fn rejection(object: &Value) -> Option<Value> {
-    let conditions = object["status"]["conditions"].as_array()?.iter();
-    let mut invalid = conditions.filter(|condition| condition["reason"] == "InvalidSpec");
-    invalid.next().cloned()
+    object["status"]["conditions"]
+        .as_array()?
+        .iter()
+        .find(|condition| condition["reason"] == "InvalidSpec")
+        .cloned()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,8 +43,11 @@ async fn join(nodes: &Api<Node>, name: String, labels: &[(&str, &str)]) {
 async fn until_labeled(nodes: &Api<Node>, pods: &Api<Pod>, wanted: usize, max_pods: usize) {
     let labeled = wait::until(async || {
         let pods = pods.list(&ListParams::default()).await.unwrap();
-        let phases = pods.iter().map(|pod| pod.status.as_ref()?.phase.as_deref());
-        let in_flight = phases.filter(|phase| *phase != Some("Succeeded")).count();
+        let in_flight = pods
+            .iter()
+            .map(|pod| pod.status.as_ref()?.phase.as_deref())
+            .filter(|phase| *phase != Some("Succeeded"))
+            .count();
         assert!(in_flight <= max_pods, "{in_flight} Pods in flight");
         let labeled = ListParams::default().labels("kairos.io/boot-state");
         nodes.list(&labeled).await.unwrap().items.len() >= wanted

@@ -31,12 +31,15 @@ async fn every_matching_node_gets_exactly_one_job_and_the_operation_completes() 
     assert_eq!(with_jobs, nodes);
     assert_eq!(world.created("jobs"), 10, "by the audit log");
     // A plain command needs no claim, and leaves nothing to release.
-    let written = world
-        .requests()
-        .writes()
-        .resource("nodes")
-        .filter(|event| nodes.contains(&event.object_ref.name));
-    assert_eq!(written.count(), 0);
+    assert_eq!(
+        world
+            .requests()
+            .writes()
+            .resource("nodes")
+            .filter(|event| nodes.contains(&event.object_ref.name))
+            .count(),
+        0
+    );
     assert!(world.get("op").await.metadata.finalizers.is_none());
 }
 

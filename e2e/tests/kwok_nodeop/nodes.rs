@@ -95,9 +95,15 @@ async fn nodes_reboot_one_after_the_other_and_each_proves_it_by_a_new_boot_and_r
         assert_eq!(entry.boot_id, Some(world.boot_id(node).await));
         let status = world.status("op").await;
         // The next node may already pull its images, which does not count.
-        let entries = status.node_statuses.values();
-        let started = entries.filter(|entry| entry.step.is_none_or(NodeStep::has_slot));
-        assert_eq!(started.count(), index + 1, "one at a time");
+        assert_eq!(
+            status
+                .node_statuses
+                .values()
+                .filter(|entry| entry.step.is_none_or(NodeStep::has_slot))
+                .count(),
+            index + 1,
+            "one at a time"
+        );
         assert!(is_cordoned(&world.node(node).await));
         world.reboot_when_permitted(node).await;
     }
@@ -244,8 +250,11 @@ async fn a_blocking_pdb_is_reported_and_the_drain_ends_when_it_allows() {
             .resource("pods/eviction")
             .succeeded()
             .namespace(world.name());
-        let events = evictions.events().iter();
-        let mut names: Vec<String> = events.map(|event| event.object_ref.name.clone()).collect();
+        let mut names: Vec<String> = evictions
+            .events()
+            .iter()
+            .map(|event| event.object_ref.name.clone())
+            .collect();
         names.sort_unstable();
         names
     };

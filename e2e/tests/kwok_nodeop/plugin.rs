@@ -341,10 +341,13 @@ async fn the_logs_of_an_operation_are_those_of_its_own_pods() {
     world
         .eventually("both Pods run", async || {
             let pods: Vec<Pod> = world.list().await;
-            let phases = pods
+            (pods
                 .iter()
-                .filter_map(|pod| pod.status.as_ref()?.phase.as_ref());
-            (phases.filter(|phase| *phase == "Running").count() == 2).then_some(())
+                .filter_map(|pod| pod.status.as_ref()?.phase.as_ref())
+                .filter(|phase| *phase == "Running")
+                .count()
+                == 2)
+                .then_some(())
         })
         .await;
     // Simulated nodes have no logs, so the plugin names each Pod whose log it has tried to read.

@@ -86,8 +86,11 @@ async fn a_rollout_has_the_statuses_that_its_documentation_shows() {
     assert_eq!(rollout.tables.next(), None, "the page has more tables");
 
     let nodes = rollout.world.node_api().list(&ListParams::default()).await;
-    let cordoned = nodes.unwrap().items.into_iter().filter(is_cordoned);
-    assert_eq!(cordoned.count(), 4, "only those that failed");
+    assert_eq!(
+        nodes.unwrap().items.into_iter().filter(is_cordoned).count(),
+        4,
+        "only those that failed"
+    );
     assert_eq!(rollout.world.created("jobs"), 100, "one for each node");
 }
 
@@ -281,33 +284,38 @@ fn completed(status: &NodeOpStatus) -> i64 {
 
 /// Counts the nodes in progress, and those among them that are soaking.
 fn count_in_progress(status: &NodeOpStatus) -> (usize, usize) {
-    let entries = status.node_statuses.values();
-    let in_progress = entries.filter(|entry| entry.step.is_some_and(NodeStep::has_slot));
+    let in_progress = status
+        .node_statuses
+        .values()
+        .filter(|entry| entry.step.is_some_and(NodeStep::has_slot));
     // The soak starts when the node is uncordoned, one status after the step has changed.
     let soaking = in_progress
         .clone()
-        .filter(|entry| entry.step == Some(NodeStep::Soaking) && entry.soak.is_some());
-    (in_progress.count(), soaking.count())
+        .filter(|entry| entry.step == Some(NodeStep::Soaking) && entry.soak.is_some())
+        .count();
+    (in_progress.count(), soaking)
 }
 
 /// Returns the columns of each line except the last, which is the age. On a busy machine, a
 /// different control-plane node than on the page may start first.
 fn without_age(table: &str) -> Vec<Vec<&str>> {
-    let lines = table.lines().map(|line| {
-        let mut columns: Vec<&str> = line
-            .split_whitespace()
-            .map(|column| {
-                if column.starts_with("server-") {
-                    "server"
-                } else {
-                    column
-                }
-            })
-            .collect();
-        columns.pop();
-        columns
-    });
-    lines.collect()
+    table
+        .lines()
+        .map(|line| {
+            let mut columns: Vec<&str> = line
+                .split_whitespace()
+                .map(|column| {
+                    if column.starts_with("server-") {
+                        "server"
+                    } else {
+                        column
+                    }
+                })
+                .collect();
+            columns.pop();
+            columns
+        })
+        .collect()
 }
 
 /// Returns the words that are not weekdays and have no digit.

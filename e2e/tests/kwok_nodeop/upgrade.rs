@@ -141,8 +141,14 @@ async fn another_image_reaches_all_nodes_after_the_node_that_reboots_is_finished
             (status.phase == Some(UpgradePhase::Completed)).then_some(status)
         })
         .await;
-    let images = status.history.iter().map(|entry| &*entry.image);
-    assert_eq!(images.collect::<Vec<_>>(), IMAGES);
+    assert_eq!(
+        status
+            .history
+            .iter()
+            .map(|entry| &*entry.image)
+            .collect::<Vec<_>>(),
+        IMAGES
+    );
     let user = e2e::operator::user("upgrade-controller");
     let requests = world.cluster.audit_of(&user).unwrap();
     let created = requests.verb("create").resource("nodeops").succeeded();

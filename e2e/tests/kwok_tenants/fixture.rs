@@ -45,8 +45,10 @@ impl Fixture {
     }
 
     pub(crate) async fn start_controller(&self, name: &str) -> ProcessHandle {
-        let mut controllers = CONTROLLERS.into_iter();
-        let (name, argument) = controllers.find(|(known, _)| *known == name).unwrap();
+        let (name, argument) = CONTROLLERS
+            .into_iter()
+            .find(|(known, _)| *known == name)
+            .unwrap();
         let controller = Controller::new(&self.cluster, name, None).await.unwrap();
         controller.argument(argument).start(&self.cluster).unwrap()
     }

@@ -38,8 +38,9 @@ fn children(controller: &ProcessHandle) -> Vec<String> {
         let status = fs::read_to_string(process.path().join("status"));
         status.is_ok_and(|status| status.contains(&parent))
     });
-    let ids = children.map(|child| child.file_name().into_string().unwrap());
-    ids.collect()
+    children
+        .map(|child| child.file_name().into_string().unwrap())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -148,8 +148,10 @@ async fn a_power_cut_at_the_same_moment_causes_at_most_one_reboot(pods: &Pods, n
     node.wait_ready().await.unwrap();
     pods.ends(name, "Succeeded").await;
     let ends = ends(node);
-    let reboots = ends.iter().filter(|end| **end == Some(End::Reboot));
-    assert!(reboots.count() <= 1, "{ends:?}");
+    assert!(
+        ends.iter().filter(|end| **end == Some(End::Reboot)).count() <= 1,
+        "{ends:?}"
+    );
     assert_eq!(ends.last(), Some(&None), "{ends:?}");
 }
 

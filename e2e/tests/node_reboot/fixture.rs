@@ -75,12 +75,12 @@ impl<'a> Fixture<'a> {
         let labels = format!("batch.kubernetes.io/job-name,kairos.io/nodeop={name}");
         let runs = wait::until(async || {
             let found = self.pods(&labels).await;
-            let statuses = found
+            found
                 .iter()
                 .filter_map(|pod| pod.status.as_ref()?.container_statuses.as_ref())
-                .flatten();
-            let mut states = statuses.filter_map(|container| container.state.as_ref());
-            states.any(|state| state.running.is_some())
+                .flatten()
+                .filter_map(|container| container.state.as_ref())
+                .any(|state| state.running.is_some())
         });
         assert!(runs.await, "the command of {name} never ran");
     }

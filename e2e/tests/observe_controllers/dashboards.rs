@@ -31,8 +31,9 @@ const DASHBOARDS: [(&str, &str); 5] = [
 #[test]
 fn every_metric_is_on_a_dashboard() {
     for metric in metrics() {
-        let mut dashboards = DASHBOARDS.iter();
-        let is_shown = dashboards.any(|(_, text)| text.contains(metric.name));
+        let is_shown = DASHBOARDS
+            .iter()
+            .any(|(_, text)| text.contains(metric.name));
         assert!(is_shown, "no panel shows {}", metric.name);
     }
 }

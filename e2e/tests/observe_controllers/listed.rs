@@ -47,8 +47,9 @@ impl Values {
 impl Metric {
     /// Reports whether all series exist from the start. Other series appear with their first value.
     fn is_known(&self) -> bool {
-        let mut labels = self.labels.values();
-        labels.all(|values| !matches!(values, Values::Other(2..)))
+        self.labels
+            .values()
+            .all(|values| !matches!(values, Values::Other(2..)))
     }
 }
 
@@ -119,13 +120,20 @@ fn read(text: &str) -> BTreeMap<String, Family> {
 fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
     let (series, value) = line.rsplit_once(' ').unwrap();
     let (name, braces) = series.split_once('{').unwrap_or((series, "}"));
-    let labels = braces.strip_suffix('}').unwrap().split(',');
-    let labels = labels.filter_map(|label| {
-        let (name, value) = label.split_once('=')?;
-        // The buckets of a histogram have it.
-        (name != "le").then(|| (name.to_owned(), value.trim_matches('"').to_owned()))
-    });
-    (name.to_owned(), labels.collect(), value.parse().unwrap())
+    (
+        name.to_owned(),
+        braces
+            .strip_suffix('}')
+            .unwrap()
+            .split(',')
+            .filter_map(|label| {
+                let (name, value) = label.split_once('=')?;
+                // The buckets of a histogram have it.
+                (name != "le").then(|| (name.to_owned(), value.trim_matches('"').to_owned()))
+            })
+            .collect(),
+        value.parse().unwrap(),
+    )
 }
 
 /// Checks that a controller can show this series. Prometheus adds the labels `instance` and
@@ -146,8 +154,10 @@ pub(crate) fn check_series(series: &str) {
 /// Checks that each series has the expected value.
 pub(crate) fn check_counts(text: &str, counts: &[(&str, f64)]) {
     for (series, count) in counts {
-        let mut lines = text.lines().filter_map(|line| line.rsplit_once(' '));
-        let found = lines.find(|(name, _)| name == series);
+        let found = text
+            .lines()
+            .filter_map(|line| line.rsplit_once(' '))
+            .find(|(name, _)| name == series);
         let value = found.map(|(_, value)| value.parse());
         assert_eq!(value, Some(Ok(*count)), "{series}");
     }
@@ -188,10 +198,11 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
 pub(crate) fn check_bounds(controller: &str, text: &str) {
     let metrics = metrics();
     for (name, family) in read(text) {
-        let mut own = metrics
+        let Some(metric) = metrics
             .iter()
-            .filter(|metric| metric.controllers.contains(&controller));
-        let Some(metric) = own.find(|metric| metric.name == name) else {
+            .filter(|metric| metric.controllers.contains(&controller))
+            .find(|metric| metric.name == name)
+        else {
             panic!("{controller}: {name} is not in docs/metrics.md");
         };
         assert_eq!(family.kind, metric.kind, "{controller}: type of {name}");

@@ -47,18 +47,25 @@ fn promtool_accepts_the_alert_rules() {
 
 #[test]
 fn alerts_fire_when_they_should_and_not_otherwise() {
-    let tests = NAMES.map(|name| here().join(format!("rules/{name}.yaml")));
-    promtool(&["test", "rules"], tests.into_iter());
+    promtool(
+        &["test", "rules"],
+        NAMES
+            .map(|name| here().join(format!("rules/{name}.yaml")))
+            .into_iter(),
+    );
 }
 
 #[test]
 fn alerts_are_tested_with_series_that_controllers_show() {
     for name in NAMES {
         let tests = std::fs::read_to_string(here().join(format!("rules/{name}.yaml"))).unwrap();
-        let quoted = tests.split("series: '").skip(1);
-        let all_series = quoted.filter_map(|rest| rest.split('\'').next());
         // Every target of Prometheus has the metric `up`.
-        for series in all_series.filter(|series| !series.starts_with("up{")) {
+        let used = tests
+            .split("series: '")
+            .skip(1)
+            .filter_map(|rest| rest.split('\'').next())
+            .filter(|series| !series.starts_with("up{"));
+        for series in used {
             check_series(series);
         }
     }

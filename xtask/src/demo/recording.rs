@@ -27,14 +27,16 @@ pub(super) struct Line {
 /// Copies the output to stdout until it ends, and returns its lines.
 pub(super) fn record(output: impl Read) -> io::Result<Vec<Line>> {
     let mut previous = Instant::now();
-    let lines = BufReader::new(output).lines().map(|text| {
-        let text = text?;
-        println!("{text}");
-        let delay = previous.elapsed();
-        previous = Instant::now();
-        Ok(Line { delay, text })
-    });
-    lines.collect()
+    BufReader::new(output)
+        .lines()
+        .map(|text| {
+            let text = text?;
+            println!("{text}");
+            let delay = previous.elapsed();
+            previous = Instant::now();
+            Ok(Line { delay, text })
+        })
+        .collect()
 }
 
 /// Returns the image. All rows are in one column, which moves up behind the screen. A second

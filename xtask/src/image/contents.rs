@@ -76,8 +76,10 @@ impl Contents {
 
 /// Returns name and version of each image.
 pub(crate) fn names(workspace: &Workspace) -> Vec<(String, String)> {
-    let images = of(workspace).into_iter();
-    images.map(|image| (image.name, image.version)).collect()
+    of(workspace)
+        .into_iter()
+        .map(|image| (image.name, image.version))
+        .collect()
 }
 
 #[cfg(test)]

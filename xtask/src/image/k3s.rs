@@ -68,8 +68,11 @@ fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
     let files = workspace.files()?;
     let mut documents = Vec::new();
     for directory in &directories {
-        let own = files.iter().filter(|path| path.starts_with(directory));
-        for path in own.filter(|path| !path.ends_with("/kustomization.yaml")) {
+        let manifests = files
+            .iter()
+            .filter(|path| path.starts_with(directory))
+            .filter(|path| !path.ends_with("/kustomization.yaml"));
+        for path in manifests {
             let text = fs::read_to_string(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))?;
             documents.push(text);

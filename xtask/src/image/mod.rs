@@ -157,8 +157,8 @@ pub(crate) fn bill(workspace: &Workspace, package: &str, target: &str) -> anyhow
 
 /// Returns the name and the archive of each image in a directory that [`run`] has filled.
 pub(crate) fn archives(workspace: &Workspace, directory: &Path) -> Vec<(String, PathBuf)> {
-    let named = names(workspace).into_iter();
-    named
+    names(workspace)
+        .into_iter()
         .map(|(name, _)| (name.clone(), directory.join(format!("{name}.tar"))))
         .collect()
 }
@@ -169,8 +169,11 @@ fn build(
     arguments: &Arguments,
 ) -> anyhow::Result<Vec<BuiltImage>> {
     let images = contents::of(workspace);
-    let names = images.iter().map(|image| &*image.name).chain([PLUGIN]);
-    let packages = names.flat_map(|package| ["--package", package]);
+    let packages = images
+        .iter()
+        .map(|image| &*image.name)
+        .chain([PLUGIN])
+        .flat_map(|package| ["--package", package]);
     let binaries = binaries::release(workspace, ["--bins"].into_iter().chain(packages))?;
     fs::create_dir_all(directory)
         .with_context(|| format!("failed to create {}", directory.display()))?;
@@ -225,10 +228,11 @@ fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::
 
 /// Returns the names of the images that are too large.
 fn too_large(built: &[BuiltImage]) -> Vec<&str> {
-    let large = built
+    built
         .iter()
-        .filter(|image| image.blobs.layer.len() > MAX_IMAGE_BYTES);
-    large.map(|image| &*image.name).collect()
+        .filter(|image| image.blobs.layer.len() > MAX_IMAGE_BYTES)
+        .map(|image| &*image.name)
+        .collect()
 }
 
 fn table(built: &[BuiltImage]) -> String {

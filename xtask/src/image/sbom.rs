@@ -95,8 +95,14 @@ impl Bills {
     fn new(metadata: Metadata, libraries: Vec<Library>) -> Self {
         let linked = |edge: &Edge| edge.dep_kinds.iter().any(|kind| kind.kind.is_none());
         let links = metadata.resolve.nodes.into_iter().map(|node| {
-            let linked = node.deps.into_iter().filter(linked).map(|edge| edge.pkg);
-            (node.id, linked.collect())
+            (
+                node.id,
+                node.deps
+                    .into_iter()
+                    .filter(linked)
+                    .map(|edge| edge.pkg)
+                    .collect(),
+            )
         });
         let packages = metadata.packages.into_iter();
         Self {

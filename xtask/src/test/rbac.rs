@@ -244,8 +244,12 @@ fn of_roles(yaml: &str) -> anyhow::Result<Vec<Permission>> {
                     if rule.resource_names.is_empty() {
                         permissions.push(permission(None));
                     }
-                    let names = rule.resource_names.iter().cloned();
-                    permissions.extend(names.map(|name| permission(Some(name))));
+                    permissions.extend(
+                        rule.resource_names
+                            .iter()
+                            .cloned()
+                            .map(|name| permission(Some(name))),
+                    );
                 }
             }
         }

@@ -78,8 +78,8 @@ impl Report {
     }
 
     fn is_good(&self) -> bool {
-        let mut rows = self.checks.iter().chain(&self.tests);
-        rows.all(Row::is_good) && self.required_but_not_run.is_empty()
+        self.checks.iter().chain(&self.tests).all(Row::is_good)
+            && self.required_but_not_run.is_empty()
     }
 
     /// Returns the tables, the number of tests, and then any failure that this number does not
@@ -100,10 +100,17 @@ impl Report {
             "{} passed, {} failed{ignored}",
             sum.passed, sum.failed
         ));
-        let failed = self.checks.iter().filter(|row| !row.is_good());
-        lines.extend(failed.map(|row| format!("error: the check {} failed", row.name)));
-        let required = self.required_but_not_run.iter();
-        lines.extend(required.map(|what| format!("error: not run: {what}")));
+        lines.extend(
+            self.checks
+                .iter()
+                .filter(|row| !row.is_good())
+                .map(|row| format!("error: the check {} failed", row.name)),
+        );
+        lines.extend(
+            self.required_but_not_run
+                .iter()
+                .map(|what| format!("error: not run: {what}")),
+        );
         lines
     }
 }

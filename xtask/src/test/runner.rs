@@ -69,9 +69,13 @@ impl Plan<'_> {
             // They print how long each step takes.
             arguments.push("--nocapture");
         }
-        let skipped = self.skipped.iter().filter(|opt_in| opt_in.file == file);
-        let names = skipped.flat_map(|opt_in| opt_in.tests);
-        arguments.extend(names.flat_map(|name| ["--skip", name]));
+        arguments.extend(
+            self.skipped
+                .iter()
+                .filter(|opt_in| opt_in.file == file)
+                .flat_map(|opt_in| opt_in.tests)
+                .flat_map(|name| ["--skip", name]),
+        );
         arguments.into_iter().map(str::to_owned).collect()
     }
 }

@@ -21,22 +21,26 @@ pub(super) struct Layer {
 }
 
 pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
-    let packages = workspace.packages.iter().map(|package| Layer {
-        name: package.name.clone(),
-        manifest: workspace.relative(&package.manifest_path),
-        depends_on: package
-            .dependencies
-            .iter()
-            .filter(|dependency| dependency.path.is_some())
-            .filter(|dependency| dependency.name != FAKE_API_SERVER || !dependency.is_for_tests())
-            .filter(|dependency| {
-                package.name != MODEL
-                    || dependency.name != FAKE_API_SERVER && !dependency.is_for_tests()
-            })
-            .map(|dependency| dependency.name.clone())
-            .collect(),
-    });
-    packages
+    workspace
+        .packages
+        .iter()
+        .map(|package| Layer {
+            name: package.name.clone(),
+            manifest: workspace.relative(&package.manifest_path),
+            depends_on: package
+                .dependencies
+                .iter()
+                .filter(|dependency| dependency.path.is_some())
+                .filter(|dependency| {
+                    dependency.name != FAKE_API_SERVER || !dependency.is_for_tests()
+                })
+                .filter(|dependency| {
+                    package.name != MODEL
+                        || dependency.name != FAKE_API_SERVER && !dependency.is_for_tests()
+                })
+                .map(|dependency| dependency.name.clone())
+                .collect(),
+        })
         .filter(|layer| layer.manifest.starts_with("crates/"))
         .collect()
 }

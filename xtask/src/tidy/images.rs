@@ -20,8 +20,11 @@ const REGISTRY: &str = "quay.io/";
 pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
     let mut findings = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| !is_test(path)) {
-        let lines = text.lines().enumerate();
-        for (index, line) in lines.take_while(|(_, line)| *line != "mod tests {") {
+        let code = text
+            .lines()
+            .enumerate()
+            .take_while(|(_, line)| *line != "mod tests {");
+        for (index, line) in code {
             for image in images(line).filter(|image| !IMAGES.contains(image)) {
                 let number = index + 1;
                 findings.push(format!(

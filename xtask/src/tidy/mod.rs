@@ -134,8 +134,10 @@ fn shellcheck(workspace: &Workspace) -> anyhow::Result<bool> {
 }
 
 fn actionlint(workspace: &Workspace) -> anyhow::Result<bool> {
-    let files = workspace.files()?.into_iter();
-    let workflows = files.filter(|path| path.starts_with(WORKFLOWS));
+    let workflows = workspace
+        .files()?
+        .into_iter()
+        .filter(|path| path.starts_with(WORKFLOWS));
     let mut actionlint = Command::new(assets::tool(Tool::Actionlint)?);
     actionlint
         .current_dir(&workspace.root)
@@ -146,8 +148,8 @@ fn actionlint(workspace: &Workspace) -> anyhow::Result<bool> {
 }
 
 fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
-    let stale = generate::stale(workspace)?.into_iter();
-    Ok(stale
+    Ok(generate::stale(workspace)?
+        .into_iter()
         .map(|path| {
             format!("{path}: is out of date; run `cargo xtask generate` and commit the result")
         })
@@ -156,8 +158,9 @@ fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
 
 /// Returns path and text of each file with one of these extensions that git tracks or would track.
 fn read(workspace: &Workspace, extensions: &[&str]) -> anyhow::Result<Vec<(String, String)>> {
-    let files = workspace.files()?.into_iter();
-    files
+    workspace
+        .files()?
+        .into_iter()
         .filter(|path| {
             let extension = Path::new(path).extension();
             extension.is_some_and(|found| extensions.iter().any(|known| found == *known))

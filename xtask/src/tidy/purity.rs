@@ -34,8 +34,11 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
         .iter()
         .filter(|(path, _)| is_pure(path, &pure_modules))
     {
-        let lines = text.lines().enumerate();
-        for (index, line) in lines.take_while(|(_, line)| *line != "mod tests {") {
+        let code = text
+            .lines()
+            .enumerate()
+            .take_while(|(_, line)| *line != "mod tests {");
+        for (index, line) in code {
             for (word, remedy) in IMPURE.into_iter().filter(|(word, _)| line.contains(word)) {
                 let number = index + 1;
                 findings.push(format!(

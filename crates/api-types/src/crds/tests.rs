@@ -73,8 +73,9 @@ fn last(path: &str) -> &str {
 
 fn is_inside_embedded(path: &str) -> bool {
     // The fields of an OSArtifact's resources are named like outputs, but have Kubernetes types.
-    let mut of_artifacts = ["OSArtifact.spec.resources.", ".resources."].into_iter();
-    let field = of_artifacts.find_map(|start| path.strip_prefix(start));
+    let field = ["OSArtifact.spec.resources.", ".resources."]
+        .into_iter()
+        .find_map(|start| path.strip_prefix(start));
     if field.is_some_and(|field| field.contains('.')) {
         return true;
     }
@@ -82,8 +83,10 @@ fn is_inside_embedded(path: &str) -> bool {
     if of_operations.iter().any(|field| path.starts_with(field)) {
         return true;
     }
-    let parents = path.split('.').rev().skip(1);
-    let in_parents = parents
+    let in_parents = path
+        .split('.')
+        .rev()
+        .skip(1)
         .map(|part| part.trim_end_matches("[]"))
         .any(|part| EMBEDDED.contains(&part));
     in_parents
@@ -193,10 +196,14 @@ fn a_description_states_the_type_and_values_that_kubectl_explain_omits() {
 #[test]
 fn a_legacy_field_explains_itself_before_it_names_its_successor() {
     let spec = &schema_of("OSArtifact")["properties"]["spec"]["properties"];
-    let descriptions = spec.as_object().unwrap().values();
-    let descriptions = descriptions.filter_map(|field| field["description"].as_str());
-    let legacy = descriptions.filter_map(|text| text.split_once(" form of "));
-    let explanations: Vec<&str> = legacy.map(|(explanation, _)| explanation).collect();
+    let explanations: Vec<&str> = spec
+        .as_object()
+        .unwrap()
+        .values()
+        .filter_map(|field| field["description"].as_str())
+        .filter_map(|text| text.split_once(" form of "))
+        .map(|(explanation, _)| explanation)
+        .collect();
     assert_eq!(explanations.len(), 19);
     for explanation in explanations {
         assert!(explanation.contains(". "), "{explanation}");

@@ -139,9 +139,11 @@ pub const UKI_FORMATS: [(&str, &str, &str); 3] = [
 /// passes: the official web UI sends it, and only shows errors that the controller reports.
 pub(super) fn format_rule() -> String {
     let any = |parent: &str, fields: &[&str]| {
-        let fields = fields.iter();
-        let wanted = fields.map(|field| format!("has({parent}.{field}) && {parent}.{field}"));
-        wanted.collect::<Vec<_>>().join(" || ")
+        fields
+            .iter()
+            .map(|field| format!("has({parent}.{field}) && {parent}.{field}"))
+            .collect::<Vec<_>>()
+            .join(" || ")
     };
     let formats = any("self.artifacts", &FORMATS.map(|(field, ..)| field));
     let signed = any("self.artifacts.uki", &UKI_FORMATS.map(|(field, ..)| field));

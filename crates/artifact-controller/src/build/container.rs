@@ -70,8 +70,10 @@ fn resources_for(
     }
     // The fields have the same names as the kinds of files.
     let fields = serde_json::to_value(by_format).ok()?;
-    let rows = plan.formats.iter().map(|format| format.row());
-    rows.filter(|row| row.steps.contains(&step))
+    plan.formats
+        .iter()
+        .map(|format| format.row())
+        .filter(|row| row.steps.contains(&step))
         .find_map(|row| serde_json::from_value(fields.get(row.kind)?.clone()).ok())
 }
 

@@ -79,10 +79,14 @@ pub(crate) fn exporter_job(
 fn mount(pod: &mut PodSpec, volume: Volume) {
     let volumes = pod.volumes.get_or_insert_default();
     volumes.retain(|other| other.name != volume.name);
-    let init_containers = pod.init_containers.iter_mut().flatten();
-    let containers = init_containers.chain(&mut pod.containers);
-    let mounts = containers.flat_map(|container| container.volume_mounts.iter_mut().flatten());
-    for mount in mounts.filter(|mount| mount.name == volume.name) {
+    let mounts = pod
+        .init_containers
+        .iter_mut()
+        .flatten()
+        .chain(&mut pod.containers)
+        .flat_map(|container| container.volume_mounts.iter_mut().flatten())
+        .filter(|mount| mount.name == volume.name);
+    for mount in mounts {
         mount.read_only = Some(true);
     }
     volumes.push(volume);

@@ -26,13 +26,15 @@ fn artifacts() -> Vec<OSArtifact> {
             }
             let text = std::fs::read_to_string(path).unwrap();
             let documents: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
-            let artifacts = documents
-                .into_iter()
-                .filter(|document| document["kind"] == "OSArtifact");
-            found.extend(artifacts.map(|mut artifact| {
-                artifact["metadata"]["uid"] = json!("uid-1");
-                serde_json::from_value::<OSArtifact>(artifact).unwrap()
-            }));
+            found.extend(
+                documents
+                    .into_iter()
+                    .filter(|document| document["kind"] == "OSArtifact")
+                    .map(|mut artifact| {
+                        artifact["metadata"]["uid"] = json!("uid-1");
+                        serde_json::from_value::<OSArtifact>(artifact).unwrap()
+                    }),
+            );
         }
     }
     assert_eq!(found.len(), 20);
@@ -59,8 +61,11 @@ fn pod_with(artifact: &OSArtifact, settings: &Settings) -> Pod {
 
 fn containers(pod: &Pod) -> Vec<&Container> {
     let spec = pod.spec.as_ref().unwrap();
-    let first = spec.init_containers.iter().flatten();
-    first.chain(&spec.containers).collect()
+    spec.init_containers
+        .iter()
+        .flatten()
+        .chain(&spec.containers)
+        .collect()
 }
 
 /// Returns the Job of the first exporter, after a build on node-1.
@@ -115,8 +120,15 @@ fn only_disk_images_are_privileged_and_no_pod_has_a_token() {
 fn every_mount_names_a_volume_and_every_container_its_own_name() {
     for artifact in artifacts() {
         let pod = pod(&artifact);
-        let volumes = pod.spec.as_ref().unwrap().volumes.iter().flatten();
-        let volumes: BTreeSet<&String> = volumes.map(|volume| &volume.name).collect();
+        let volumes: BTreeSet<&String> = pod
+            .spec
+            .as_ref()
+            .unwrap()
+            .volumes
+            .iter()
+            .flatten()
+            .map(|volume| &volume.name)
+            .collect();
         let containers = containers(&pod);
         let names: BTreeSet<_> = containers.iter().map(|container| &container.name).collect();
         assert_eq!(names.len(), containers.len());
@@ -138,22 +150,33 @@ fn credentials_proxies_and_certificates_reach_every_pull() {
           artifacts: {iso: true, bundles: [b]}, volumes: [{name: c, secret: {secretName: c}}]}",
     );
     let pod = pod(&artifact);
-    let with_all = containers(&pod).into_iter().filter(|container| {
-        let variables = container.env.iter().flatten();
-        let names: BTreeSet<_> = variables.map(|variable| &*variable.name).collect();
-        let mounts = container.volume_mounts.iter().flatten();
-        let mounts: BTreeSet<_> = mounts.map(|mount| &*mount.mount_path).collect();
-        names.is_superset(
-            &[
-                "HTTPS_PROXY",
-                "https_proxy",
-                "SSL_CERT_DIR",
-                "DOCKER_CONFIG",
-            ]
-            .into(),
-        ) && mounts.is_superset(&["/registry-auth", "/kairos/certificates"].into())
-    });
-    let names: Vec<&str> = with_all.map(|container| &*container.name).collect();
+    let names: Vec<&str> = containers(&pod)
+        .into_iter()
+        .filter(|container| {
+            let names: BTreeSet<_> = container
+                .env
+                .iter()
+                .flatten()
+                .map(|variable| &*variable.name)
+                .collect();
+            let mounts: BTreeSet<_> = container
+                .volume_mounts
+                .iter()
+                .flatten()
+                .map(|mount| &*mount.mount_path)
+                .collect();
+            names.is_superset(
+                &[
+                    "HTTPS_PROXY",
+                    "https_proxy",
+                    "SSL_CERT_DIR",
+                    "DOCKER_CONFIG",
+                ]
+                .into(),
+            ) && mounts.is_superset(&["/registry-auth", "/kairos/certificates"].into())
+        })
+        .map(|container| &*container.name)
+        .collect();
     assert_eq!(names, ["unpack-image", "convert-image", "unpack-bundles"]);
 }
 
@@ -325,9 +348,13 @@ fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
     let containers = containers(&pod);
     for container in &containers[1..] {
         for path in &large {
-            let mounts = container.volume_mounts.iter().flatten();
-            let mounts = mounts.filter(|mount| path.starts_with(&mount.mount_path));
-            let innermost = mounts.max_by_key(|mount| mount.mount_path.len()).unwrap();
+            let innermost = container
+                .volume_mounts
+                .iter()
+                .flatten()
+                .filter(|mount| path.starts_with(&mount.mount_path))
+                .max_by_key(|mount| mount.mount_path.len())
+                .unwrap();
             assert_eq!(innermost.name, "r", "{path} in {}", container.name);
         }
     }

@@ -220,18 +220,21 @@ fn record_files(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Pla
         return decision.fail(reasons::BUILD_FAILED, cause);
     };
     let status = &mut decision.status;
-    let files = planned.into_iter().zip(&report.files);
-    let files = files.map(|(file, digest)| ArtifactFile {
-        file: file.listed_name(),
-        kind: file.kind.to_owned(),
-        bytes: digest.0,
-        sha256: digest.sha256(),
-    });
-    status.artifacts = files.collect();
+    status.artifacts = planned
+        .into_iter()
+        .zip(&report.files)
+        .map(|(file, digest)| ArtifactFile {
+            file: file.listed_name(),
+            kind: file.kind.to_owned(),
+            bytes: digest.0,
+            sha256: digest.sha256(),
+        })
+        .collect();
     status.claim_name = claim::name(observed.artifact);
     let name = plan.archive.as_ref().and_then(|name| name.rsplit_once(':'));
-    let pushed = name.zip(report.pushed);
-    status.image = pushed.map(|((name, _tag), digest)| format!("{name}@{digest}"));
+    status.image = name
+        .zip(report.pushed)
+        .map(|((name, _tag), digest)| format!("{name}@{digest}"));
     status.min_disk_size = report.min_disk.map(|size| format!("{size}Gi"));
     status.step = None;
     let disk_size = plan.files.disk_size.as_deref().and_then(mebibytes);

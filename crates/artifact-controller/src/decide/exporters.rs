@@ -112,10 +112,10 @@ fn advance<'a>(
     match job_result(job) {
         Some(JobResult::Complete) => Progress::Succeeded,
         Some(JobResult::Failed { reason }) => {
-            let failed = observed
+            let latest = observed
                 .pods_of(job)
-                .filter(|pod| pod_status::phase(pod) == Some("Failed"));
-            let latest = failed.max_by_key(|pod| pod.creation_timestamp());
+                .filter(|pod| pod_status::phase(pod) == Some("Failed"))
+                .max_by_key(|pod| pod.creation_timestamp());
             Progress::Failed(latest.map_or_else(
                 || format!("the Job {} failed ({reason})", job.name_any()),
                 pod_status::failure_with_log_command,
@@ -136,8 +136,9 @@ fn held_by_sidecar(
 ) -> Option<Progress> {
     let containers = &exporter.template.spec.as_ref()?.containers;
     let pods = observed.pods_of(job);
-    let held = pods.filter_map(|pod| Some((pod, pod_status::held_by_sidecar(pod, containers)?)));
-    let held: Vec<_> = held.collect();
+    let held: Vec<_> = pods
+        .filter_map(|pod| Some((pod, pod_status::held_by_sidecar(pod, containers)?)))
+        .collect();
     let (pod, latest) = held.iter().max_by_key(|(_, held)| held.since)?;
     let message = format!(
         "the injected container {} keeps the Pod {} running; disable sidecar injection in the \
@@ -174,10 +175,10 @@ fn held_by_sidecar(
 
 /// Returns the state of an unfinished Job: that of its Pods, or why it has none.
 fn follow_pods(observed: &Observed<'_>, settings: &Settings, job: &Job) -> Progress {
-    let mut pods = observed
+    let Some(pod) = observed
         .pods_of(job)
-        .filter(|pod| !pod_status::is_terminal(pod));
-    let Some(pod) = pods.next() else {
+        .find(|pod| !pod_status::is_terminal(pod))
+    else {
         let Some(problem) = latest_problem(observed.events_of(job)) else {
             return Progress::Starting;
         };
@@ -248,11 +249,12 @@ fn is_job_of(job: &Job, run: &ExporterStatus) -> bool {
 fn set_phase(decision: &mut Decision<'_>, observed: &Observed<'_>, waits: &[Wait]) {
     let runs = &decision.status.exporters;
     let in_phase = |phase| runs.iter().filter(move |run| run.phase == phase);
-    let failures = in_phase(ExporterPhase::Failed).map(|run| {
-        let cause = run.message.as_deref().unwrap_or_default();
-        format!("exporter {}: {cause}", run.index)
-    });
-    let failures: Vec<String> = failures.collect();
+    let failures: Vec<String> = in_phase(ExporterPhase::Failed)
+        .map(|run| {
+            let cause = run.message.as_deref().unwrap_or_default();
+            format!("exporter {}: {cause}", run.index)
+        })
+        .collect();
     let succeeded = in_phase(ExporterPhase::Succeeded).count();
     let exporting = ArtifactPhase::Exporting;
     if !failures.is_empty() {

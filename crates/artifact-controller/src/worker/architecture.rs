@@ -24,8 +24,11 @@ impl ExpectedArchitecture {
     pub(super) fn check(&self, layout: &Layout) -> Result<()> {
         let path = layout.path(paths::ROOT);
         let root = file("open", &path, Root::open(&path))?;
-        let mut headers = BINARIES.iter().filter_map(|binary| root.read(binary).ok()?);
-        let Some(actual) = headers.find_map(|header| machine(&header)) else {
+        let Some(actual) = BINARIES
+            .iter()
+            .filter_map(|binary| root.read(binary).ok()?)
+            .find_map(|header| machine(&header))
+        else {
             return Ok(());
         };
         match self.arch.as_deref() {

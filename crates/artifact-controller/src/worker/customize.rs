@@ -62,8 +62,12 @@ fn copy_overlay(source: &Path, root: &Root, target: &Path) -> Result<()> {
 fn with_keys(before: &str, changes: &str) -> String {
     let keys: Vec<&str> = changes.lines().filter_map(key).collect();
     let is_kept = |line: &&str| key(line).is_none_or(|key| !keys.contains(&key));
-    let lines = before.lines().filter(is_kept).chain(changes.lines());
-    lines.flat_map(|line| [line, "\n"]).collect()
+    before
+        .lines()
+        .filter(is_kept)
+        .chain(changes.lines())
+        .flat_map(|line| [line, "\n"])
+        .collect()
 }
 
 /// Returns the key that a line of a release file sets.

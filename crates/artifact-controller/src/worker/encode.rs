@@ -196,12 +196,13 @@ mod tests {
         };
         assert_eq!(number(24), disk().len());
         let table = number(number(40));
-        let stored =
-            (0..disk().len().div_ceil(CLUSTER)).flat_map(|index| match number(table + 8 * index) {
+        let read: Vec<u8> = (0..disk().len().div_ceil(CLUSTER))
+            .flat_map(|index| match number(table + 8 * index) {
                 0 => vec![0; CLUSTER],
                 offset => content[offset..offset + CLUSTER].to_vec(),
-            });
-        let read: Vec<u8> = stored.take(disk().len()).collect();
+            })
+            .take(disk().len())
+            .collect();
         assert!(read == disk(), "the same content");
         let counts = &content[number(number(48))..][..7 * 2];
         assert_eq!(counts, [0, 1, 0, 1, 0, 1, 0, 1, 0, 1, 0, 1, 0, 0]);

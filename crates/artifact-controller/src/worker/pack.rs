@@ -141,10 +141,16 @@ mod tests {
         let sum = hex(&Sha256::digest(layer));
         assert_eq!(config["rootfs"]["diff_ids"][0], format!("sha256:{sum}"));
         let mut unpacked = tar::Archive::new(&**layer);
-        let names = unpacked.entries().unwrap().map(|entry| {
-            let entry = entry.unwrap();
-            entry.path().unwrap().display().to_string()
-        });
-        assert_eq!(names.collect::<Vec<_>>(), ["./", "./motd"]);
+        assert_eq!(
+            unpacked
+                .entries()
+                .unwrap()
+                .map(|entry| {
+                    let entry = entry.unwrap();
+                    entry.path().unwrap().display().to_string()
+                })
+                .collect::<Vec<_>>(),
+            ["./", "./motd"]
+        );
     }
 }

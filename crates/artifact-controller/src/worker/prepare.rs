@@ -166,10 +166,10 @@ fn secret_values(directory: &Path) -> Result<BTreeMap<String, String>> {
 /// Reports whether a line begins with `FROM`, unless it continues the line before.
 fn has_from(dockerfile: &str) -> bool {
     let dockerfile = dockerfile.replace("\\\n", " ");
-    let mut words = dockerfile
+    dockerfile
         .lines()
-        .filter_map(|line| line.split_whitespace().next());
-    words.any(|word| word.eq_ignore_ascii_case("FROM"))
+        .filter_map(|line| line.split_whitespace().next())
+        .any(|word| word.eq_ignore_ascii_case("FROM"))
 }
 
 /// Reports whether the first `FROM` has no image. A later one may be text in a here-document.

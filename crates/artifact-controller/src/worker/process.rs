@@ -172,7 +172,10 @@ pub(super) fn not_started<S: AsRef<OsStr>>(argv: &[S], error: &io::Error) -> any
 
 /// Returns the tool and its subcommand, without further arguments.
 fn name<S: AsRef<OsStr>>(argv: &[S]) -> String {
-    let argv = argv.iter().map(|arg| arg.as_ref().to_string_lossy());
-    let leading = argv.take_while(|arg| !arg.starts_with('-'));
-    leading.take(2).collect::<Vec<_>>().join(" ")
+    argv.iter()
+        .map(|arg| arg.as_ref().to_string_lossy())
+        .take_while(|arg| !arg.starts_with('-'))
+        .take(2)
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -32,11 +32,18 @@ impl Redactor {
     /// the value is matched separately.
     pub(super) fn add_value(&mut self, name: &str, value: &str) {
         // buildah drops the backslash that continues a line.
-        let lines = value.lines().map(|line| line.trim_end_matches('\\').trim());
-        for line in lines.filter(|line| line.len() >= MIN_VALUE_BYTES) {
+        let lines = value
+            .lines()
+            .map(|line| line.trim_end_matches('\\').trim())
+            .filter(|line| line.len() >= MIN_VALUE_BYTES);
+        for line in lines {
             let values = BTreeMap::from([("Value".to_owned(), line.to_owned())]);
-            let encoded = ENCODINGS.map(|encoding| template::render(encoding, &values).ok());
-            for text in encoded.into_iter().flatten().chain([escaped(line)]) {
+            let encoded = ENCODINGS
+                .map(|encoding| template::render(encoding, &values).ok())
+                .into_iter()
+                .flatten()
+                .chain([escaped(line)]);
+            for text in encoded {
                 self.names.insert(text, name.to_owned());
             }
         }
@@ -44,9 +51,13 @@ impl Redactor {
 
     /// Adds a file. Output lines that quote one of its lines are omitted.
     pub(super) fn add_file(&mut self, content: &str) {
-        let lines = content.lines().map(str::trim);
-        let lines = lines.filter(|line| !line.is_empty());
-        self.secret_lines.extend(lines.map(str::to_owned));
+        self.secret_lines.extend(
+            content
+                .lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty())
+                .map(str::to_owned),
+        );
     }
 
     /// Returns a line of output with the values replaced, or `None` if it quotes a secret file.
@@ -120,7 +131,12 @@ mod tests {
         let mut redactor = Redactor::default();
         redactor.add_file("install:\npassword: correct-horse\n  pin: 1234\n");
         let output = "begin install:\nmsg=\"password: correct-horse\"\n pin: 1234\nend";
-        let kept = output.lines().filter_map(|line| redactor.filter_line(line));
-        assert_eq!(kept.collect::<Vec<_>>(), ["begin install:", "end"]);
+        assert_eq!(
+            output
+                .lines()
+                .filter_map(|line| redactor.filter_line(line))
+                .collect::<Vec<_>>(),
+            ["begin install:", "end"]
+        );
     }
 }

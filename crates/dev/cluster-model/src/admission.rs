@@ -28,8 +28,10 @@ static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| {
         }
         let root = &json!(crd.spec.versions[0].schema)["openAPIV3Schema"];
         for (scope, schema) in [("", root), ("/spec", &root["properties"]["spec"])] {
-            let all = items(&schema["x-kubernetes-validations"]).iter();
-            for rule in all.filter(|rule| rule["optionalOldSelf"] != true) {
+            let validations = items(&schema["x-kubernetes-validations"])
+                .iter()
+                .filter(|rule| rule["optionalOldSelf"] != true);
+            for rule in validations {
                 let parser = PrattParser::new().enable_optional_syntax(true);
                 rules.push(Rule {
                     kind: crd.spec.names.kind.clone(),
@@ -76,10 +78,11 @@ fn to_cel(value: &Value) -> cel::Value {
         Value::Number(number) => cel::Value::Int(number.as_i64().unwrap()),
         Value::String(text) => text.as_str().into(),
         Value::Array(items) => items.iter().map(to_cel).collect::<Vec<_>>().into(),
-        Value::Object(fields) => {
-            let fields = fields.iter().map(|(name, field)| (&**name, to_cel(field)));
-            fields.collect::<HashMap<_, _>>().into()
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, field)| (&**name, to_cel(field)))
+            .collect::<HashMap<_, _>>()
+            .into(),
     }
 }
 

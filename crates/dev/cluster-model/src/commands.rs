@@ -25,8 +25,10 @@ fn flag<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
 
 /// Returns an environment variable of a Pod's main container.
 fn variable<'a>(pod: &'a Object, name: &str) -> Option<&'a str> {
-    let mut variables = items(&pod["spec"]["containers"][0]["env"]).iter();
-    variables.find(|variable| variable["name"] == name)?["value"].as_str()
+    items(&pod["spec"]["containers"][0]["env"])
+        .iter()
+        .find(|variable| variable["name"] == name)?["value"]
+        .as_str()
 }
 
 impl World {
@@ -36,8 +38,9 @@ impl World {
         if state.purpose != Purpose::Command {
             return None;
         }
-        let mut containers = items(&pod["spec"]["initContainers"]).iter();
-        let expected = containers.find_map(|container| flag(container, "--id"));
+        let expected = items(&pod["spec"]["initContainers"])
+            .iter()
+            .find_map(|container| flag(container, "--id"));
         if expected.is_some_and(|boot| boot != self.machines[&state.node].boot_id()) {
             return Some(Exit {
                 in_init: true,

@@ -230,8 +230,11 @@ impl World {
         let spec = &record.spec;
         if !has_started {
             let nodes = self.store.list(Kind::Node);
-            let selected = nodes.iter().filter(|node| limits::selects(spec, node));
-            record.selected = selected.map(|node| node.name().to_owned()).collect();
+            record.selected = nodes
+                .iter()
+                .filter(|node| limits::selects(spec, node))
+                .map(|node| node.name().to_owned())
+                .collect();
             record.disrupts = false;
         }
         let drains = spec

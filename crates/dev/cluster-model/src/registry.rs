@@ -15,8 +15,9 @@ fn digest(revision: u32) -> String {
 
 /// Returns the container that gets the operation's image first.
 fn first_user(pod: &Object) -> &Value {
-    let mut init = items(&pod["spec"]["initContainers"]).iter();
-    let found = init.find(|container| container["name"] == "image-0");
+    let found = items(&pod["spec"]["initContainers"])
+        .iter()
+        .find(|container| container["name"] == "image-0");
     found.unwrap_or(&pod["spec"]["containers"][0])
 }
 

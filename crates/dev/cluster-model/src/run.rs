@@ -68,8 +68,11 @@ impl World {
 
     fn outcome(&mut self) -> Outcome {
         let reached = &self.script.reached;
-        let ends = reached.iter().skip(1).map(|(_, at)| *at);
-        let ends = ends.chain(self.script.finished_at);
+        let ends = reached
+            .iter()
+            .skip(1)
+            .map(|(_, at)| *at)
+            .chain(self.script.finished_at);
         let steps = reached
             .iter()
             .zip(ends)

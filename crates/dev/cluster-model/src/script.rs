@@ -26,8 +26,10 @@ const EARLIER: &str = "earlier";
 
 impl World {
     pub(crate) fn has_fault(&self, fault: Fault) -> bool {
-        let mut faults = self.faults.0.iter();
-        faults.any(|known| known.0 == fault && !self.is_due(known.2))
+        self.faults
+            .0
+            .iter()
+            .any(|known| known.0 == fault && !self.is_due(known.2))
     }
 
     fn add_fault(&mut self, fault: Fault, duration: Seconds) {
@@ -232,10 +234,12 @@ impl World {
                 self.remove(kind, self.store.get(kind, MAIN));
             }
             D::DeleteJob => {
-                let mut jobs = self.store.list(Kind::Job).into_iter();
                 self.remove(
                     Kind::Job,
-                    jobs.rfind(|job| job.label(LABEL_NODE) == Some(target)),
+                    self.store
+                        .list(Kind::Job)
+                        .into_iter()
+                        .rfind(|job| job.label(LABEL_NODE) == Some(target)),
                 );
             }
             D::SecondOperation => self.create_operation(kind, operation.manifest("second")),

@@ -126,10 +126,11 @@ pub fn shrink(mut finding: Finding, controllers: Controllers) -> Finding {
     for index in (0..finding.scenario.events.len()).rev() {
         let mut simpler = finding.scenario.clone();
         simpler.events.remove(index);
-        let mut findings = search(&[simpler], controllers, |_| false)
+        if let Some(found) = search(&[simpler], controllers, |_| false)
             .findings
-            .into_iter();
-        if let Some(found) = findings.find(|it| it.violation.class == finding.violation.class) {
+            .into_iter()
+            .find(|it| it.violation.class == finding.violation.class)
+        {
             let cases = finding.cases;
             finding = Finding { cases, ..found };
         }

@@ -207,8 +207,11 @@ impl World {
         }
         let mut objects = self.store.list(call.kind);
         objects.retain(|object| call.filter.matches(object));
-        let rendered = objects.iter().map(|item| render(item, call.metadata_only));
-        let items = rendered.collect::<Vec<_>>().join(",");
+        let items = objects
+            .iter()
+            .map(|item| render(item, call.metadata_only))
+            .collect::<Vec<_>>()
+            .join(",");
         let metadata = json!({"resourceVersion": self.store.log.len().to_string()});
         let list = format!(
             r#"{{"apiVersion":"v1","kind":"List","metadata":{metadata},"items":[{items}]}}"#

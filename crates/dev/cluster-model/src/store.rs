@@ -178,16 +178,18 @@ impl Filter {
 /// Evaluates an equality-based selector.
 fn selects<'a>(selector: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> bool {
     assert!(!selector.contains('('), "unsupported selector {selector}");
-    let mut terms = selector.split(',').filter(|term| !term.is_empty());
-    terms.all(|term| {
-        if let Some((key, value)) = term.split_once("!=") {
-            value_of(key) != Some(value)
-        } else if let Some((key, value)) = term.split_once('=') {
-            value_of(key) == Some(value.trim_start_matches('='))
-        } else if let Some(key) = term.strip_prefix('!') {
-            value_of(key).is_none()
-        } else {
-            value_of(term).is_some()
-        }
-    })
+    selector
+        .split(',')
+        .filter(|term| !term.is_empty())
+        .all(|term| {
+            if let Some((key, value)) = term.split_once("!=") {
+                value_of(key) != Some(value)
+            } else if let Some((key, value)) = term.split_once('=') {
+                value_of(key) == Some(value.trim_start_matches('='))
+            } else if let Some(key) = term.strip_prefix('!') {
+                value_of(key).is_none()
+            } else {
+                value_of(term).is_some()
+            }
+        })
 }

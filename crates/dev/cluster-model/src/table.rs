@@ -32,10 +32,11 @@ pub fn table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
     let mut index_of = HashMap::new();
     for base in scenarios.clone() {
         let steps = run(&base, controllers).steps;
-        let steps = steps
+        let moments = steps
             .iter()
-            .map(|&(step, lasts)| (Moment::Step(step), lasts));
-        for (moment, lasts) in steps.chain([(Moment::Failed, Seconds::MAX)]) {
+            .map(|&(step, lasts)| (Moment::Step(step), lasts))
+            .chain([(Moment::Failed, Seconds::MAX)]);
+        for (moment, lasts) in moments {
             for &disturbance in Disturbance::VARIANTS {
                 let delays = match coverage {
                     _ if lasts <= MID_STEP || disturbance.delays_pod_start() => &[0][..],
@@ -94,8 +95,11 @@ pub fn random(table: &[Scenario], seed: u64) -> Scenario {
         (other.shape, other.role, other.operation)
             == (scenario.shape, scenario.role, scenario.operation)
     };
-    let compatible = table.iter().filter(is_compatible);
-    let events: Vec<Event> = compatible.flat_map(|other| other.events.clone()).collect();
+    let events: Vec<Event> = table
+        .iter()
+        .filter(is_compatible)
+        .flat_map(|other| other.events.clone())
+        .collect();
     for _ in 0..rng.usize(1..=4) {
         let mut event = *rng.choice(&events).unwrap();
         event.delay = rng.choice([0, 0, 1, 2, 3, 5, 8, 20, 60]).unwrap();

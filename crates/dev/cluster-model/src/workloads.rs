@@ -13,8 +13,9 @@ const NAMESPACE: &str = "shop";
 
 /// Reports whether a Pod tolerates every taint, including that of a cordon.
 pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
-    let mut tolerations = items(&pod["spec"]["tolerations"]).iter();
-    tolerations.any(|toleration| toleration["key"].is_null())
+    items(&pod["spec"]["tolerations"])
+        .iter()
+        .any(|toleration| toleration["key"].is_null())
 }
 
 impl World {
@@ -185,8 +186,10 @@ impl World {
             pods.retain(|pod| pod.label("role").is_some());
             return (pods, 1, 1);
         };
-        let mut workloads = self.workloads.iter();
-        let workload = workloads.find(|workload| workload.profile.app() == budget.name());
+        let workload = self
+            .workloads
+            .iter()
+            .find(|workload| workload.profile.app() == budget.name());
         let expected = workload.unwrap().replicas;
         (
             pods,

@@ -25,11 +25,11 @@ impl Call {
 
     /// Returns the name of the namespaced object that the request refers to, or an empty string.
     pub fn name(&self) -> &str {
-        let mut parts = self
-            .path
+        self.path
             .split('/')
-            .skip_while(|part| *part != "namespaces");
-        parts.nth(3).unwrap_or_default()
+            .skip_while(|part| *part != "namespaces")
+            .nth(3)
+            .unwrap_or_default()
     }
 }
 

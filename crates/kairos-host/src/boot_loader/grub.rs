@@ -112,8 +112,9 @@ impl BootLoader for Grub<'_> {
 
     fn has_fallen_back(&self) -> anyhow::Result<bool> {
         let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
-        let mut names = ASSESSMENT_VARIABLES.iter();
-        Ok(names.all(|name| variable(&assessment, name) == Some("yes")))
+        Ok(ASSESSMENT_VARIABLES
+            .iter()
+            .all(|name| variable(&assessment, name) == Some("yes")))
     }
 
     fn fall_back(&self, commands: &Commands) -> anyhow::Result<()> {
@@ -144,8 +145,9 @@ impl BootLoader for Grub<'_> {
 
 /// Returns the value of a variable in an environment block, unless it is unset or empty.
 fn variable<'a>(block: &'a str, name: &str) -> Option<&'a str> {
-    let mut lines = block.lines();
-    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
+    let value = block
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
     Some(value).filter(|value| !value.is_empty())
 }
 

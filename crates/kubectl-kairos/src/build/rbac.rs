@@ -66,8 +66,11 @@ mod tests {
             upgrade::PERMISSIONS,
             upgrade::PREVIEW_PERMISSIONS,
         ];
-        let rules = all.iter().flat_map(|permissions| permissions.rules);
-        let needed: BTreeSet<String> = rules.flat_map(|found| expand(&rule(found))).collect();
+        let needed: BTreeSet<String> = all
+            .iter()
+            .flat_map(|permissions| permissions.rules)
+            .flat_map(|found| expand(&rule(found)))
+            .collect();
         let plain: Vec<&str> = USER_ROLE
             .lines()
             .filter(|line| !line.trim_start().starts_with("{{"))
@@ -89,13 +92,13 @@ mod tests {
     /// Returns every pair of verb and resource of a rule.
     fn expand(rule: &Value) -> Vec<String> {
         let list = |key: &str| rule[key].as_array().unwrap().clone();
-        let resources = list("resources").into_iter();
-        let pairs = resources.flat_map(|resource| {
-            list("verbs")
-                .into_iter()
-                .map(move |verb| (verb, resource.clone()))
-        });
-        pairs
+        list("resources")
+            .into_iter()
+            .flat_map(|resource| {
+                list("verbs")
+                    .into_iter()
+                    .map(move |verb| (verb, resource.clone()))
+            })
             .map(|(verb, resource)| format!("{verb} {resource} of {}", rule["apiGroups"]))
             .collect()
     }

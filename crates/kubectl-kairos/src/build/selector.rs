@@ -7,15 +7,17 @@ use kube::core::{Expression, Selector};
 /// Parses a selector such as `role=worker,disk!=slow,!old`. An empty string, for example from an
 /// unset variable, is an error, because its selector would match every node.
 pub(crate) fn parse(text: &str) -> anyhow::Result<LabelSelector> {
-    let expressions = text.split(',').map(|part| {
-        expression(part.trim()).with_context(|| {
-            format!(
-                "\"{part}\" is not a valid label selector; use LABEL=VALUE, LABEL!=VALUE, \
+    let selector: Selector = text
+        .split(',')
+        .map(|part| {
+            expression(part.trim()).with_context(|| {
+                format!(
+                    "\"{part}\" is not a valid label selector; use LABEL=VALUE, LABEL!=VALUE, \
                  LABEL or !LABEL"
-            )
+                )
+            })
         })
-    });
-    let selector: Selector = expressions.collect::<anyhow::Result<_>>()?;
+        .collect::<anyhow::Result<_>>()?;
     Ok(selector.into())
 }
 

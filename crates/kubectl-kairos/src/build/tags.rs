@@ -77,12 +77,14 @@ impl System {
             .iter()
             .filter_map(|tag| Some((self.versions(tag)?, tag)));
         let current = parse_version(&self.kairos);
-        let suitable = versions.filter(|((kairos, kubernetes), _)| {
-            kubernetes[1] == minor
-                && Some(kairos) >= current.as_ref()
-                && *kubernetes >= self.kubernetes
-        });
-        suitable.max().map(|(_, tag)| tag.as_str())
+        versions
+            .filter(|((kairos, kubernetes), _)| {
+                kubernetes[1] == minor
+                    && Some(kairos) >= current.as_ref()
+                    && *kubernetes >= self.kubernetes
+            })
+            .max()
+            .map(|(_, tag)| tag.as_str())
     }
 
     /// Returns the versions of Kairos and Kubernetes in a tag. Returns `None` if the image is not
@@ -109,8 +111,9 @@ pub(crate) fn uses_trusted_boot(node: &Node) -> bool {
 
 /// Parses a version such as `v4.7.0`.
 fn parse_version(version: &str) -> Option<Version> {
-    let numbers = version.strip_prefix('v')?.split('.');
-    let numbers: Version = numbers
+    let numbers: Version = version
+        .strip_prefix('v')?
+        .split('.')
         .map(|number| number.parse().ok())
         .collect::<Option<_>>()?;
     (numbers.len() == 3).then_some(numbers)

@@ -21,8 +21,11 @@ fn parse<'a>(text: &'a str, kinds: &[ObjectKind]) -> anyhow::Result<(Vec<ObjectK
     let singular = resource.strip_suffix('s').unwrap_or(&resource);
     let kind = kinds.iter().find(|kind| kind.resource() == singular);
     let kind = kind.with_context(|| {
-        let forms = kinds.iter().map(|kind| format!("{}/NAME", kind.resource()));
-        let forms = forms.collect::<Vec<_>>().join(" or ");
+        let forms = kinds
+            .iter()
+            .map(|kind| format!("{}/NAME", kind.resource()))
+            .collect::<Vec<_>>()
+            .join(" or ");
         format!("this command does not support \"{prefix}\"; use {forms}")
     })?;
     Ok((vec![*kind], name))
@@ -143,8 +146,13 @@ pub(crate) async fn inventory(
     let spec = node_op
         .as_ref()
         .map_or(&operation.spec, |found| &found.data["spec"]);
-    let nodes = nodes.into_iter().map(|node| (node.name_any(), node));
-    Ok(Inventory::new(nodes.collect(), spec))
+    Ok(Inventory::new(
+        nodes
+            .into_iter()
+            .map(|node| (node.name_any(), node))
+            .collect(),
+        spec,
+    ))
 }
 
 #[cfg(test)]

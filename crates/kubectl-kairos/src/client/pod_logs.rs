@@ -87,7 +87,7 @@ pub(crate) async fn of_operation(
     let pods = connection
         .call("list Pods", untrusted::list(&api, &selector))
         .await?;
-    let sources = logs(operation, &pods)
+    Ok(logs(operation, &pods)
         .into_iter()
         .map(|(node, pod)| Source {
             label: node.to_owned(),
@@ -95,8 +95,8 @@ pub(crate) async fn of_operation(
             pod,
             pod_uid: None,
             container: CONTAINER_NAME.to_owned(),
-        });
-    Ok(sources.collect())
+        })
+        .collect())
 }
 
 /// Returns the logs of the second NodeOp of an upgrade, which writes the recovery systems.
@@ -122,18 +122,21 @@ async fn of_recovery_stage(
 /// Returns the logs of the steps that have started. Each step is a container of the builder Pod.
 fn of_artifact(artifact: &Artifact) -> Vec<Source> {
     let pod = artifact.phase().and(artifact.status.builder_pod.as_ref());
-    let steps = artifact.status.steps.iter();
-    let started = steps.filter(|step| step.started_at.is_some());
-    let sources = started.filter_map(|step| {
-        Some(Source {
-            label: step.name.clone(),
-            prefix: step.name.clone(),
-            pod: pod?.clone(),
-            pod_uid: artifact.status.builder_pod_uid.clone(),
-            container: step.name.clone(),
+    artifact
+        .status
+        .steps
+        .iter()
+        .filter(|step| step.started_at.is_some())
+        .filter_map(|step| {
+            Some(Source {
+                label: step.name.clone(),
+                prefix: step.name.clone(),
+                pod: pod?.clone(),
+                pod_uid: artifact.status.builder_pod_uid.clone(),
+                container: step.name.clone(),
+            })
         })
-    });
-    sources.collect()
+        .collect()
 }
 
 /// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
@@ -202,27 +205,32 @@ pub(crate) async fn print_log(
 /// if its command was retried. The status names the Job of each node, because an earlier operation
 /// of the same name may have left Pods.
 fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)> {
-    let nodes = operation.status.node_statuses.iter();
-    let jobs: BTreeMap<&str, &str> = nodes
+    let jobs: BTreeMap<&str, &str> = operation
+        .status
+        .node_statuses
+        .iter()
         .filter_map(|(name, node)| Some((node.job_name.as_deref()?, name.as_str())))
         .collect();
     let mut started: Vec<&Pod> = pods.iter().filter(|pod| has_started(pod)).collect();
     started.sort_by_key(|pod| &pod.metadata.creation_timestamp);
-    let logs = started.into_iter().filter_map(|pod| {
-        let job = pod.labels().get(LABEL_JOB)?;
-        Some((*jobs.get(job.as_str())?, pod.name_any()))
-    });
-    logs.collect()
+    started
+        .into_iter()
+        .filter_map(|pod| {
+            let job = pod.labels().get(LABEL_JOB)?;
+            Some((*jobs.get(job.as_str())?, pod.name_any()))
+        })
+        .collect()
 }
 
 /// Reports whether the command of a Pod has started. Before that, there is no log.
 fn has_started(pod: &Pod) -> bool {
-    let status = pod.status.iter();
-    let mut containers = status.flat_map(|status| status.container_statuses.iter().flatten());
-    containers.any(|container| {
-        let state = container.state.as_ref();
-        container.name == CONTAINER_NAME && state.is_some_and(|state| state.waiting.is_none())
-    })
+    pod.status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten())
+        .any(|container| {
+            let state = container.state.as_ref();
+            container.name == CONTAINER_NAME && state.is_some_and(|state| state.waiting.is_none())
+        })
 }
 
 #[cfg(test)]

@@ -237,8 +237,14 @@ pub(crate) mod tests {
         let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
         assert_eq!(registry.tags("hadron").await.unwrap(), ["v1", "v2", "v3"]);
         let requests = requests.lock().unwrap();
-        let tokens = requests.iter().filter(|path| path.starts_with("/auth"));
-        assert_eq!(tokens.count(), 1, "{requests:?}");
+        assert_eq!(
+            requests
+                .iter()
+                .filter(|path| path.starts_with("/auth"))
+                .count(),
+            1,
+            "{requests:?}"
+        );
     }
 
     #[test]

@@ -129,16 +129,18 @@ fn candidates(
     // Like kubectl, offer flags only after a dash.
     let wants_flag = args[index].as_encoded_bytes().starts_with(b"-");
     let found = engine::complete(&mut command, args, index, None)?;
-    let lines = found.iter().filter_map(|candidate| {
-        let value = candidate.get_value().to_str()?;
-        let help = candidate.get_help().map(|help| format!("\t{help}"));
-        let line = format!(
-            "{value}{}",
-            help.unwrap_or_default().lines().next().unwrap_or_default()
-        );
-        (wants_flag || !value.starts_with('-')).then_some(line)
-    });
-    Ok(lines.collect())
+    Ok(found
+        .iter()
+        .filter_map(|candidate| {
+            let value = candidate.get_value().to_str()?;
+            let help = candidate.get_help().map(|help| format!("\t{help}"));
+            let line = format!(
+                "{value}{}",
+                help.unwrap_or_default().lines().next().unwrap_or_default()
+            );
+            (wants_flag || !value.starts_with('-')).then_some(line)
+        })
+        .collect())
 }
 
 /// Reads names with the connection flags of the command line that is being typed.

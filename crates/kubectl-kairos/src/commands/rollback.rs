@@ -156,10 +156,11 @@ pub(crate) async fn run(
 /// Returns how to roll back by hand the nodes that could not get the image. Other failures have
 /// other remedies, and these commands could make them worse.
 fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
-    let entries = status.node_statuses.iter();
-    let without_image =
-        entries.filter(|(_, entry)| entry.reason == Some(NodeReason::ImagePullFailed));
-    let names = without_image.map(|(name, _)| name.as_str());
+    let names = status
+        .node_statuses
+        .iter()
+        .filter(|(_, entry)| entry.reason == Some(NodeReason::ImagePullFailed))
+        .map(|(name, _)| name.as_str());
     let (trusted, others): (Vec<&str>, Vec<&str>) = names.partition(|name| {
         known
             .iter()
@@ -226,21 +227,25 @@ fn image_of_last_upgrade<'a>(
     node_ops: &'a [NodeOp],
     nodes: &[&str],
 ) -> anyhow::Result<Option<&'a str>> {
-    let images = nodes.iter().filter_map(|node| {
-        let has_run = |node_op: &&NodeOp| {
-            let entry = node_op
-                .status
-                .as_ref()
-                .and_then(|status| status.node_statuses.get(*node));
-            entry.is_some_and(|entry: &NodeStatus| entry.reboot_status.is_some())
-        };
-        let last = node_ops
-            .iter()
-            .filter(has_run)
-            .max_by_key(|node_op| node_op.creation_timestamp());
-        last?.spec.advanced.agent_image.as_deref()
-    });
-    let images: Vec<&str> = images.collect::<BTreeSet<_>>().into_iter().collect();
+    let images: Vec<&str> = nodes
+        .iter()
+        .filter_map(|node| {
+            let has_run = |node_op: &&NodeOp| {
+                let entry = node_op
+                    .status
+                    .as_ref()
+                    .and_then(|status| status.node_statuses.get(*node));
+                entry.is_some_and(|entry: &NodeStatus| entry.reboot_status.is_some())
+            };
+            let last = node_ops
+                .iter()
+                .filter(has_run)
+                .max_by_key(|node_op| node_op.creation_timestamp());
+            last?.spec.advanced.agent_image.as_deref()
+        })
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     ensure!(
         images.len() <= 1,
         "these nodes were upgraded with different images of the node agent ({}); roll them back \
@@ -266,11 +271,10 @@ async fn controller_image(connection: &Connection, namespace: &str) -> anyhow::R
 }
 
 fn image_of(deployments: Vec<Deployment>) -> Option<String> {
-    let pods = deployments
+    deployments
         .into_iter()
-        .filter_map(|deployment| deployment.spec.template.spec);
-    let mut containers = pods.flat_map(|pod| pod.containers);
-    containers
+        .filter_map(|deployment| deployment.spec.template.spec)
+        .flat_map(|pod| pod.containers)
         .find(|container| container.name == CONTROLLER)?
         .image
 }

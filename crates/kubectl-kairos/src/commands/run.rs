@@ -107,8 +107,10 @@ async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode>
     let mut shown = BTreeSet::new();
     loop {
         let operation = follower.next().await?;
-        let nodes = operation.status.node_statuses.iter();
-        let finished: BTreeSet<String> = nodes
+        let finished: BTreeSet<String> = operation
+            .status
+            .node_statuses
+            .iter()
             .filter(|(_, node)| node.phase.is_terminal())
             .map(|(name, _)| name.clone())
             .collect();

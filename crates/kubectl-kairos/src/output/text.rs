@@ -109,9 +109,11 @@ pub(crate) fn wrapped_table(
     let mut lines = Vec::new();
     for mut row in table {
         let last = row.pop().unwrap_or_default();
-        let cells = row.iter().zip(&widths);
-        let cells = cells.map(|(cell, width)| pad_str(cell, *width, Alignment::Left, None) + GAP);
-        let start: String = cells.collect();
+        let start: String = row
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| pad_str(cell, *width, Alignment::Left, None) + GAP)
+            .collect();
         let Some(wrap) = wrap.filter(|wrap| offset + measure_text_width(&last) > wrap.width) else {
             lines.push(start + &last);
             continue;

@@ -50,8 +50,12 @@ pub(crate) fn results(checked: &Operation) -> Vec<String> {
 
 /// Reports whether every unfinished node is failing to pull the image, so waiting may be futile.
 pub(crate) fn is_failing_to_pull(checked: &Operation) -> bool {
-    let nodes = checked.status.node_statuses.values();
-    let mut unfinished = nodes.filter(|node| !node.phase.is_terminal()).peekable();
+    let mut unfinished = checked
+        .status
+        .node_statuses
+        .values()
+        .filter(|node| !node.phase.is_terminal())
+        .peekable();
     unfinished.peek().is_some()
         && unfinished.all(|node| node.reason == Some(NodeReason::ImagePullFailed))
 }
@@ -63,8 +67,9 @@ pub(crate) fn preflight(
     owner: Option<OwnerReference>,
     preview: &Preview,
 ) -> Option<(Value, u64)> {
-    let groups = preview.groups.iter();
-    let first: Vec<String> = groups
+    let first: Vec<String> = preview
+        .groups
+        .iter()
         .filter_map(|group| group.first.first().cloned())
         .collect();
     let check = planned.spec.preflight.clone()?;

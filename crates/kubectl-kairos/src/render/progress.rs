@@ -33,8 +33,12 @@ pub(crate) fn changes(
         return lines;
     }
     let only_problems = verbosity == Verbosity::Problems;
-    let nodes = after.status.node_statuses.iter();
-    for (name, node) in nodes.filter(|_| !after.is_superseded()) {
+    let nodes = after
+        .status
+        .node_statuses
+        .iter()
+        .filter(|_| !after.is_superseded());
+    for (name, node) in nodes {
         let previous = before.and_then(|before| before.status.node_statuses.get(name));
         let current = describe(node);
         let is_shown = if only_problems {

@@ -116,8 +116,11 @@ impl Footer<'_> {
                 .flat_map(|part| wrap.lines(part))
                 .collect();
         }
-        let shown = lines.iter().take((screen.height / 4).max(1));
-        shown.map(|line| self.severity.paint(line)).collect()
+        lines
+            .iter()
+            .take((screen.height / 4).max(1))
+            .map(|line| self.severity.paint(line))
+            .collect()
     }
 }
 
@@ -212,11 +215,17 @@ fn render_operation(
         lines.push(String::new());
         lines.extend(preview::lines(preview));
     }
-    let started = operation.status.node_statuses.iter();
-    let started = started.map(|(name, status)| (name, inventory.node(name), Some(status)));
-    let not_started = inventory.not_started(operation).into_iter();
-    let mut rows: Vec<Row<'_>> = started
-        .chain(not_started.map(|(name, node)| (name, Some(node), None)))
+    let mut rows: Vec<Row<'_>> = operation
+        .status
+        .node_statuses
+        .iter()
+        .map(|(name, status)| (name, inventory.node(name), Some(status)))
+        .chain(
+            inventory
+                .not_started(operation)
+                .into_iter()
+                .map(|(name, node)| (name, Some(node), None)),
+        )
         .map(|(name, node, status)| Row { name, node, status })
         .collect();
     if rows.is_empty() {
@@ -241,12 +250,11 @@ fn render_operation(
     }
     rows.sort_by_key(Row::progress);
     let important = rows.partition_point(|row| row.progress() < Progress::Queued);
-    let mut candidates = (0..=important)
-        .rev()
-        .filter(|&shown| fits(shown))
-        .map(|shown| table(&rows, shown));
     lines.extend(
-        candidates
+        (0..=important)
+            .rev()
+            .filter(|&shown| fits(shown))
+            .map(|shown| table(&rows, shown))
             .find(|table| fits(table.len()))
             .unwrap_or_default(),
     );
@@ -362,8 +370,9 @@ fn node_table(
         (count(Progress::Queued) + unnamed, "not started"),
         (count(Progress::Done), "done"),
     ];
-    let counts = counts.iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts
+        .iter()
+        .filter(|(count, _)| *count > 0)
         .map(|(count, state)| format!("{count} {state}"))
         .collect();
     if !counts.is_empty() {
@@ -433,12 +442,14 @@ fn render_artifact(artifact: &Artifact, viewport: Viewport, now: Timestamp) -> V
             };
             let end = step.finished_at.as_ref().map(|finished| finished.0);
             let end = end.or((!artifact.is_finished()).then_some(now));
-            let time = step.started_at.as_ref().zip(end);
-            let time = time.map(|(start, end)| duration(end.duration_since(start.0).as_secs()));
             vec![
                 step.name.clone(),
                 severity.paint(state),
-                time.unwrap_or_default(),
+                step.started_at
+                    .as_ref()
+                    .zip(end)
+                    .map(|(start, end)| duration(end.duration_since(start.0).as_secs()))
+                    .unwrap_or_default(),
             ]
         });
         lines.push(String::new());
@@ -476,15 +487,27 @@ mod tests {
     /// Returns an operation in which the first nodes are in these states, and its cluster.
     fn cluster(phase: &str, states: &[(&str, &str)], total: usize) -> (Operation, Inventory) {
         let name = |index: usize| format!("worker-{index}");
-        let entries = states.iter().enumerate();
-        let entries = entries.map(|(index, (state, message))| (name(index), node(state, message)));
-        let mut operation = operation(phase, &entries.collect::<Vec<_>>());
+        let mut operation = operation(
+            phase,
+            &states
+                .iter()
+                .enumerate()
+                .map(|(index, (state, message))| (name(index), node(state, message)))
+                .collect::<Vec<_>>(),
+        );
         operation.status.start_time = Some(Time(at(0)));
         let counts = operation.status.summary.get_or_insert_default();
         counts.pending += i64::try_from(total - states.len()).unwrap();
         counts.total = i64::try_from(total).unwrap();
-        let nodes = (0..total).map(|index| cluster_node(&name(index), "v4.1.2"));
-        (operation, Inventory::new(nodes.collect(), &json!({})))
+        (
+            operation,
+            Inventory::new(
+                (0..total)
+                    .map(|index| cluster_node(&name(index), "v4.1.2"))
+                    .collect(),
+                &json!({}),
+            ),
+        )
     }
 
     fn running(total: usize) -> (Operation, Inventory) {

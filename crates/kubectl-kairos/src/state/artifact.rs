@@ -42,8 +42,10 @@ impl Artifact {
         let is_requested = is_new(ANNOTATION_RETRY, status.last_handled_retry.as_ref())
             || is_new(ANNOTATION_REBUILD, status.rebuild.as_ref());
         // The controller does not acknowledge annotations while the spec is invalid.
-        let mut conditions = status.conditions.iter();
-        let is_invalid = conditions.any(|condition| condition.reason == reasons::INVALID_SPEC);
+        let is_invalid = status
+            .conditions
+            .iter()
+            .any(|condition| condition.reason == reasons::INVALID_SPEC);
         let observed = status.observed_generation;
         observed.is_some() && (observed < self.metadata.generation || is_requested && !is_invalid)
     }
@@ -107,8 +109,7 @@ impl Artifact {
 
     /// Returns a line for each problem that does not fail the build, such as a default password.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let warnings = self.status.warnings.iter();
-        warnings.map(|warning| {
+        self.status.warnings.iter().map(|warning| {
             format!(
                 "{} {}",
                 Severity::Warning.paint("warning:"),

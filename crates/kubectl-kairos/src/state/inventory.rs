@@ -79,8 +79,11 @@ impl Inventory {
                 && self.selects(node)
                 && !is_seen
         };
-        let nodes = self.nodes.iter().filter(is_left_out);
-        nodes.map(|(name, _)| name.as_str()).collect()
+        self.nodes
+            .iter()
+            .filter(is_left_out)
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     fn selects(&self, node: &Node) -> bool {
@@ -103,9 +106,10 @@ pub(crate) fn has_control_plane_label(node: &Node) -> bool {
 
 /// Reports whether the Ready condition of the node is True.
 pub(crate) fn is_ready(node: &Node) -> bool {
-    let status = node.status.iter();
-    let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|found| found.type_ == "Ready" && found.status == "True")
+    node.status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten())
+        .any(|found| found.type_ == "Ready" && found.status == "True")
 }
 
 #[cfg(test)]

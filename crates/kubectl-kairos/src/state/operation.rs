@@ -143,8 +143,11 @@ impl Operation {
     /// remain to be written.
     pub(crate) fn recovery_stage(&self) -> Option<Self> {
         let nodes = &self.status.recovery.as_ref()?.nodes;
-        let mut active = self.status.node_statuses.values();
-        if active.any(|node| node.phase != NodePhase::Completed)
+        if self
+            .status
+            .node_statuses
+            .values()
+            .any(|node| node.phase != NodePhase::Completed)
             || nodes
                 .values()
                 .all(|node| node.phase == NodePhase::Completed)
@@ -326,9 +329,10 @@ pub(crate) fn is_queued(node: &NodeStatus) -> bool {
 
 /// Returns the warnings of a node. One with the reason of the current wait is already its message.
 pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
-    let warnings = node.warnings.iter();
-    let others = warnings.filter(|warning| Some(warning.reason) != node.reason);
-    others.map(|warning| &*warning.message)
+    node.warnings
+        .iter()
+        .filter(|warning| Some(warning.reason) != node.reason)
+        .map(|warning| &*warning.message)
 }
 
 /// Returns the message of a node for a line that has [`node_state`] already. Many messages start
@@ -436,12 +440,18 @@ mod tests {
     /// Returns an operation that started at 0, whose nodes have succeeded at these times, with two
     /// to go. It has been progressing since `resumed`.
     fn with_results(times: &[i64], resumed: i64) -> Operation {
-        let nodes = times.iter().enumerate().map(|(index, &time)| {
-            let mut done = node("Completed", "");
-            done.last_updated = Some(Time(at(time)));
-            (format!("worker-{index}"), done)
-        });
-        let mut running = operation("Running", &nodes.collect::<Vec<_>>());
+        let mut running = operation(
+            "Running",
+            &times
+                .iter()
+                .enumerate()
+                .map(|(index, &time)| {
+                    let mut done = node("Completed", "");
+                    done.last_updated = Some(Time(at(time)));
+                    (format!("worker-{index}"), done)
+                })
+                .collect::<Vec<_>>(),
+        );
         running.status.start_time = Some(Time(at(0)));
         running.status.summary.get_or_insert_default().pending = 2;
         let known = &mut running.status.conditions;

@@ -102,8 +102,9 @@ impl Pace {
 /// Returns the results of this attempt. A retry keeps those of earlier attempts, which are older
 /// than its start. Skipped nodes are left out, because they take hardly any time.
 fn results_since(status: &NodeOpUpgradeStatus, start: i64) -> Vec<NodeResult> {
-    let nodes = status.node_statuses.values();
-    nodes
+    status
+        .node_statuses
+        .values()
         .filter(|node| node.phase.is_terminal() && node.reason != Some(NodeReason::Skipped))
         .map(|node| NodeResult {
             time: node.last_updated.as_ref().map(|time| time.0.as_second()),

@@ -125,14 +125,14 @@ fn signer(der: &[u8], id: &SignerIdentifier) -> Option<Signer> {
         .ok()?
         .content;
     let choices = content.decode_as::<SignedData>().ok()?.certificates?.0;
-    let certificates = choices
+    let chain: Vec<Certificate> = choices
         .into_vec()
         .into_iter()
         .filter_map(|choice| match choice {
             CertificateChoices::Certificate(certificate) => Some(certificate),
             CertificateChoices::Other(_) => None,
-        });
-    let chain: Vec<Certificate> = certificates.collect();
+        })
+        .collect();
     let certificate = chain.iter().find(|certificate| {
         *id == SignerIdentifier::IssuerAndSerialNumber(IssuerAndSerialNumber {
             issuer: certificate.tbs_certificate.issuer.clone(),

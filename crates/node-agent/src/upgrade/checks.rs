@@ -85,8 +85,9 @@ fn difference<'a>(
     facts: &'a Facts,
     value: fn(&'a Release) -> Option<&'a str>,
 ) -> Option<(&'a str, &'a str)> {
-    let both = value(&facts.image).zip(value(&facts.node));
-    both.filter(|(image, node)| image != node)
+    value(&facts.image)
+        .zip(value(&facts.node))
+        .filter(|(image, node)| image != node)
 }
 
 fn boot_loader(facts: &Facts) -> CheckResult {
@@ -295,12 +296,15 @@ mod tests {
 
     /// Returns the codes of all checks that fail.
     fn codes(facts: &Facts) -> String {
-        let failed = CHECKS.iter().filter_map(|(_, _, check)| check(facts).err());
-        let codes = failed.map(|rejection| match rejection {
-            Rejection::Fatal(code, _) => code.to_string(),
-            Rejection::Overridable(code, _) => code.to_string(),
-        });
-        codes.collect::<Vec<_>>().join(" ")
+        CHECKS
+            .iter()
+            .filter_map(|(_, _, check)| check(facts).err())
+            .map(|rejection| match rejection {
+                Rejection::Fatal(code, _) => code.to_string(),
+                Rejection::Overridable(code, _) => code.to_string(),
+            })
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]

@@ -95,8 +95,12 @@ fn skip_message(target: &Target<'_>) -> anyhow::Result<Option<String>> {
 
 fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
     let versions = |variable: &str| -> anyhow::Result<Vec<KubernetesMinor>> {
-        let versions = target.container.variable(variable)?.split(' ');
-        Ok(versions.filter_map(KubernetesMinor::parse).collect())
+        Ok(target
+            .container
+            .variable(variable)?
+            .split(' ')
+            .filter_map(KubernetesMinor::parse)
+            .collect())
     };
     let labels = fs::read_dir(target.node_root.join("dev/disk/by-label"));
     let labels = labels.into_iter().flatten().flatten();

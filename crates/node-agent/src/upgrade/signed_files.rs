@@ -146,8 +146,11 @@ fn choose_loader(running: &RunningSystem, files: Layout) -> Result<NewSystem, Re
     let checked = running.check_binary(&path);
     let (file, verified) = checked.map_err(|defect| rejection(&path, &defect))?;
     let is_successor = installed.verify().is_ok_and(|old| {
-        let mut signers = old.signers.iter();
-        old.hash != verified.hash && signers.all(|signer| verified.signers.contains(signer))
+        old.hash != verified.hash
+            && old
+                .signers
+                .iter()
+                .all(|signer| verified.signers.contains(signer))
     });
     if is_successor && is_systemd_boot(&file) && file.major_version >= installed.major_version {
         new.loader = Some(path);

@@ -125,13 +125,18 @@ fn image_size(target: &Target<'_>) -> Option<u64> {
             .disk_usage(&target.image_root.join(path))
     };
     let excluded = target.exclude_paths.iter().map(String::as_str);
-    let left_out = NEVER_COPIED.into_iter().chain(excluded).filter_map(|path| {
-        match path.split_once(['*', '?', '[']) {
-            Some((literal, _)) => usage(literal.rsplit_once('/')?.0),
-            None => usage(path),
-        }
-    });
-    Some(usage("/")?.saturating_sub(left_out.sum()))
+    Some(
+        usage("/")?.saturating_sub(
+            NEVER_COPIED
+                .into_iter()
+                .chain(excluded)
+                .filter_map(|path| match path.split_once(['*', '?', '[']) {
+                    Some((literal, _)) => usage(literal.rsplit_once('/')?.0),
+                    None => usage(path),
+                })
+                .sum(),
+        ),
+    )
 }
 
 fn fits(target: &Target<'_>, label: &str, free: Option<u64>, other_remedy: &str) -> CheckResult {
@@ -180,15 +185,15 @@ pub(super) fn image_disk(target: &Target<'_>) -> CheckResult {
 }
 
 fn image_gc_percent(target: &Target<'_>) -> u64 {
-    let roots = KUBELET_CONFIGS.map(|path| target.node_root.join(path));
-    let entries = roots
+    let last = KUBELET_CONFIGS
+        .map(|path| target.node_root.join(path))
         .iter()
-        .flat_map(|root| WalkDir::new(root).sort_by_file_name());
-    let files = entries
+        .flat_map(|root| WalkDir::new(root).sort_by_file_name())
         .flatten()
-        .filter(|entry| entry.file_type().is_file());
-    let texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
-    let last = texts.filter_map(|text| image_gc_percent_in(&text)).last();
+        .filter(|entry| entry.file_type().is_file())
+        .filter_map(|file| fs::read_to_string(file.path()).ok())
+        .filter_map(|text| image_gc_percent_in(&text))
+        .last();
     last.unwrap_or(DEFAULT_IMAGE_GC_PERCENT)
 }
 

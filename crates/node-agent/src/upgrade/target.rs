@@ -106,8 +106,9 @@ impl<'a> Target<'a> {
     pub(super) fn is_new_node(&self) -> bool {
         let created = self.commands.variable(ENV_NODE_CREATED_AT);
         let created = created.and_then(|seconds| seconds.parse::<i64>().ok());
-        let both = created.zip(self.options.new_nodes_since);
-        both.is_some_and(|(created, since)| created > since)
+        created
+            .zip(self.options.new_nodes_since)
+            .is_some_and(|(created, since)| created > since)
             || self.commands.variable(ENV_NODE_IS_NEW).is_some()
     }
 
@@ -203,13 +204,14 @@ impl<'a> Target<'a> {
     /// Reports whether the file of the running system is now passive.img. On a node that has booted
     /// its active image, this means that an upgrade in this boot has put a new one in its place.
     pub(super) fn was_moved_to_passive(&self) -> bool {
-        let devices = fs::read_dir(self.image_root.join("sys/block"))
+        fs::read_dir(self.image_root.join("sys/block"))
             .into_iter()
-            .flatten();
-        devices.flatten().any(|device| {
-            let file = fs::read_to_string(device.path().join("loop/backing_file"));
-            file.is_ok_and(|file| file.trim_end().ends_with("/cOS/passive.img"))
-        })
+            .flatten()
+            .flatten()
+            .any(|device| {
+                let file = fs::read_to_string(device.path().join("loop/backing_file"));
+                file.is_ok_and(|file| file.trim_end().ends_with("/cOS/passive.img"))
+            })
     }
 
     /// Returns a recommendation to roll back if the passive image has the requested version.

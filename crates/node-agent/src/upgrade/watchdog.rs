@@ -175,10 +175,10 @@ fn read(target: &Target<'_>, path: &str) -> String {
 }
 
 fn printable(text: &str) -> String {
-    let characters = text
-        .chars()
-        .filter(|character| matches!(character, ' '..='~'));
-    characters.take(MAX_LOG_CHARACTERS).collect()
+    text.chars()
+        .filter(|character| matches!(character, ' '..='~'))
+        .take(MAX_LOG_CHARACTERS)
+        .collect()
 }
 
 #[cfg(test)]

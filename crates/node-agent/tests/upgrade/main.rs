@@ -24,10 +24,11 @@ const HEAD: &str = "image: v2; node: ";
 
 /// Returns a call as the fake agent logs it.
 fn call(arguments: &[&str]) -> String {
-    let args = arguments
+    arguments
         .iter()
-        .map(|argument| format!("{}:{argument},", argument.len()));
-    args.collect::<Vec<_>>().concat()
+        .map(|argument| format!("{}:{argument},", argument.len()))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 const ALWAYS: [&str; 6] = [

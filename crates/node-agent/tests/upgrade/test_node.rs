@@ -64,9 +64,10 @@ fn command(arguments: &[&str]) -> Vec<String> {
         }
     }
     let paths: Vec<String> = arguments.map(str::to_owned).collect();
-    let command = options.command(step, &paths).into_iter();
     // Unescape `$$` as the kubelet does.
-    command
+    options
+        .command(step, &paths)
+        .into_iter()
         .map(|argument| argument.replace("$$", "$"))
         .collect()
 }
@@ -240,11 +241,10 @@ impl TestNode {
             .variables
             .iter()
             .map(|(name, value)| (*name, value.as_str()));
-        let texts = texts
+        texts
             .into_iter()
             .chain(own)
-            .map(|(name, value)| (name.into(), value.into()));
-        texts
+            .map(|(name, value)| (name.into(), value.into()))
             .chain(paths.map(|(name, path)| (name.into(), self.path(path).into())))
             .collect()
     }
@@ -255,8 +255,14 @@ impl TestNode {
         let mut command = Command::new(self.path("bin").join(name));
         let output = command.args(args).envs(self.environment()).output().ok()?;
         let text = String::from_utf8(output.stdout).unwrap();
-        let fields = text.lines().last().unwrap_or_default().split(' ');
-        Some(fields.filter_map(|field| field.parse().ok()).collect())
+        Some(
+            text.lines()
+                .last()
+                .unwrap_or_default()
+                .split(' ')
+                .filter_map(|field| field.parse().ok())
+                .collect(),
+        )
     }
 }
 

@@ -104,10 +104,12 @@ impl Node {
     }
 
     fn entries(&self) -> String {
-        let paths = self.partition().into_keys();
-        let entries = paths.filter(|path| path.extension().unwrap() == "conf");
-        let names = entries.map(|path| path.file_stem().unwrap().display().to_string());
-        names.collect::<Vec<_>>().join(" ")
+        self.partition()
+            .into_keys()
+            .filter(|path| path.extension().unwrap() == "conf")
+            .map(|path| path.file_stem().unwrap().display().to_string())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     fn upgrade(&self) -> Outcome {
@@ -231,8 +233,11 @@ fn signatures(file: &[u8]) -> &[u8] {
 /// Returns the hash in the signature of a UKI: the first OCTET STRING of 32 bytes.
 fn signed_hash(name: &str) -> Vec<u8> {
     let file = data(name);
-    let mut windows = signatures(&file).windows(34);
-    windows.find(|window| window[..2] == [4, 32]).unwrap()[2..].to_vec()
+    signatures(&file)
+        .windows(34)
+        .find(|window| window[..2] == [4, 32])
+        .unwrap()[2..]
+        .to_vec()
 }
 
 #[test]

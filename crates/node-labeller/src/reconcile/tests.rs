@@ -112,9 +112,12 @@ impl Fixture {
 
     /// Returns the objects that the controller has tried to create as this resource.
     fn created(&self, resource: &str) -> Vec<Value> {
-        let calls = self.server.requests().into_iter();
-        let calls = calls.filter(|call| call.method == "POST" && call.path.ends_with(resource));
-        calls.map(|call| call.body).collect()
+        self.server
+            .requests()
+            .into_iter()
+            .filter(|call| call.method == "POST" && call.path.ends_with(resource))
+            .map(|call| call.body)
+            .collect()
     }
 
     /// Asserts that the one detection has failed for this cause, and is retried after a delay.
@@ -174,8 +177,12 @@ async fn an_unknown_boot_state_causes_one_more_pod_that_mounts_the_markers() {
         assert_eq!(fixture.label("boot-state"), expected);
     }
     let pods = fixture.created("pods");
-    let has_markers = pods.iter().map(|pod| pod.to_string().contains("/run/cos"));
-    assert_eq!(has_markers.collect::<Vec<_>>(), [false, true]);
+    assert_eq!(
+        pods.iter()
+            .map(|pod| pod.to_string().contains("/run/cos"))
+            .collect::<Vec<_>>(),
+        [false, true]
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,8 +47,10 @@ pub(crate) fn is_reboot_pod(pod: &Pod) -> bool {
 
 /// Reports whether the NodeOp has this controller's finalizer. It has one while it may have claims.
 pub(crate) fn has_finalizer(node_op: &impl Resource) -> bool {
-    let mut finalizers = node_op.finalizers().iter();
-    finalizers.any(|name| name == FINALIZER_NODEOP)
+    node_op
+        .finalizers()
+        .iter()
+        .any(|name| name == FINALIZER_NODEOP)
 }
 
 /// Adds the finalizer, before the first claim. Returns false if the NodeOp has changed since it was

@@ -80,8 +80,12 @@ pub(crate) struct Context {
 impl Context {
     /// Returns all Nodes by name.
     pub(crate) fn nodes(&self) -> BTreeMap<String, Arc<Node>> {
-        let nodes = self.caches.nodes.state().into_iter();
-        nodes.map(|node| (node.name_any(), node)).collect()
+        self.caches
+            .nodes
+            .state()
+            .into_iter()
+            .map(|node| (node.name_any(), node))
+            .collect()
     }
 
     /// Returns the Job of this name from the cache, if it belongs to the operation.

@@ -142,11 +142,12 @@ impl RecentReads {
 
     /// Keeps the operation as a reconcile has left it, if the next one may start from this copy.
     pub(crate) fn keep(&self, node_op: Box<NodeOp>) {
-        let entries = node_op
+        let mut steps = node_op
             .status
             .iter()
-            .flat_map(|it| it.node_statuses.values());
-        let mut steps = entries.filter_map(|entry| entry.step).peekable();
+            .flat_map(|it| it.node_statuses.values())
+            .filter_map(|entry| entry.step)
+            .peekable();
         let only_waits = steps.peek().is_some() && steps.all(|step| step == NodeStep::Running);
         if only_waits
             && !has_preflight(&node_op.spec)

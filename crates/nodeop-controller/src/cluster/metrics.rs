@@ -172,8 +172,10 @@ impl Operations {
         let mut known = self.0.lock();
         let seen = known.entry(uid.to_owned()).or_default();
         seen.phase = status.phase.unwrap_or_default();
-        let open = status.node_statuses.values();
-        let open = open.filter(|entry| !entry.phase.is_terminal() && !seen.phase.is_terminal());
+        let open = status
+            .node_statuses
+            .values()
+            .filter(|entry| !entry.phase.is_terminal() && !seen.phase.is_terminal());
         let step = |entry: &NodeStatus| {
             let since = entry.since.as_ref().map(|since| since.0);
             Some((entry.step?.into(), since))
@@ -214,9 +216,10 @@ impl Collector for Operations {
             (*count, *oldest) = (*count + 1, oldest.max(age(*since)));
         }
         let waits = WAITS.map(|reason| {
-            let waits = known.values().filter_map(|seen| seen.waits);
-            let of_reason = waits.filter(|(known, _)| *known == reason);
-            let longest = of_reason
+            let longest = known
+                .values()
+                .filter_map(|seen| seen.waits)
+                .filter(|(known, _)| *known == reason)
                 .map(|(_, since)| age(Some(since)))
                 .fold(0.0, f64::max);
             (reason, longest)

@@ -84,9 +84,10 @@ impl OtherOperations {
             }
         }
         if spec.disrupts() {
-            let jobs = others.jobs.iter();
-            let running =
-                jobs.filter_map(|(node, jobs)| Some((node.clone(), jobs.running.clone()?)));
+            let running = others
+                .jobs
+                .iter()
+                .filter_map(|(node, jobs)| Some((node.clone(), jobs.running.clone()?)));
             others.busy_nodes.extend(running);
         }
         for (name, node) in nodes {
@@ -127,8 +128,11 @@ pub(crate) async fn read_jobs(context: &Context, owner: &Owner, node: &str) -> R
 
 fn other_operations(context: &Context, owner: &Owner) -> HashSet<Owner> {
     let node_ops = context.caches.node_ops.state();
-    let all = node_ops.iter().map(|node_op| Owner::of(&**node_op));
-    all.filter(|other| other != owner).collect()
+    node_ops
+        .iter()
+        .map(|node_op| Owner::of(&**node_op))
+        .filter(|other| other != owner)
+        .collect()
 }
 
 /// Returns the node and the owner of a Job of one of these operations. Anyone can write labels and

@@ -131,19 +131,23 @@ fn spares_unhealthy(budget: &PodDisruptionBudget) -> bool {
 }
 
 fn is_ready(pod: &Pod) -> bool {
-    let status = pod.status.iter();
-    let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    pod.status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten())
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// Returns the custom resource that the PDB or the Pod belongs to.
 pub(crate) fn custom_resource(budget: &PodDisruptionBudget, pod: &Pod) -> Option<String> {
     let of = |metadata: &ObjectMeta| {
-        let mut owners = metadata.owner_references.iter().flatten();
         let is_custom = |version: &str| {
             version.contains('/') && !BUILT_IN.iter().any(|group| version.starts_with(group))
         };
-        let owner = owners.find(|owner| is_custom(&owner.api_version))?;
+        let owner = metadata
+            .owner_references
+            .iter()
+            .flatten()
+            .find(|owner| is_custom(&owner.api_version))?;
         Some(format!("{} {}", owner.kind, owner.name))
     };
     of(&budget.metadata).or_else(|| of(&pod.metadata))

@@ -31,7 +31,6 @@ pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
     };
     let no_labels = BTreeMap::new();
     let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
-    let mut selector = spec.node_selector.iter().flatten();
     let affinity = spec
         .affinity
         .as_ref()
@@ -43,7 +42,10 @@ pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
         });
     let no_tolerations = Vec::new();
     let tolerations = spec.tolerations.as_ref().unwrap_or(&no_tolerations);
-    selector.all(|(key, value)| labels.get(key) == Some(value))
+    spec.node_selector
+        .iter()
+        .flatten()
+        .all(|(key, value)| labels.get(key) == Some(value))
         && affinity
             .into_iter()
             .chain(volumes)
@@ -64,17 +66,16 @@ pub(crate) fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
 /// Returns the taints that keep Pods off the node, without those that go away by themselves. The
 /// caller judges the node's state, such as its cordon.
 fn persistent_taints(node: &Node) -> impl Iterator<Item = &Taint> {
-    let taints = node
-        .spec
+    node.spec
         .iter()
-        .flat_map(|spec| spec.taints.iter().flatten());
-    taints.filter(|taint| {
-        taint.effect != "PreferNoSchedule"
-            && !TEMPORARY_PREFIXES
-                .iter()
-                .any(|prefix| taint.key.starts_with(prefix))
-            && !taint.key.ends_with(STARTUP_SUFFIX)
-    })
+        .flat_map(|spec| spec.taints.iter().flatten())
+        .filter(|taint| {
+            taint.effect != "PreferNoSchedule"
+                && !TEMPORARY_PREFIXES
+                    .iter()
+                    .any(|prefix| taint.key.starts_with(prefix))
+                && !taint.key.ends_with(STARTUP_SUFFIX)
+        })
 }
 
 /// Reports whether the Pod tolerates a cordon, so that its controller may put a new one on the
@@ -85,9 +86,10 @@ pub(crate) fn tolerates_cordon(pod: &Pod) -> bool {
         effect: "NoSchedule".to_owned(),
         ..Taint::default()
     };
-    let spec = pod.spec.iter();
-    let mut tolerations = spec.flat_map(|spec| spec.tolerations.iter().flatten());
-    tolerations.any(|known| tolerates(known, &cordon))
+    pod.spec
+        .iter()
+        .flat_map(|spec| spec.tolerations.iter().flatten())
+        .any(|known| tolerates(known, &cordon))
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {

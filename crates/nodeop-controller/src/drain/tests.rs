@@ -11,10 +11,10 @@ fn options() -> DrainOptions {
 }
 
 fn nodes(names: &[&str]) -> BTreeMap<String, Arc<Node>> {
-    let nodes = names
+    names
         .iter()
-        .map(|name| ((*name).to_owned(), node(name, &json!({}))));
-    nodes.collect()
+        .map(|name| ((*name).to_owned(), node(name, &json!({}))))
+        .collect()
 }
 
 /// Returns the rules for node `a`, whose drain started a minute ago.

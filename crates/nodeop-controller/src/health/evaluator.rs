@@ -154,8 +154,12 @@ fn evaluate_input(input: impl io::Read) -> io::Result<Verdict> {
             });
         };
         let name = || {
-            let parts = ["namespace", "name"].map(|key| object["metadata"][key].as_str());
-            parts.into_iter().flatten().collect::<Vec<_>>().join("/")
+            ["namespace", "name"]
+                .map(|key| object["metadata"][key].as_str())
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("/")
         };
         match expression.evaluate(&object) {
             Ok(true) => {}

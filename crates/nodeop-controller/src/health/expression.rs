@@ -140,11 +140,11 @@ fn value(json: &Json) -> Value {
         },
         Json::String(text) => text.as_str().into(),
         Json::Array(items) => items.iter().map(value).collect::<Vec<_>>().into(),
-        Json::Object(fields) => {
-            let fields = fields.iter();
-            let fields = fields.map(|(name, field)| (name.as_str(), value(field)));
-            fields.collect::<HashMap<_, _>>().into()
-        }
+        Json::Object(fields) => fields
+            .iter()
+            .map(|(name, field)| (name.as_str(), value(field)))
+            .collect::<HashMap<_, _>>()
+            .into(),
     }
 }
 

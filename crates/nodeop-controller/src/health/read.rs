@@ -40,12 +40,17 @@ pub(super) fn validate(check: &HealthCheck) -> Result<(), String> {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#%".contains(&byte);
         !matches!(text, "" | "." | "..") && text.bytes().all(is_plain)
     };
-    let names = [&check.namespace, &check.name].into_iter().flatten();
-    let mut segments = check
+    if !check
         .api_version
         .splitn(2, '/')
-        .chain(names.map(String::as_str));
-    if !segments.all(is_path_segment) {
+        .chain(
+            [&check.namespace, &check.name]
+                .into_iter()
+                .flatten()
+                .map(String::as_str),
+        )
+        .all(is_path_segment)
+    {
         return Err(invalid(
             "its apiVersion, namespace or name is invalid; correct it in spec.healthChecks",
         ));

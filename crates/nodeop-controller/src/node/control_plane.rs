@@ -47,8 +47,9 @@ fn others<'a>(
     nodes: &'a BTreeMap<String, Arc<Node>>,
     name: &'a str,
 ) -> impl Iterator<Item = (&'a String, &'a Arc<Node>)> {
-    let nodes = nodes.iter();
-    nodes.filter(move |(other, node)| *other != name && is_control_plane(node))
+    nodes
+        .iter()
+        .filter(move |(other, node)| *other != name && is_control_plane(node))
 }
 
 /// Returns another control-plane node that is down, and the cause.
@@ -281,14 +282,14 @@ async fn other_holder(
         Holder::Unreadable => true,
         Holder::Found(node_op) => {
             let nodes = context.nodes();
-            let mut entries = node_op
+            node_op
                 .status
                 .iter()
-                .flat_map(|status| &status.node_statuses);
-            entries.any(|(name, entry)| {
-                let node = nodes.get(name).map(AsRef::as_ref);
-                is_in_progress(entry) && role(entry, node) == NodeRole::ControlPlane
-            })
+                .flat_map(|status| &status.node_statuses)
+                .any(|(name, entry)| {
+                    let node = nodes.get(name).map(AsRef::as_ref);
+                    is_in_progress(entry) && role(entry, node) == NodeRole::ControlPlane
+                })
         }
     };
     Ok(holds.then(|| other.display()))

@@ -94,8 +94,11 @@ fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
     let pod = preflight_pod(&node_op, "a", &flags(), &BTreeMap::new(), None)
         .spec
         .unwrap();
-    let all = pod.init_containers.iter().flatten().chain(&pod.containers);
-    let shown: Vec<String> = all
+    let shown: Vec<String> = pod
+        .init_containers
+        .iter()
+        .flatten()
+        .chain(&pod.containers)
         .map(|container| {
             let image = container.image.clone();
             let arguments = container.args.clone();

@@ -189,9 +189,12 @@ async fn a_pdb_that_can_never_allow_an_eviction_fails_the_node_before_its_cordon
         "PodDisruptionBudget shop/web can never",
     );
     let requests = world.server.requests();
-    let patches = requests.iter().filter(|call| call.method == "PATCH");
     assert_eq!(
-        patches.filter(|call| call.path == node_path("a")).count(),
+        requests
+            .iter()
+            .filter(|call| call.method == "PATCH")
+            .filter(|call| call.path == node_path("a"))
+            .count(),
         0
     );
     assert!(!world.entry("a").message.unwrap().contains("the node is"));
@@ -304,10 +307,9 @@ async fn the_control_plane_lock_is_written_for_each_node_and_never_released() {
     world.reconcile().await.unwrap();
     assert_eq!(world.status().phase, Some(Phase::Completed));
     let requests = world.server.requests();
-    let writes = requests
+    let holders: Vec<_> = requests
         .iter()
-        .filter(|call| !call.is_read() && call.path.contains("/leases"));
-    let holders: Vec<_> = writes
+        .filter(|call| !call.is_read() && call.path.contains("/leases"))
         .map(|call| &call.body["spec"]["holderIdentity"])
         .collect();
     assert_eq!(holders, ["shop/rollout@uid-1", "shop/rollout@uid-1"]);

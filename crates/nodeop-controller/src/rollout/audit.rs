@@ -88,19 +88,19 @@ fn new_warnings<'a>(
     then: &'a NodeStatus,
     entry: &'a NodeStatus,
 ) -> impl Iterator<Item = Report> {
-    let new = entry
+    entry
         .warnings
         .iter()
-        .filter(|warning| !then.warnings.contains(warning));
-    new.map(move |warning| {
-        let is_problem = warning.needs_attention();
-        let note = format!("{name}: {}", warning.message);
-        Report {
-            key: short_hash(&[&warning.message]),
-            warning: is_problem,
-            ..Report::normal(warning.reason.into(), note).on_node(name)
-        }
-    })
+        .filter(|warning| !then.warnings.contains(warning))
+        .map(move |warning| {
+            let is_problem = warning.needs_attention();
+            let note = format!("{name}: {}", warning.message);
+            Report {
+                key: short_hash(&[&warning.message]),
+                warning: is_problem,
+                ..Report::normal(warning.reason.into(), note).on_node(name)
+            }
+        })
 }
 
 /// Returns the Event about a wait that may need an administrator. A new cause is a new Event.

@@ -79,8 +79,9 @@ impl View<'_> {
 
     /// Returns the entries of control-plane nodes, whatever their labels are now.
     fn control_plane_entries(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
-        let entries = self.entries.iter();
-        entries.filter(|(name, entry)| self.is_control_plane(name, entry))
+        self.entries
+            .iter()
+            .filter(|(name, entry)| self.is_control_plane(name, entry))
     }
 }
 
@@ -151,8 +152,12 @@ pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
             && !lists_node(&spec.exclude_nodes, node)
             && (view.selector.matches(node.labels()) || lists_node(&spec.include_nodes, node))
     };
-    let nodes = view.nodes.iter().map(|(name, node)| (name, node.as_ref()));
-    let mut nodes: Vec<_> = nodes.filter(|(_, node)| is_selected(node)).collect();
+    let mut nodes: Vec<_> = view
+        .nodes
+        .iter()
+        .map(|(name, node)| (name, node.as_ref()))
+        .filter(|(_, node)| is_selected(node))
+        .collect();
     nodes.sort_by_cached_key(|(name, node)| {
         let is_own = view.own_node == Some(name.as_str());
         (
@@ -217,9 +222,13 @@ pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
     }
     let selected = selected(view);
     let slots = free_slots(view, scope(view, &selected));
-    let names = selected.into_iter().map(|(name, _)| name);
-    let preparing = names.filter(|name| view.entries.get(*name).is_some_and(is_preparing));
-    preparing.take(slots).cloned().collect()
+    selected
+        .into_iter()
+        .map(|(name, _)| name)
+        .filter(|name| view.entries.get(*name).is_some_and(is_preparing))
+        .take(slots)
+        .cloned()
+        .collect()
 }
 
 /// Returns why no further node will ever start, if that is so.
@@ -231,8 +240,11 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     let pruned_failures = scope.pruned_failures.unwrap_or_default();
     let mut failed_workers = usize::try_from(pruned_failures).unwrap_or(usize::MAX);
     let mut has_failed_control_plane = false;
-    let entries = view.entries.iter();
-    for (name, entry) in entries.filter(|(_, entry)| entry.phase == NodePhase::Failed) {
+    let failed = view
+        .entries
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Failed);
+    for (name, entry) in failed {
         match entry.reason {
             Some(NodeReason::ControlPlaneNotReady) => {
                 return Some(Stop::ControlPlane(name.clone()));
@@ -440,10 +452,13 @@ fn may_be_a_rebooting_machine(view: &View<'_>, node: &Node) -> bool {
 
 fn inherited_cordons(view: &View<'_>) -> Vec<String> {
     let owner = Owner::of(view.node_op);
-    let nodes = view.nodes.iter().filter(|(name, node)| {
-        has_inherited_cordon(node, &owner) && !view.entries.get(*name).is_some_and(is_finished)
-    });
-    nodes.map(|(name, _)| name.clone()).collect()
+    view.nodes
+        .iter()
+        .filter(|(name, node)| {
+            has_inherited_cordon(node, &owner) && !view.entries.get(*name).is_some_and(is_finished)
+        })
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 #[cfg(test)]

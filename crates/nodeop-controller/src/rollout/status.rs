@@ -386,8 +386,9 @@ fn why_all_were_skipped(
     entries: &BTreeMap<String, NodeStatus>,
     counts: &NodeCounts,
 ) -> Option<String> {
-    let mut entries = entries.iter();
-    let skipped = entries.find(|(_, entry)| entry.reason == Some(NodeReason::Skipped));
+    let skipped = entries
+        .iter()
+        .find(|(_, entry)| entry.reason == Some(NodeReason::Skipped));
     let (name, entry) = skipped.filter(|_| counts.skipped == counts.total)?;
     Some(format!("; {name}: {}", entry.message.as_ref()?))
 }
@@ -401,10 +402,10 @@ fn results_of_failed_operation(
         let completed = of_nodes(counts.completed, counts.total);
         return format!("{completed} completed{}", skips(counts));
     }
-    let failures = entries
+    let failures: Vec<_> = entries
         .iter()
-        .filter(|(_, entry)| entry.phase == NodePhase::Failed);
-    let failures: Vec<_> = failures.collect();
+        .filter(|(_, entry)| entry.phase == NodePhase::Failed)
+        .collect();
     // The message of a single node is not cut, because the remedy is at its end.
     let max = MAX_CONDITION_BYTES / failures.len().clamp(1, NAMES_SHOWN) - 100;
     let names = first_few(&failures, "; ", |(name, entry)| {
@@ -446,13 +447,13 @@ fn why_stopped(selection: &Selection) -> (&'static str, String) {
 /// Names the nodes that stay cordoned without having failed here. The message of a failed node says
 /// so itself.
 fn still_cordoned(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> String {
-    let completed = entries
+    let names: Vec<&String> = entries
         .iter()
-        .filter(|(_, entry)| entry.phase == NodePhase::Completed);
-    let cordoned = completed
+        .filter(|(_, entry)| entry.phase == NodePhase::Completed)
         .filter(|(_, entry)| entry.cordon.is_some())
-        .map(|(name, _)| name);
-    let names: Vec<&String> = cordoned.chain(&selection.inherited_cordons).collect();
+        .map(|(name, _)| name)
+        .chain(&selection.inherited_cordons)
+        .collect();
     if names.is_empty() {
         return String::new();
     }
@@ -499,10 +500,10 @@ fn of_nodes(count: i64, total: i64) -> String {
 /// If all nodes in progress wait for something, returns the first of them with its message.
 fn common_wait(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
     let has_started = entries.values().any(is_in_progress);
-    let in_progress = entries
+    let in_progress: Vec<_> = entries
         .iter()
-        .filter(|(_, entry)| is_in_progress(entry) || (!has_started && !entry.phase.is_terminal()));
-    let in_progress: Vec<_> = in_progress.collect();
+        .filter(|(_, entry)| is_in_progress(entry) || (!has_started && !entry.phase.is_terminal()))
+        .collect();
     let waits = |entry: &NodeStatus| {
         !matches!(
             entry.reason,
@@ -523,10 +524,9 @@ fn common_wait(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
 
 /// Returns the names and steps of the nodes that have started, or none if there are none.
 fn current(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
-    let unfinished = entries
+    let mut unfinished: Vec<_> = entries
         .iter()
-        .filter(|(_, entry)| !entry.phase.is_terminal());
-    let mut unfinished: Vec<_> = unfinished
+        .filter(|(_, entry)| !entry.phase.is_terminal())
         .filter_map(|(name, entry)| Some((name, entry.step?)))
         .collect();
     if unfinished.iter().any(|(_, step)| step.has_slot()) {

@@ -25,10 +25,13 @@ pub(crate) fn health_checks(spec: &NodeOpSpec) -> Result<(), String> {
 
 /// Returns the maintenance windows.
 pub(crate) fn windows(spec: &NodeOpSpec) -> Result<Vec<Window>, String> {
-    let windows = spec.rollout.maintenance_windows.iter().enumerate();
-    let windows = windows.map(|(index, window)| {
-        Window::parse(window)
-            .map_err(|problem| format!("spec.maintenanceWindows[{index}].{problem}"))
-    });
-    windows.collect()
+    spec.rollout
+        .maintenance_windows
+        .iter()
+        .enumerate()
+        .map(|(index, window)| {
+            Window::parse(window)
+                .map_err(|problem| format!("spec.maintenanceWindows[{index}].{problem}"))
+        })
+        .collect()
 }

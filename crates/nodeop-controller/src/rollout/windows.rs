@@ -34,10 +34,11 @@ pub(crate) enum Opening {
 /// Returns when the next window opens. `cluster` is the UID of the cluster, which only a window
 /// with a spread needs.
 pub(crate) fn next_opening(windows: &[Window], cluster: Option<&str>, now: Timestamp) -> Opening {
-    let starts = windows
+    match windows
         .iter()
-        .filter_map(|window| window.start(cluster, now));
-    match starts.min_by_key(Zoned::timestamp) {
+        .filter_map(|window| window.start(cluster, now))
+        .min_by_key(Zoned::timestamp)
+    {
         Some(start) if start.timestamp() > now => Opening::At(start),
         None if !windows.is_empty() => Opening::Never,
         Some(_) | None => Opening::Now,
@@ -85,13 +86,17 @@ impl Window {
         let from = TimeZone::UTC
             .to_timestamp(self.zone.to_datetime(from))
             .ok()?;
-        let mut openings = self.schedule.iter_after(from).ok()?.map_while(|local| {
-            let start = self.zone.to_zoned(local.ok()?.datetime()).ok()?;
-            let start = start.checked_add(delay).ok()?;
-            let end = start.timestamp().checked_add(self.duration).ok()?;
-            Some((start, end))
-        });
-        let (start, _) = openings.find(|(_, end)| *end > now)?;
+        let (start, _) = self
+            .schedule
+            .iter_after(from)
+            .ok()?
+            .map_while(|local| {
+                let start = self.zone.to_zoned(local.ok()?.datetime()).ok()?;
+                let start = start.checked_add(delay).ok()?;
+                let end = start.timestamp().checked_add(self.duration).ok()?;
+                Some((start, end))
+            })
+            .find(|(_, end)| *end > now)?;
         Some(start)
     }
 

@@ -166,9 +166,12 @@ pub(crate) fn is_cordoned(node: &Node) -> bool {
 /// Returns the field managers of `spec.unschedulable`: the clients that have set the current
 /// cordon.
 pub(crate) fn cordon_managers(node: &Node) -> impl Iterator<Item = &str> {
-    let managers = node.metadata.managed_fields.iter().flatten();
-    let managers = managers.filter(|entry| manages_cordon(entry));
-    managers.map(|entry| entry.manager.as_deref().unwrap_or_default())
+    node.metadata
+        .managed_fields
+        .iter()
+        .flatten()
+        .filter(|entry| manages_cordon(entry))
+        .map(|entry| entry.manager.as_deref().unwrap_or_default())
 }
 
 fn manages_cordon(entry: &ManagedFieldsEntry) -> bool {
@@ -212,9 +215,12 @@ pub(crate) fn is_protected(node: &Node) -> bool {
 /// Reports whether the node belongs to the control plane: by a role label, or by the annotation of
 /// an administrator.
 pub(crate) fn is_control_plane(node: &Node) -> bool {
-    let labels = node.metadata.labels.iter().flatten();
-    let mut roles = labels.map(|(key, value)| (key.as_str(), value.as_str()));
-    roles.any(|role| CONTROL_PLANE_LABELS.contains(&role.0) || role == K0S_ROLE)
+    node.metadata
+        .labels
+        .iter()
+        .flatten()
+        .map(|(key, value)| (key.as_str(), value.as_str()))
+        .any(|role| CONTROL_PLANE_LABELS.contains(&role.0) || role == K0S_ROLE)
         || annotation(node, ANNOTATION_CONTROL_PLANE) == Some(VALUE_TRUE)
 }
 
@@ -253,8 +259,9 @@ pub(crate) enum JobResult<'a> {
 pub(crate) fn job_result(job: &Job) -> Option<JobResult<'_>> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
     let holds = |name: &str| {
-        let mut conditions = conditions.iter();
-        conditions.find(|condition| condition.type_ == name && condition.status == "True")
+        conditions
+            .iter()
+            .find(|condition| condition.type_ == name && condition.status == "True")
     };
     if holds("Complete").is_some() {
         return Some(JobResult::Succeeded);
@@ -344,11 +351,16 @@ pub(crate) fn is_lost(pod: &Pod) -> bool {
 /// Returns the name of a running container that an admission webhook has added to the Pod. A native
 /// sidecar is an init container, and does not count: the kubelet stops it.
 pub(crate) fn running_sidecar(pod: &Pod) -> Option<&str> {
-    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
-    let sidecar = containers.find(|container| {
-        let state = container.state.as_ref();
-        container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
-    })?;
+    let sidecar = pod
+        .status
+        .as_ref()?
+        .container_statuses
+        .iter()
+        .flatten()
+        .find(|container| {
+            let state = container.state.as_ref();
+            container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
+        })?;
     Some(&sidecar.name)
 }
 
@@ -370,15 +382,20 @@ pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<String> {
 
 /// Returns the containers that this controller has put into the Pod.
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    let all = pod.status.iter().flat_map(|status| {
-        let init = status.init_container_statuses.iter().flatten();
-        init.chain(status.container_statuses.iter().flatten())
-    });
-    all.filter(|found| {
-        let name = found.name.as_str();
-        [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
-            || name.starts_with(IMAGE_CONTAINER)
-    })
+    pod.status
+        .iter()
+        .flat_map(|status| {
+            status
+                .init_container_statuses
+                .iter()
+                .flatten()
+                .chain(status.container_statuses.iter().flatten())
+        })
+        .filter(|found| {
+            let name = found.name.as_str();
+            [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
+                || name.starts_with(IMAGE_CONTAINER)
+        })
 }
 
 /// Returns the state of the container with this name.
@@ -458,9 +475,9 @@ pub(crate) fn architecture(node: &Node) -> &str {
 /// `ContainerCreating` do not count, because every Pod begins with them.
 fn waiting_container(pod: &Pod) -> Option<WaitingContainer> {
     let waiting = containers(pod).filter_map(|found| found.state.as_ref()?.waiting.as_ref());
-    let mut reasons = waiting.filter_map(|waiting| Some((waiting.reason.as_deref()?, waiting)));
-    let (reason, waiting) =
-        reasons.find(|(reason, _)| !matches!(*reason, "PodInitializing" | "ContainerCreating"))?;
+    let (reason, waiting) = waiting
+        .filter_map(|waiting| Some((waiting.reason.as_deref()?, waiting)))
+        .find(|(reason, _)| !matches!(*reason, "PodInitializing" | "ContainerCreating"))?;
     Some(WaitingContainer {
         is_image: IMAGE_REASONS.contains(&reason),
         message: explained(reason, waiting.message.as_deref()),

@@ -75,10 +75,12 @@ pub(crate) fn after_pass(
     if after.phase.is_some_and(Phase::is_terminal) {
         return None;
     }
-    let entries = after.node_statuses.iter();
-    let entries = entries.map(|(name, entry)| (before.node_statuses.get(name), entry));
-    let advanced = entries.filter(|(then, entry)| then.is_none_or(|then| then.step != entry.step));
-    let advanced: Vec<_> = advanced.collect();
+    let advanced: Vec<_> = after
+        .node_statuses
+        .iter()
+        .map(|(name, entry)| (before.node_statuses.get(name), entry))
+        .filter(|(then, entry)| then.is_none_or(|then| then.step != entry.step))
+        .collect();
     let has_lost_slot = advanced.iter().any(|(then, entry)| {
         then.is_some_and(is_in_progress) && !is_in_progress(entry) && !is_finished(entry)
     });
@@ -94,10 +96,12 @@ pub(crate) fn after_pass(
     }
 
     let has_error = |name: &String| errors.is_some_and(|errors| errors.nodes.contains(name));
-    let unfinished = after.node_statuses.iter();
-    let unfinished = unfinished.filter(|(name, entry)| !is_finished(entry) && !has_error(name));
-    let of_nodes = unfinished.map(|(_, entry)| of_node(spec, entry, now));
-    let of_nodes = of_nodes.chain(errors.map(|errors| errors.delay));
+    let of_nodes = after
+        .node_statuses
+        .iter()
+        .filter(|(name, entry)| !is_finished(entry) && !has_error(name))
+        .map(|(_, entry)| of_node(spec, entry, now))
+        .chain(errors.map(|errors| errors.delay));
     let of_blocker = blocker.map(|blocker| match blocker.reason {
         reasons::HEALTH_CHECK => health::INTERVAL,
         reasons::PENDING => POLL,

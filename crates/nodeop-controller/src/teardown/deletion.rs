@@ -152,11 +152,12 @@ async fn control_plane_waits(
     let mut waits = Waits::new();
     let node_op = &crate::rollout::status::with_scope(node_op.clone());
     let nodes = context.nodes();
-    let entries = node_op
+    let disrupted = node_op
         .status
         .iter()
-        .flat_map(|status| &status.node_statuses);
-    for (name, entry) in entries.filter(|(_, entry)| is_disrupted(entry)) {
+        .flat_map(|status| &status.node_statuses)
+        .filter(|(_, entry)| is_disrupted(entry));
+    for (name, entry) in disrupted {
         let role = role(entry, nodes.get(name).map(AsRef::as_ref));
         let deadline = reboot_deadline(node_op, entry, deleted);
         if !control_plane::is_serialized(&node_op.spec, role) || now >= deadline {
@@ -209,9 +210,12 @@ async fn release_nodes(
         .list::<Node>(&ListParams::default().labels(&selector))
         .await?;
     let cached = context.caches.nodes.state();
-    let all = labeled.iter().chain(cached.iter().map(AsRef::as_ref));
-    let claimed = all.filter(|node| claimed_by(node).as_ref() == Some(owner));
-    let mut names: Vec<String> = claimed.map(Node::name_any).collect();
+    let mut names: Vec<String> = labeled
+        .iter()
+        .chain(cached.iter().map(AsRef::as_ref))
+        .filter(|node| claimed_by(node).as_ref() == Some(owner))
+        .map(Node::name_any)
+        .collect();
     names.sort_unstable();
     names.dedup();
     let mut failure = None;
@@ -230,8 +234,10 @@ fn valid_spec(stored: &Stored<NodeOp>) -> Value {
         Stored::Readable(node_op) => json!(node_op.spec),
         Stored::Unreadable(unreadable) => unreadable.object.data["spec"].clone(),
     };
-    let fields = stored.as_object().into_iter().flatten();
-    let mut spec: Value = fields
+    let mut spec: Value = stored
+        .as_object()
+        .into_iter()
+        .flatten()
         .map(|(name, _)| (name.clone(), Value::Null))
         .collect();
     spec["command"] = json!(["true"]);

@@ -62,12 +62,14 @@ pub(crate) async fn sweep_forever(context: Weak<Context>) {
 fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
     let node_ops = context.caches.node_ops.state();
     let is_active = |owner: &Owner| {
-        let mut known = node_ops.iter();
-        known.any(|known| Owner::of(&**known) == *owner && has_finalizer(&**known))
+        node_ops
+            .iter()
+            .any(|known| Owner::of(&**known) == *owner && has_finalizer(&**known))
     };
     let exists_by_name = |owner: &Owner| {
-        let mut known = node_ops.iter();
-        known.any(|known| Owner::of(&**known).has_same_name(owner))
+        node_ops
+            .iter()
+            .any(|known| Owner::of(&**known).has_same_name(owner))
     };
     let mut found = BTreeSet::new();
     for node in context.caches.nodes.state() {

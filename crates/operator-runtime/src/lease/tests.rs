@@ -223,8 +223,12 @@ async fn nobody_leads_while_another_operator_renews_its_lease() {
     };
     assert!(loss.contains("system/other"), "{loss}");
     let writes = server.api.requests();
-    let mut writes = writes.iter().filter(|request| !request.is_read());
-    assert!(writes.all(|request| !request.path.contains("other")));
+    assert!(
+        writes
+            .iter()
+            .filter(|request| !request.is_read())
+            .all(|request| !request.path.contains("other"))
+    );
 }
 
 /// Two or three candidates and a network that changes at random: never two leaders at once.

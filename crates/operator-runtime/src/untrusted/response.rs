@@ -348,8 +348,12 @@ mod tests {
         let json = large.to_string();
         let open = |length: usize| {
             let chunks = json.as_bytes()[..length].chunks(4096).map(io::Result::Ok);
-            let stalled = futures::stream::iter(chunks).chain(futures::stream::pending());
-            let mut scanner = block_on(Scanner::open(stalled.into_async_read())).unwrap();
+            let mut scanner = block_on(Scanner::open(
+                futures::stream::iter(chunks)
+                    .chain(futures::stream::pending())
+                    .into_async_read(),
+            ))
+            .unwrap();
             block_on(scanner.key()).unwrap();
             scanner
         };

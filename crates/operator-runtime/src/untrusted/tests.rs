@@ -27,8 +27,11 @@ async fn listed<K: Untrusted<DynamicType = ()>>(changes: Value) -> K {
 }
 
 fn many_keys() -> Value {
-    let pairs = (0..20_000).map(|index| (format!("key-{index}"), json!("")));
-    Value::Object(pairs.collect())
+    Value::Object(
+        (0..20_000)
+            .map(|index| (format!("key-{index}"), json!("")))
+            .collect(),
+    )
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use crate::testing::upgrade;
 
 /// Expands a command argument as the kubelet does in a container with the variable `HOST_DIR`.
 fn expand_like_kubelet(argument: &str) -> String {
-    let parts = argument.split("$$");
-    let expanded: Vec<String> = parts
+    let expanded: Vec<String> = argument
+        .split("$$")
         .map(|part| part.replace("$(HOST_DIR)", "/host"))
         .collect();
     expanded.join("$")

@@ -175,8 +175,12 @@ fn spec(
     let options = options(upgrade, stage, accepted);
     // kairos-agent splits patterns at commas, which objects created for the Go operator may
     // contain, and treats `?` as any character.
-    let excluded = upgrade.exclude_paths.iter().flatten();
-    let excluded: Vec<String> = excluded.map(|path| path.replace(',', "?")).collect();
+    let excluded: Vec<String> = upgrade
+        .exclude_paths
+        .iter()
+        .flatten()
+        .map(|path| path.replace(',', "?"))
+        .collect();
     NodeOpSpec {
         node_selector: node_selector.clone(),
         image: Some(image.clone()),

@@ -81,11 +81,13 @@ mod tests {
     type Expressions = Vec<(&'static str, Vec<u16>)>;
 
     fn selector(expressions: &Expressions) -> LabelSelector {
-        let expressions = expressions.iter().map(|(operator, values)| {
-            let values: Vec<_> = values.iter().map(u16::to_string).collect();
-            json!({"key": "k", "operator": operator, "values": values})
-        });
-        let expressions: Vec<_> = expressions.collect();
+        let expressions: Vec<_> = expressions
+            .iter()
+            .map(|(operator, values)| {
+                let values: Vec<_> = values.iter().map(u16::to_string).collect();
+                json!({"key": "k", "operator": operator, "values": values})
+            })
+            .collect();
         serde_json::from_value(json!({"matchExpressions": expressions})).unwrap()
     }
 
@@ -112,10 +114,13 @@ mod tests {
         let forbid = ("NotIn", (1..1025).collect());
         let largest = selector(&[vec![allow; 32], vec![forbid; 32]].concat());
         let folded = constraints(&largest);
-        let sizes = folded
-            .values()
-            .map(|it| (it.allowed.as_ref().unwrap().len(), it.forbidden.len()));
-        assert_eq!(sizes.collect::<Vec<_>>(), [(1024, 1024)]);
+        assert_eq!(
+            folded
+                .values()
+                .map(|it| (it.allowed.as_ref().unwrap().len(), it.forbidden.len()))
+                .collect::<Vec<_>>(),
+            [(1024, 1024)]
+        );
         // No single expression contradicts this one.
         let other = selector(&vec![("NotIn", vec![0])]);
         assert!(!may_overlap(Some(&largest), Some(&other)));

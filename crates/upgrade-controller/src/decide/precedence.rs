@@ -94,8 +94,9 @@ impl Precedence {
             self.blocking.get_or_insert(OtherUpgrade::unreadable(other));
         }
         let status = &other.data["status"];
-        let digests = digest(upgrade).zip(status["image"]["digest"].as_str());
-        let has_other_image = digests.map_or(has_other_name, |(own, other)| own != other);
+        let has_other_image = digest(upgrade)
+            .zip(status["image"]["digest"].as_str())
+            .map_or(has_other_name, |(own, other)| own != other);
         let requested: Option<Time> = field(other, "/status/accepted/requestedAt");
         let requested = requested.or_else(|| other.creation_timestamp());
         let is_later = (requested, age(other)) > (requested_at(upgrade, now), age(upgrade));
@@ -141,8 +142,9 @@ fn was_edited_since_start(upgrade: &DynamicObject) -> bool {
     let accepted = upgrade.data["status"]["accepted"]["spec"].as_str();
     let accepted: Option<Value> = accepted.and_then(|json| serde_json::from_str(json).ok());
     accepted.is_some_and(|accepted| {
-        let mut fields = ["image", "nodeSelector"].into_iter();
-        fields.any(|name| accepted[name] != upgrade.data["spec"][name])
+        ["image", "nodeSelector"]
+            .into_iter()
+            .any(|name| accepted[name] != upgrade.data["spec"][name])
     })
 }
 

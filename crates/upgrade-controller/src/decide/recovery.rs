@@ -95,8 +95,11 @@ pub(super) fn has_stopped(observed: &Observed<'_>) -> bool {
 
 /// Reports whether a NodeOp has been created, and has not succeeded on all of its nodes.
 fn is_unfinished(recovery: &RecoveryStatus) -> bool {
-    let mut nodes = recovery.nodes.values();
-    recovery.node_op_name.is_some() && nodes.any(|node| node.phase != NodePhase::Completed)
+    recovery.node_op_name.is_some()
+        && recovery
+            .nodes
+            .values()
+            .any(|node| node.phase != NodePhase::Completed)
 }
 
 fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
@@ -291,8 +294,11 @@ fn completed(
     active: &NodeOp,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
-    let nodes = status.recovery.iter().flat_map(|recovery| &recovery.nodes);
-    let (skipped, written): (Vec<_>, Vec<_>) = nodes.partition(|(_, node)| node.reason.is_some());
+    let (skipped, written): (Vec<_>, Vec<_>) = status
+        .recovery
+        .iter()
+        .flat_map(|recovery| &recovery.nodes)
+        .partition(|(_, node)| node.reason.is_some());
     let skipped = match skipped.len() {
         0 => String::new(),
         count => format!(", skipped: {count} (see status.recovery)"),

@@ -84,9 +84,10 @@ fn json(spec: &impl Serialize) -> Value {
 /// Returns the upgrade's current request, which the status stores as `accepted`.
 pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest {
     let previous = accepted(upgrade).cloned().unwrap_or_default();
-    let status = upgrade.status.iter();
-    let mut conditions = status.flat_map(|status| &status.conditions);
-    let has_waited = conditions
+    let has_waited = upgrade
+        .status
+        .iter()
+        .flat_map(|status| &status.conditions)
         .any(|known| known.type_ == types::PROGRESSING && known.reason == reasons::OTHER_UPGRADE);
     let same_image = accepted_spec(&previous)["image"] == upgrade.spec.image;
     let retry = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
@@ -162,8 +163,9 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
         NodePhase::Completed => stays_done,
         _ => !has_new_selector || entry.reason == Some(NodeReason::Replaced),
     };
-    let nodes = status.node_statuses.iter();
-    nodes
+    status
+        .node_statuses
+        .iter()
         .filter(|(_, entry)| is_carried_over(entry))
         .map(|(name, entry)| (name.clone(), entry.clone()))
         .collect()

@@ -57,17 +57,20 @@ impl Fixture {
         let before = self.server.requests().len();
         let next = reconcile(&watched(upgrade), &self.context).await;
         let calls = self.server.requests().split_off(before);
-        let writes = calls
-            .iter()
-            .filter(|call| !call.is_read() && !call.path.contains("/events"))
-            .map(|call| {
-                format!(
-                    "{} {}",
-                    call.method,
-                    call.path.rsplit_once("shop/").unwrap().1
-                )
-            });
-        (next.unwrap(), writes.collect())
+        (
+            next.unwrap(),
+            calls
+                .iter()
+                .filter(|call| !call.is_read() && !call.path.contains("/events"))
+                .map(|call| {
+                    format!(
+                        "{} {}",
+                        call.method,
+                        call.path.rsplit_once("shop/").unwrap().1
+                    )
+                })
+                .collect(),
+        )
     }
 }
 
@@ -134,11 +137,14 @@ async fn a_patch_without_an_effect_is_not_sent_again_at_once() {
     // The spec cannot be read, so it seems to lack the field.
     fixture.change(NODE_OP, &json!({"spec": {"command": 5}}));
     let (next, writes) = fixture.reconcile(&upgrade).await;
-    let patches = writes
-        .iter()
-        .filter(|write| *write == "PATCH nodeops/to-v2");
     assert_eq!(
-        (patches.count(), next),
+        (
+            writes
+                .iter()
+                .filter(|write| *write == "PATCH nodeops/to-v2")
+                .count(),
+            next
+        ),
         (1, Next::After(RETRY)),
         "{writes:?}"
     );
@@ -169,8 +175,13 @@ async fn other_upgrades_are_not_held_and_are_read_only_until_one_takes_precedenc
         let observed = observe(&fixture.context, &upgrades[0]).await.unwrap();
         assert!(format!("{:?}", observed.precedence).len() < 500);
         let calls = fixture.server.requests();
-        let reads = calls.iter().filter(|call| call.path.contains(prefix));
-        assert_eq!(reads.count(), expected_reads);
+        assert_eq!(
+            calls
+                .iter()
+                .filter(|call| call.path.contains(prefix))
+                .count(),
+            expected_reads
+        );
     }
 }
 

@@ -198,8 +198,8 @@ fn a_blocker_that_needs_an_administrator_is_reported_once() {
 fn each_warning_of_a_node_is_reported_once() {
     let of = |entry: &str| status(&format!("nodeStatuses: {{a: {{{entry}}}}}"));
     let events = |before, after| -> Vec<_> {
-        let found = reports(before, after).into_iter();
-        found
+        reports(before, after)
+            .into_iter()
             .map(|one| (one.reason, one.warning, one.note))
             .collect()
     };

@@ -75,17 +75,19 @@ fn new_warnings<'a>(
 ) -> impl Iterator<Item = Report> {
     after.node_statuses.iter().flat_map(|(name, entry)| {
         let then = before.node_statuses.get(name);
-        let warnings = entry.warnings.iter();
-        let new = warnings.filter(move |it| then.is_none_or(|then| !then.warnings.contains(it)));
-        new.map(move |warning| {
-            let note = format!("{name}: {}", warning.message);
-            let report = if warning.needs_attention() {
-                Report::warning
-            } else {
-                Report::normal
-            };
-            report(warning.reason.into(), note).on_node(name)
-        })
+        entry
+            .warnings
+            .iter()
+            .filter(move |it| then.is_none_or(|then| !then.warnings.contains(it)))
+            .map(move |warning| {
+                let note = format!("{name}: {}", warning.message);
+                let report = if warning.needs_attention() {
+                    Report::warning
+                } else {
+                    Report::normal
+                };
+                report(warning.reason.into(), note).on_node(name)
+            })
     })
 }
 
@@ -94,20 +96,26 @@ fn recovery_failures<'a>(
     before: &'a NodeOpUpgradeStatus,
     after: &'a NodeOpUpgradeStatus,
 ) -> impl Iterator<Item = Report> {
-    let nodes = after.recovery.iter().flat_map(|recovery| &recovery.nodes);
-    nodes.filter_map(move |(name, node)| {
-        let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
-        let is_new = then.is_none_or(|then| then.phase != NodePhase::Failed);
-        if node.phase != NodePhase::Failed || !is_new || node.reason == Some(NodeReason::Replaced) {
-            return None;
-        }
-        let cause = node.message.as_deref().unwrap_or_default();
-        let note = format!("the recovery system of {name} was not upgraded: {cause}");
-        Some(Report {
-            result: Some((NodeResult::Failed, ResultReason::Other)),
-            ..Report::warning(reasons::RECOVERY_FAILED, note).on_node(name)
+    after
+        .recovery
+        .iter()
+        .flat_map(|recovery| &recovery.nodes)
+        .filter_map(move |(name, node)| {
+            let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
+            let is_new = then.is_none_or(|then| then.phase != NodePhase::Failed);
+            if node.phase != NodePhase::Failed
+                || !is_new
+                || node.reason == Some(NodeReason::Replaced)
+            {
+                return None;
+            }
+            let cause = node.message.as_deref().unwrap_or_default();
+            let note = format!("the recovery system of {name} was not upgraded: {cause}");
+            Some(Report {
+                result: Some((NodeResult::Failed, ResultReason::Other)),
+                ..Report::warning(reasons::RECOVERY_FAILED, note).on_node(name)
+            })
         })
-    })
 }
 
 /// Returns why a node was skipped or failed. The agent's code is more precise than the reason.

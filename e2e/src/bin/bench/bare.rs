@@ -107,8 +107,13 @@ pub(crate) async fn record<T>(
         .filter_map(|object| future::ready(object.ok()))
         .for_each(|object| {
             let metadata = object.metadata();
-            let mut owners = metadata.owner_references.iter().flatten();
-            if owners.any(|owner| owner.kind == "NodeOp") && seen.insert(metadata.uid.clone()) {
+            if metadata
+                .owner_references
+                .iter()
+                .flatten()
+                .any(|owner| owner.kind == "NodeOp")
+                && seen.insert(metadata.uid.clone())
+            {
                 created.push(object.without_origin());
             }
             future::ready(())

@@ -201,8 +201,12 @@ async fn request_rate(
     fixture.start_controller().await?;
     fixture.create_node_op(spec).await?;
     let is_at_step = |status: &NodeOpStatus| {
-        let entries = status.node_statuses.values();
-        entries.filter(|entry| entry.step == Some(step)).count() == fixture.selected.len()
+        status
+            .node_statuses
+            .values()
+            .filter(|entry| entry.step == Some(step))
+            .count()
+            == fixture.selected.len()
     };
     let reach_step = async || {
         let has_settled = |status: &NodeOpStatus| is_at_step(status) || has_finished(status);

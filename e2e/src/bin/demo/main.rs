@@ -424,11 +424,14 @@ fn the_readme_shows_only_output_that_the_demo_compares() {
 #[test]
 fn the_recording_has_the_commands_of_the_demo_and_the_output_in_the_readme() {
     let svg = include_str!("../../../../docs/demo.svg");
-    let lines = svg.lines().filter_map(|line| {
-        let (_, text) = line.strip_suffix("</text>")?.split_once('>')?;
-        Some(text)
-    });
-    let recording = lines.collect::<Vec<_>>().join("\n");
+    let recording = svg
+        .lines()
+        .filter_map(|line| {
+            let (_, text) = line.strip_suffix("</text>")?.split_once('>')?;
+            Some(text)
+        })
+        .collect::<Vec<_>>()
+        .join("\n");
     let mut rest = &recording[..];
     for command in [
         LABELED,

@@ -4,8 +4,8 @@ const README: &str = include_str!("../../../../README.md");
 
 /// Returns the lines that the README shows as the output of `command`.
 pub(crate) fn output_of(command: &str) -> impl Iterator<Item = &'static str> {
-    let lines = README.lines();
-    lines
+    README
+        .lines()
         .skip_while(move |line| line.strip_prefix("$ ") != Some(command))
         .skip(1)
         .take_while(|line| !line.starts_with("$ ") && !line.starts_with("```"))
@@ -14,8 +14,10 @@ pub(crate) fn output_of(command: &str) -> impl Iterator<Item = &'static str> {
 /// Reports whether a line of `output` matches `shown`, in which `…` stands for any text.
 pub(crate) fn is_printed(shown: &str, output: &str) -> bool {
     output.lines().any(|line| {
-        let mut parts = shown.split('…').map(str::trim);
-        let rest = parts.try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
+        let rest = shown
+            .split('…')
+            .map(str::trim)
+            .try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
         rest.is_some()
     })
 }
@@ -23,8 +25,10 @@ pub(crate) fn is_printed(shown: &str, output: &str) -> bool {
 /// Returns the commands that the README shows with a prompt.
 #[cfg(test)]
 pub(crate) fn commands() -> Vec<&'static str> {
-    let lines = README.lines();
-    lines.filter_map(|line| line.strip_prefix("$ ")).collect()
+    README
+        .lines()
+        .filter_map(|line| line.strip_prefix("$ "))
+        .collect()
 }
 
 #[test]

@@ -69,11 +69,14 @@ fn values(kind: &Value) -> (Vec<String>, Vec<String>) {
         Some("version") => (owned(&VERSIONS), owned(&INVALID_VERSIONS)),
         Some("text") => (owned(&["a", "v1.33.1+k3s1"]), owned(&["", "-x"])),
         Some("bool") => (owned(&["", "true", "false"]), owned(&["maybe"])),
-        _ => {
-            let listed = kind.as_array().unwrap().iter();
-            let good = listed.map(|word| word.as_str().unwrap().to_owned());
-            (good.collect(), owned(&["", "nothing"]))
-        }
+        _ => (
+            kind.as_array()
+                .unwrap()
+                .iter()
+                .map(|word| word.as_str().unwrap().to_owned())
+                .collect(),
+            owned(&["", "nothing"]),
+        ),
     }
 }
 

@@ -27,8 +27,11 @@ impl World {
             "uncordons"
         };
         self.log(format!("the operator {verb} {name}"));
-        let mut operations = self.history.operations.values();
-        let is_requested = operations.any(|record| record.spec.uncordon_on_failure);
+        let is_requested = self
+            .history
+            .operations
+            .values()
+            .any(|record| record.spec.uncordon_on_failure);
         match old {
             Some(Cordon::Administrator) => {
                 self.violate("G4 foreign-cordon-removed", "an administrator had set it");
@@ -97,8 +100,9 @@ impl World {
     fn check_remaining_cordon(&mut self, name: &str) {
         let records = || self.history.operations.values();
         let is_named = records().any(|record| {
-            let mut clauses = text(&record.object["status"]["message"]).split(';');
-            let in_summary = clauses.any(|it| it.contains("cordon") && it.contains(name));
+            let in_summary = text(&record.object["status"]["message"])
+                .split(';')
+                .any(|it| it.contains("cordon") && it.contains(name));
             let in_entry = text(&record.entry(name)["message"]).contains("cordon");
             record.exists && (in_summary || in_entry)
         });

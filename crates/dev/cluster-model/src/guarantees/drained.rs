@@ -91,13 +91,16 @@ impl World {
     pub(super) fn check_kept_pods_are_named(&mut self, operation: &str, node: &str) {
         let record = &self.history.operations[operation];
         let status = record.object["status"].to_string();
-        let mut kept = record.work[node].kept_pods.iter();
         let is_running = |pod: &str| {
             self.store
                 .get(Kind::Pod, pod)
                 .is_some_and(|it| !it.is_terminating())
         };
-        if let Some(pod) = kept.find(|pod| is_running(pod) && !status.contains(*pod)) {
+        if let Some(pod) = record.work[node]
+            .kept_pods
+            .iter()
+            .find(|pod| is_running(pod) && !status.contains(*pod))
+        {
             let explanation = format!("{pod} restarts in place, and the status does not say so");
             self.violate("G2 kept-pod-not-named", explanation);
         }

@@ -17,8 +17,12 @@ pub(super) fn selects(spec: &NodeOpSpec, node: &Object) -> bool {
         list.iter()
             .any(|key| key == node.name() || key == node.uid())
     };
-    let labels = spec.node_selector.iter().flat_map(|it| &it.match_labels);
-    let matches = (labels.flatten()).all(|(key, value)| node.label(key) == Some(value));
+    let matches = (spec
+        .node_selector
+        .iter()
+        .flat_map(|it| &it.match_labels)
+        .flatten())
+    .all(|(key, value)| node.label(key) == Some(value));
     (matches || lists(&spec.include_nodes)) && !lists(&spec.exclude_nodes)
 }
 
@@ -62,8 +66,11 @@ impl World {
     /// that the controller has read, so no edit can have escaped it.
     pub(super) fn check_start(&mut self, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
-        let running = entries(&record.object).filter(|(_, entry)| entry["phase"] == "Running");
-        if running.count() > concurrency(&record) {
+        if entries(&record.object)
+            .filter(|(_, entry)| entry["phase"] == "Running")
+            .count()
+            > concurrency(&record)
+        {
             self.violate(
                 "G5 concurrency-exceeded",
                 format!("{node} gets a slot too many"),
@@ -94,8 +101,7 @@ impl World {
         if created.and_then(|node| seconds(&node["metadata"]["creationTimestamp"])) <= started {
             return;
         }
-        let mut nodes = self.history.nodes.values();
-        let has_lost_node = nodes.any(|node| {
+        let has_lost_node = self.history.nodes.values().any(|node| {
             node.lost_by.as_deref() == Some(operation) && self.is_noticed(node.deleted_at)
         });
         if !record.spec.rollout.include_new_nodes {
@@ -142,8 +148,9 @@ impl World {
 
     pub(super) fn check_limits(&mut self, action: Action, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
-        let nodes = self.machines.keys();
-        let busy = nodes
+        let busy = self
+            .machines
+            .keys()
             .filter(|other| self.is_working_on(operation, other))
             .count();
         if busy > record.max_concurrency {
@@ -163,8 +170,7 @@ impl World {
         if action != Action::Reboot && self.is_noticed(record.window_closed_since) {
             self.violate(format!("G5 {action}-outside-window"), "no window is open");
         }
-        let mut others = self.history.operations.iter();
-        let rival = others.find(|(uid, other)| {
+        let rival = self.history.operations.iter().find(|(uid, other)| {
             let since = other.work.get(node).and_then(|work| work.started_at);
             // A plain command is checked from the cache, and so is the claim that precedes a drain.
             let is_live = record.disrupts && (other.disrupts || action != Action::Claim);

@@ -11,8 +11,9 @@ impl World {
         }
         let first = record.image_id.get_or_insert_with(|| image_id.to_owned());
         let shown = &record.object["status"]["image"];
-        let local_ids = shown["localIDs"].as_object().into_iter();
-        let is_shown = local_ids
+        let is_shown = shown["localIDs"]
+            .as_object()
+            .into_iter()
             .flat_map(|ids| ids.values())
             .chain([&shown["digest"]])
             .any(|digest| digest.as_str() == image_id.split('@').nth(1));

@@ -55,9 +55,10 @@ impl World {
             return false;
         }
         self.check_waits_are_explained();
-        let kinds = [Kind::NodeOp, Kind::NodeOpUpgrade].into_iter();
-        let mut operations = kinds.flat_map(|kind| self.store.list(kind));
-        let unsettled = operations.find(|operation| !is_settled(operation));
+        let unsettled = [Kind::NodeOp, Kind::NodeOpUpgrade]
+            .into_iter()
+            .flat_map(|kind| self.store.list(kind))
+            .find(|operation| !is_settled(operation));
         let last_change = self.history.last_progress.max(self.script.last_disturbance);
         if let Some(operation) = unsettled {
             self.history.last_busy = self.now;
@@ -90,15 +91,20 @@ impl World {
             return self.violate("G6 deletion-stuck", format!("{name} still exists"));
         }
         let operations = self.store.list(Kind::NodeOp);
-        let all = operations.iter().flat_map(entries);
-        let steps = all.filter_map(|(node, entry)| Some((node, entry["step"].as_str()?)));
         // Other nodes queue behind one that has a slot.
-        let culprit = steps.min_by_key(|(_, step)| matches!(*step, "Preflight" | "Waiting"));
+        let culprit = operations
+            .iter()
+            .flat_map(entries)
+            .filter_map(|(node, entry)| Some((node, entry["step"].as_str()?)))
+            .min_by_key(|(_, step)| matches!(*step, "Preflight" | "Waiting"));
         // Until the administrator lifts a quota or policy, an operation that names it may wait.
         let is_denied =
             self.has_fault(Fault::QuotaExceeded) || self.has_fault(Fault::HostPidDenied);
-        let mut records = self.history.operations.values();
-        let selects_nothing = records.any(|record| record.exists && record.selected.is_empty());
+        let selects_nothing = self
+            .history
+            .operations
+            .values()
+            .any(|record| record.exists && record.selected.is_empty());
         match culprit {
             None if selects_nothing => {}
             None | Some((_, "Waiting")) if is_denied && !message.is_empty() => {}
@@ -115,18 +121,21 @@ impl World {
 
     fn check_waits_are_explained(&mut self) {
         let leads_since = self.api_up_since.max(Some(self.processes.last_start()));
-        let records = self.history.operations.values();
-        let mut live = records.filter(|record| record.exists && !record.object.is_terminating());
-        let silent = live.find_map(|record| {
-            record.work.iter().find_map(|(node, work)| {
-                let since = work.silent_since?.max(leads_since?);
-                // The message of the operation explains why nodes are queued.
-                let step = record.entry(node)["step"]
-                    .as_str()
-                    .filter(|it| *it != "Waiting")?;
-                (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
-            })
-        });
+        let silent = self
+            .history
+            .operations
+            .values()
+            .filter(|record| record.exists && !record.object.is_terminating())
+            .find_map(|record| {
+                record.work.iter().find_map(|(node, work)| {
+                    let since = work.silent_since?.max(leads_since?);
+                    // The message of the operation explains why nodes are queued.
+                    let step = record.entry(node)["step"]
+                        .as_str()
+                        .filter(|it| *it != "Waiting")?;
+                    (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
+                })
+            });
         if let Some((node, step)) = silent {
             let explanation = format!("the status does not say what {node} waits for");
             self.violate(format!("G6 silent-wait-in-{step}"), explanation);

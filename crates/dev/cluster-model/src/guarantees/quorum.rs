@@ -33,13 +33,17 @@ impl World {
             let timeout = u64::try_from(record.spec.reboot_timeout_seconds).unwrap();
             return (self.now + 1 < since + timeout).then_some("deleted");
         };
-        let mut operations = self.history.operations.iter();
         if !is_ready(&node) {
             Some("not-ready")
         } else if self.now > self.machines[member].last_heartbeat(self.now) + MONITOR_GRACE {
             // Its Node still shows Ready after an outage of the API server.
             Some("silent")
-        } else if operations.any(|(uid, it)| it.disrupts && self.is_working_on(uid, member)) {
+        } else if self
+            .history
+            .operations
+            .iter()
+            .any(|(uid, it)| it.disrupts && self.is_working_on(uid, member))
+        {
             Some("disrupted")
         } else {
             None
@@ -47,8 +51,7 @@ impl World {
     }
 
     pub(super) fn check_start_after_lost_member(&mut self, operation: &str, node: &str) {
-        let mut nodes = self.history.nodes.iter();
-        let lost = nodes.find(|(name, record)| {
+        let lost = self.history.nodes.iter().find(|(name, record)| {
             let has_failed = has_failed(self.history.operations[operation].entry(name));
             self.machines[*name].role == Role::ControlPlane
                 && record.lost_by.as_deref() == Some(operation)

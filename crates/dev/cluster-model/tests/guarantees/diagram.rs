@@ -9,8 +9,9 @@ const ARCHITECTURE: &str = include_str!("../../../../../ARCHITECTURE.md");
 /// Returns the edges of the diagram, without their labels.
 fn edges() -> BTreeSet<&'static str> {
     let (_, diagram) = ARCHITECTURE.split_once("stateDiagram-v2\n").unwrap();
-    let lines = diagram.lines().take_while(|line| *line != "```");
-    lines
+    diagram
+        .lines()
+        .take_while(|line| *line != "```")
         .map(|line| line.split(':').next().unwrap().trim())
         .collect()
 }

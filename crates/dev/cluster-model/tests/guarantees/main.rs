@@ -26,9 +26,10 @@ fn number(name: &str) -> Option<u64> {
 
 /// Returns the classes of the known violations. A trailing `?` marks one that is not always found.
 fn known_violations() -> impl Iterator<Item = &'static str> {
-    let lines = KNOWN_VIOLATIONS.lines();
-    let classes = lines.map(|line| line.split('#').next().unwrap().trim());
-    classes.filter(|class| !class.is_empty())
+    KNOWN_VIOLATIONS
+        .lines()
+        .map(|line| line.split('#').next().unwrap().trim())
+        .filter(|class| !class.is_empty())
 }
 
 fn scenarios() -> Vec<Scenario> {

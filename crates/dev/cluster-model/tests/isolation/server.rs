@@ -48,8 +48,12 @@ impl Store {
 
     /// Returns the paths of all objects whose path contains this text.
     pub(crate) fn paths(&self, part: &str) -> Vec<String> {
-        let paths = self.objects.objects.keys();
-        paths.filter(|path| path.contains(part)).cloned().collect()
+        self.objects
+            .objects
+            .keys()
+            .filter(|path| path.contains(part))
+            .cloned()
+            .collect()
     }
 
     /// Creates an object in the collection with this path, and returns its own path.
@@ -93,18 +97,24 @@ impl Store {
     }
 
     fn list(&self, filter: &Filter<'_>) -> String {
-        let objects = self.objects.objects.iter();
-        let matching = objects.filter(|(path, object)| filter.matches(path, object));
-        let items: Vec<String> = matching.map(|(_, object)| object.to_string()).collect();
+        let items: Vec<String> = self
+            .objects
+            .objects
+            .iter()
+            .filter(|(path, object)| filter.matches(path, object))
+            .map(|(_, object)| object.to_string())
+            .collect();
         let metadata = json!({"resourceVersion": self.log.len().to_string()});
         format!(r#"{{"metadata":{metadata},"items":[{}]}}"#, items.join(","))
     }
 
     /// Returns the watch events after this resourceVersion.
     fn events(&self, filter: &Filter<'_>, version: usize) -> Vec<String> {
-        let changes = self.log[version..].iter();
-        let matching = changes.filter(|(path, event)| filter.matches(path, &event["object"]));
-        matching.map(|(_, event)| event.to_string()).collect()
+        self.log[version..]
+            .iter()
+            .filter(|(path, event)| filter.matches(path, &event["object"]))
+            .map(|(_, event)| event.to_string())
+            .collect()
     }
 }
 
@@ -131,12 +141,14 @@ impl Filter<'_> {
     }
 
     fn selects<'a>(&self, parameter: &str, value_of: impl Fn(&str) -> &'a Value) -> bool {
-        let selector = self.query.get(parameter).into_iter();
-        let mut terms = selector.flat_map(|selector| selector.split(','));
-        terms.all(|term| match term.split_once('=') {
-            Some((key, value)) => value_of(key) == value,
-            None => !value_of(term).is_null(),
-        })
+        self.query
+            .get(parameter)
+            .into_iter()
+            .flat_map(|selector| selector.split(','))
+            .all(|term| match term.split_once('=') {
+                Some((key, value)) => value_of(key) == value,
+                None => !value_of(term).is_null(),
+            })
     }
 }
 

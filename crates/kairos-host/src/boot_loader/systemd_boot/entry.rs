@@ -63,8 +63,9 @@ impl Entry {
 
     /// Returns the slot that the entry boots. Any other entry counts as a recovery system.
     pub(super) fn slot(&self) -> Slot {
-        let mut slots = [Slot::Active, Slot::Passive].into_iter();
-        let slot = slots.find(|slot| self.id.starts_with(slot.as_ref()));
+        let slot = [Slot::Active, Slot::Passive]
+            .into_iter()
+            .find(|slot| self.id.starts_with(slot.as_ref()));
         slot.unwrap_or(Slot::Recovery)
     }
 

@@ -93,8 +93,13 @@ impl Layout {
                 read => read.with_context(|| format!("failed to read {}", path.display()))?,
             };
             // Four bytes of attributes precede the value, which is ASCII text in UTF-16.
-            let characters = content.iter().skip(4).filter(|byte| **byte != 0);
-            let value = characters.copied().map(char::from).collect();
+            let value = content
+                .iter()
+                .skip(4)
+                .filter(|byte| **byte != 0)
+                .copied()
+                .map(char::from)
+                .collect();
             Ok(Some(Variable { path, value }))
         };
         Ok(Self {
@@ -107,8 +112,10 @@ impl Layout {
 
     /// Returns the boot loader's file, if there is one.
     pub fn loader(&self) -> Option<PathBuf> {
-        let mut paths = LOADERS.iter().map(|path| self.directory.join(path));
-        paths.find(|path| path.is_file())
+        LOADERS
+            .iter()
+            .map(|path| self.directory.join(path))
+            .find(|path| path.is_file())
     }
 
     /// Returns the UKIs whose names start with `prefix`: a slot, or [`super::UNASSIGNED`].
@@ -127,12 +134,11 @@ impl Layout {
     /// Returns the entry with the default kernel command line. An interrupted change of its boot
     /// counter leaves two, of which the one that has not failed counts.
     pub(super) fn main_entry(&self, prefix: &str) -> Option<&Entry> {
-        let entries = self
-            .entries
+        self.entries
             .iter()
-            .filter(|entry| self.is_usable(entry, prefix));
-        let main = entries.filter(|entry| entry.id == prefix);
-        main.min_by_key(|entry| entry.has_failed())
+            .filter(|entry| self.is_usable(entry, prefix))
+            .filter(|entry| entry.id == prefix)
+            .min_by_key(|entry| entry.has_failed())
     }
 
     /// Reports whether the entry and its UKI belong to `prefix`, and the UKI exists.
@@ -174,15 +180,14 @@ impl Layout {
 
     /// Returns the first entry that matches, in the order of the Boot Loader Specification.
     fn find(&self, pattern: &str) -> Option<&Entry> {
-        let entries = self
-            .entries
+        self.entries
             .iter()
-            .filter(|entry| self.is_usable(entry, ""));
-        let matching = entries.filter(|entry| entry.matches(pattern));
-        matching.min_by_key(|entry| {
-            let key = entry.sort_key();
-            (entry.has_failed(), key.is_none(), key, Reverse(&entry.id))
-        })
+            .filter(|entry| self.is_usable(entry, ""))
+            .filter(|entry| entry.matches(pattern))
+            .min_by_key(|entry| {
+                let key = entry.sort_key();
+                (entry.has_failed(), key.is_none(), key, Reverse(&entry.id))
+            })
     }
 }
 

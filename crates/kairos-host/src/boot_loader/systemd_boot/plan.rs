@@ -59,26 +59,34 @@ pub(super) fn upgrade(layout: &Layout, running: Slot, new: &NewSystem) -> Vec<Ch
         changes.push(Change::Copy { from, to });
     }
     let key = UkiKey::for_loader(new.loader_version);
-    let entries = new.files.entries.iter();
-    let entries = entries.filter(|entry| new.files.is_usable(entry, UNASSIGNED));
-    changes.extend(entries.map(|entry| {
-        write_entry(
-            layout,
-            entry.for_slot(UNASSIGNED, Slot::Active, key, Some(TRIES)),
-        )
-    }));
+    changes.extend(
+        new.files
+            .entries
+            .iter()
+            .filter(|entry| new.files.is_usable(entry, UNASSIGNED))
+            .map(|entry| {
+                write_entry(
+                    layout,
+                    entry.for_slot(UNASSIGNED, Slot::Active, key, Some(TRIES)),
+                )
+            }),
+    );
     changes
 }
 
 /// Returns the changes that leave the partition as if the active system had failed to boot.
 pub(super) fn fall_back(layout: &Layout) -> Vec<Change> {
     let mut changes = mark_as_good(layout, Slot::Passive);
-    let entries = layout.entries.iter();
-    let active = entries.filter(|entry| entry.slot() == Slot::Active && !entry.has_failed());
-    changes.extend(active.map(|entry| Change::Rename {
-        from: entry_path(layout, &entry.file_name),
-        to: entry_path(layout, &format!("{}+0-{TRIES}.conf", entry.id)),
-    }));
+    changes.extend(
+        layout
+            .entries
+            .iter()
+            .filter(|entry| entry.slot() == Slot::Active && !entry.has_failed())
+            .map(|entry| Change::Rename {
+                from: entry_path(layout, &entry.file_name),
+                to: entry_path(layout, &format!("{}+0-{TRIES}.conf", entry.id)),
+            }),
+    );
     changes.extend(remove_defaults(layout));
     changes
 }
@@ -86,25 +94,33 @@ pub(super) fn fall_back(layout: &Layout) -> Vec<Change> {
 /// Gives the entries of a slot their sort keys, and removes their boot counters. systemd-boot then
 /// never goes on to the recovery entries, the last of which resets the host.
 fn mark_as_good(layout: &Layout, slot: Slot) -> Vec<Change> {
-    let entries = layout.entries.iter();
-    let counted = entries.filter(|entry| entry.slot() == slot && entry.tries_left.is_some());
-    let removals = counted.map(|entry| Change::Remove(entry_path(layout, &entry.file_name)));
+    let removals = layout
+        .entries
+        .iter()
+        .filter(|entry| entry.slot() == slot && entry.tries_left.is_some())
+        .map(|entry| Change::Remove(entry_path(layout, &entry.file_name)));
     good_entries(layout, slot, slot).chain(removals).collect()
 }
 
 /// Writes the entries of the slot `from` as those of the slot `to`, without boot counters.
 fn good_entries(layout: &Layout, from: Slot, to: Slot) -> impl Iterator<Item = Change> {
-    let entries = layout.entries.iter();
-    let usable = entries.filter(move |entry| layout.is_usable(entry, from.as_ref()));
-    usable.map(move |entry| write_entry(layout, entry.for_slot(from.as_ref(), to, entry.key, None)))
+    layout
+        .entries
+        .iter()
+        .filter(move |entry| layout.is_usable(entry, from.as_ref()))
+        .map(move |entry| write_entry(layout, entry.for_slot(from.as_ref(), to, entry.key, None)))
 }
 
 /// Removes the entries of a slot, and then its UKIs.
 fn remove(layout: &Layout, slot: Slot) -> Vec<Change> {
-    let entries = layout.entries.iter().filter(|entry| entry.slot() == slot);
     // `mark_as_good` may have renamed an entry since the layout was read.
-    let names = entries.flat_map(|entry| [entry.file_name.clone(), format!("{}.conf", entry.id)]);
-    let mut paths: Vec<PathBuf> = names.map(|name| entry_path(layout, &name)).collect();
+    let mut paths: Vec<PathBuf> = layout
+        .entries
+        .iter()
+        .filter(|entry| entry.slot() == slot)
+        .flat_map(|entry| [entry.file_name.clone(), format!("{}.conf", entry.id)])
+        .map(|name| entry_path(layout, &name))
+        .collect();
     paths.dedup();
     paths.extend(layout.ukis(slot.as_ref()).map(|uki| uki.path.clone()));
     paths.into_iter().map(Change::Remove).collect()
@@ -112,17 +128,20 @@ fn remove(layout: &Layout, slot: Slot) -> Vec<Change> {
 
 fn copy_ukis(source: &Layout, prefix: &str, target: &Layout, slot: Slot) -> Vec<Change> {
     let directory = target.directory.join(UKIS);
-    let copies = source.ukis(prefix).map(|uki| Change::Copy {
-        from: uki.path.clone(),
-        to: directory.join(uki.name.replacen(prefix, slot.as_ref(), 1)),
-    });
-    copies.collect()
+    source
+        .ukis(prefix)
+        .map(|uki| Change::Copy {
+            from: uki.path.clone(),
+            to: directory.join(uki.name.replacen(prefix, slot.as_ref(), 1)),
+        })
+        .collect()
 }
 
 /// Removes every setting that selects an entry, because it would override a fallback.
 fn remove_defaults(layout: &Layout) -> Vec<Change> {
-    let variables = [&layout.one_shot, &layout.default].into_iter().flatten();
-    let mut changes: Vec<Change> = variables
+    let mut changes: Vec<Change> = [&layout.one_shot, &layout.default]
+        .into_iter()
+        .flatten()
         .map(|variable| Change::RemoveVariable(variable.path.clone()))
         .collect();
     if entry::value(&layout.config, "default").is_some() {

@@ -114,12 +114,13 @@ impl Host {
 
     /// Returns the names of the entries.
     fn entries(&self) -> String {
-        let names = self
-            .layout()
+        self.layout()
             .entries
             .into_iter()
-            .map(|entry| entry.file_name);
-        names.collect::<Vec<_>>().join(" ").replace(".conf", "")
+            .map(|entry| entry.file_name)
+            .collect::<Vec<_>>()
+            .join(" ")
+            .replace(".conf", "")
     }
 
     /// Lets the next entry use up its tries, as systemd-boot does if its system does not boot.

@@ -111,15 +111,20 @@ pub(super) async fn wait_until_running(connection: &Connection, name: &str) -> a
 
 /// Returns what Kubernetes says about a Pod that is not running.
 fn problem(status: &PodStatus) -> Option<String> {
-    let containers = status.container_statuses.iter().flatten();
-    let mut container_states = containers.filter_map(|container| container.state.as_ref());
-    let of_container =
-        container_states.find_map(|state| match (&state.waiting, &state.terminated) {
+    let of_container = status
+        .container_statuses
+        .iter()
+        .flatten()
+        .filter_map(|container| container.state.as_ref())
+        .find_map(|state| match (&state.waiting, &state.terminated) {
             (Some(waiting), _) => waiting.message.as_ref(),
             (None, terminated) => terminated.as_ref()?.message.as_ref(),
         });
-    let mut conditions = status.conditions.iter().flatten();
-    let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled");
+    let scheduled = status
+        .conditions
+        .iter()
+        .flatten()
+        .find(|condition| condition.type_ == "PodScheduled");
     let of_scheduler = scheduled.and_then(|condition| condition.message.as_ref());
     let message = of_container.or(of_scheduler).or(status.message.as_ref());
     message.map(|message| one_line(message))

@@ -163,8 +163,10 @@ fn world_with(node: &Node) -> World {
 /// Returns the notes of all Events, sorted.
 fn notes(world: &World) -> Vec<String> {
     let paths = world.paths("/events/");
-    let notes = paths.iter().map(|path| parse(&world.get(path)["note"]));
-    let mut notes: Vec<String> = notes.collect();
+    let mut notes: Vec<String> = paths
+        .iter()
+        .map(|path| parse(&world.get(path)["note"]))
+        .collect();
     notes.sort();
     notes
 }
@@ -254,7 +256,13 @@ async fn a_release_is_repeated_only_if_the_node_has_changed_and_not_forever() {
         let released = release(world.context(), "a", &owner(OWN), Cordon::RemoveOwn).await;
         released.unwrap_err();
         let requests = world.server.requests();
-        let patches = requests.iter().filter(|call| call.method == "PATCH");
-        assert_eq!(patches.count(), attempts, "{code}");
+        assert_eq!(
+            requests
+                .iter()
+                .filter(|call| call.method == "PATCH")
+                .count(),
+            attempts,
+            "{code}"
+        );
     }
 }

@@ -140,8 +140,12 @@ fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capaci
             takes_pods(other, pass.now)
         }
     };
-    let mut others = pass.nodes.iter().filter(|(other, _)| *other != name);
-    if others.any(|(_, other)| is_available(other) && has_no_further_taints(other, node)) {
+    if pass
+        .nodes
+        .iter()
+        .filter(|(other, _)| *other != name)
+        .any(|(_, other)| is_available(other) && has_no_further_taints(other, node))
+    {
         Capacity::Elsewhere
     } else {
         Capacity::OnlyHere

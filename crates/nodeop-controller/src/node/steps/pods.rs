@@ -153,8 +153,8 @@ fn unwrapped(message: &str) -> String {
     for part in parts {
         text.push_str(part.split_once(" desc = ").map_or(part, |(_, rest)| rest));
     }
-    let parts = text.split('"');
-    let parts: Vec<&str> = parts
+    let parts: Vec<&str> = text
+        .split('"')
         .map(|part| if is_sandbox_id(part) { "…" } else { part })
         .collect();
     parts.join("\"")

@@ -105,11 +105,14 @@ async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Ver
 /// Reports whether the registry may still answer in time: the kubelet has had only a few attempts,
 /// no node may start anyway, or another node is pulling without an error.
 fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
-    let statuses = pass.node_op.status.iter();
-    let mut entries = statuses.flat_map(|status| &status.node_statuses);
-    let is_another_node_pulling = entries.any(|(name, entry)| {
-        name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
-    });
+    let is_another_node_pulling = pass
+        .node_op
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses)
+        .any(|(name, entry)| {
+            name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
+        });
     pods::age(pass, pod).as_secs() < pass.context.pod_start_seconds / REGISTRY_SHARE
         || !pass.closed_gates.is_empty()
         || is_another_node_pulling

@@ -169,11 +169,14 @@ fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootLimit>
 
 /// Turns the termination messages of the reboot Pod into warnings.
 pub(super) fn record_reports(pod: &Pod, entry: &mut NodeStatus) {
-    let containers = pod.status.iter();
-    let containers = containers.flat_map(|status| status.container_statuses.iter().flatten());
-    let states = containers.flat_map(|container| [&container.last_state, &container.state]);
-    let messages = states.filter_map(|state| state.as_ref()?.terminated.as_ref()?.message.as_ref());
-    for (report, detail) in messages.filter_map(|message| RebootReport::parse(message)) {
+    let reports = pod
+        .status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten())
+        .flat_map(|container| [&container.last_state, &container.state])
+        .filter_map(|state| state.as_ref()?.terminated.as_ref()?.message.as_ref())
+        .filter_map(|message| RebootReport::parse(message));
+    for (report, detail) in reports {
         let reason = match report {
             RebootReport::RequestFailed | RebootReport::Expired => NodeReason::RebootRequestFailed,
             RebootReport::Forced => NodeReason::RebootForced,

@@ -43,16 +43,20 @@ fn message(world: &World, node: &str) -> String {
 
 fn warning(world: &World, node: &str, reason: &str) -> Option<String> {
     let entry = entry_json(world, node);
-    let mut warnings = entry["warnings"].as_array()?.iter();
-    let found = warnings.find(|warning| warning["reason"] == reason)?;
+    let found = entry["warnings"]
+        .as_array()?
+        .iter()
+        .find(|warning| warning["reason"] == reason)?;
     Some(found["message"].as_str()?.to_owned())
 }
 
 /// Returns the type of the Event with this reason, if one was published.
 fn event_type(world: &World, reason: &str) -> Option<String> {
     let events = world.paths("/events/");
-    let mut events = events.iter().map(|path| world.get(path));
-    let found = events.find(|event| event["reason"] == reason)?;
+    let found = events
+        .iter()
+        .map(|path| world.get(path))
+        .find(|event| event["reason"] == reason)?;
     Some(found["type"].as_str()?.to_owned())
 }
 
@@ -761,8 +765,9 @@ async fn status_compaction_does_not_undo_stop_on_failure() {
     world.set_ready("a", false);
     world.reconcile().await.unwrap();
     let done = json!({"phase": "Completed", "message": "x".repeat(1000)});
-    let earlier = (0..600).map(|number| (format!("done-{number}"), done.clone()));
-    let earlier: serde_json::Map<String, Value> = earlier.collect();
+    let earlier: serde_json::Map<String, Value> = (0..600)
+        .map(|number| (format!("done-{number}"), done.clone()))
+        .collect();
     world.patch(NODE_OP, json!({"status": {"nodeStatuses": earlier}}));
     world.reconcile_after(3600).await;
     assert_eq!(world.entry("a").phase, NodePhase::Failed);

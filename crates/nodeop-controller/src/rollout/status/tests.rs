@@ -60,11 +60,13 @@ fn protected(names: &[&str]) -> Selection {
 }
 
 fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
-    let entries = entries.iter().cloned();
-    let entries = entries.map(|(name, entry)| (name.to_owned(), entry));
     next(
         node_op,
-        entries.collect(),
+        entries
+            .iter()
+            .cloned()
+            .map(|(name, entry)| (name.to_owned(), entry))
+            .collect(),
         choice,
         RolloutStatus::default(),
         at(9),
@@ -111,9 +113,10 @@ fn each_selected_node_is_counted_once() {
 #[test]
 fn conditions_say_for_programs_whether_the_operation_continues() {
     let holds = |status: &NodeOpStatus| {
-        let all = status.conditions.iter();
-        let true_ones = all.filter(|known| known.status == "True");
-        true_ones
+        status
+            .conditions
+            .iter()
+            .filter(|known| known.status == "True")
             .map(|known| known.type_.clone())
             .collect::<Vec<_>>()
     };
@@ -281,8 +284,13 @@ fn a_large_status_keeps_results_and_fits_into_an_object() {
     assert!(size(&status.node_statuses) < FULL_BYTES);
     let entry = &status.node_statuses["node-4999"];
     assert_eq!((entry.phase, entry.reason), (failed.phase, failed.reason));
-    let mut messages = status.conditions.iter().map(|known| known.message.len());
-    assert!(messages.all(|bytes| bytes <= MAX_CONDITION_BYTES));
+    assert!(
+        status
+            .conditions
+            .iter()
+            .map(|known| known.message.len())
+            .all(|bytes| bytes <= MAX_CONDITION_BYTES)
+    );
 }
 
 /// Returns reason and text of each Event, warnings with a `!`.
@@ -369,12 +377,13 @@ fn a_compacted_status_does_not_change_by_itself() {
 fn only_one_condition_has_a_long_message() {
     let cause = "x".repeat(300);
     let status = status(&[("a", failed(&cause))], &Selection::default());
-    let long = status
-        .conditions
-        .iter()
-        .filter(|known| known.message.len() > 120);
     assert_eq!(
-        long.map(|known| &*known.type_).collect::<Vec<_>>(),
+        status
+            .conditions
+            .iter()
+            .filter(|known| known.message.len() > 120)
+            .map(|known| &*known.type_)
+            .collect::<Vec<_>>(),
         ["Progressing"]
     );
     let stalled = conditions::find(&status.conditions, types::STALLED).unwrap();

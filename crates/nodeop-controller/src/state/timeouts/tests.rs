@@ -43,8 +43,7 @@ impl Case {
     /// Returns what ends a step that always has this outcome, and after how many seconds.
     fn end(&self, step: NodeStep, outcome: &StepOutcome) -> Option<(i64, StepOutcome)> {
         let entry = self.entry(step, outcome);
-        let mut seconds = (1..=10_000).chain([1_000_000]);
-        seconds.find_map(|second| {
+        (1..=10_000).chain([1_000_000]).find_map(|second| {
             let after = self.timeouts().apply(&entry, outcome.clone(), at(second));
             (after != *outcome).then_some((second, after))
         })

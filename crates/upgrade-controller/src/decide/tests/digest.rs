@@ -74,9 +74,13 @@ fn the_history_tells_an_installation_from_nothing_to_do_and_has_the_digest() {
         let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
         status.image = serde_json::from_value(json!({"name": "i:2", "digest": digest})).unwrap();
         fixture.reconcile();
-        let history = fixture.status().history.iter();
-        let entries = history.map(|it| format!("{} {:?}", it.digest.as_ref().unwrap(), it.result));
-        entries.collect::<Vec<_>>().join(", ")
+        fixture
+            .status()
+            .history
+            .iter()
+            .map(|it| format!("{} {:?}", it.digest.as_ref().unwrap(), it.result))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     assert_eq!(run("false", "a", skipped), "a NothingToDo");
     assert_eq!(run("true", "a", installed), "a Installed");

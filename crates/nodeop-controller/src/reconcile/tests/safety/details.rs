@@ -123,8 +123,11 @@ async fn a_deletion_removes_a_job_with_its_pods_and_does_not_wait_for_a_check() 
     delete_operation(&world);
     world.reconcile().await.unwrap();
     assert!(world.get(NODE_OP).is_null());
-    let mut calls = world.server.requests().into_iter();
-    let deletion = calls.find(|call| call.method == "DELETE" && call.path.contains("/jobs/"));
+    let deletion = world
+        .server
+        .requests()
+        .into_iter()
+        .find(|call| call.method == "DELETE" && call.path.contains("/jobs/"));
     assert_eq!(deletion.unwrap().body["propagationPolicy"], "Foreground");
 }
 
@@ -136,8 +139,13 @@ async fn a_deletion_leaves_the_spec_alone_after_other_errors_than_an_invalid_one
     delete_operation(&world);
     world.reject(&format!("PATCH {NODE_OP}"), 500);
     world.reconcile().await.unwrap_err();
-    let mut calls = world.server.requests().into_iter();
-    assert!(!calls.any(|call| call.path == NODE_OP && call.body["spec"].is_object()));
+    assert!(
+        !world
+            .server
+            .requests()
+            .into_iter()
+            .any(|call| call.path == NODE_OP && call.body["spec"].is_object())
+    );
 }
 
 #[tokio::test(start_paused = true)]
