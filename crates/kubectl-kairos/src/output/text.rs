@@ -154,6 +154,13 @@ pub(crate) fn duration(seconds: i64) -> String {
     }
 }
 
+/// Removes a leading `LABEL: ` from a text whose label is shown beside it.
+pub(crate) fn without_label<'a>(text: &'a str, label: &str) -> &'a str {
+    text.strip_prefix(label)
+        .and_then(|rest| rest.strip_prefix(": "))
+        .unwrap_or(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

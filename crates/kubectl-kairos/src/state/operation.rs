@@ -13,7 +13,7 @@ use kube::api::ApiResource;
 use operator_runtime::conditions;
 use serde_json::Value;
 
-use crate::output::text::{Severity, duration, plural};
+use crate::output::text::{Severity, duration, plural, without_label};
 use crate::state::pace::Pace;
 
 /// Kind of an operation.
@@ -340,9 +340,7 @@ pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
 pub(crate) fn node_message(node: &NodeStatus) -> &str {
     let message = node.message.as_deref().unwrap_or_default();
     let (_, word) = node_state(node);
-    let rest = message.strip_prefix(word);
-    rest.and_then(|rest| rest.strip_prefix(": "))
-        .unwrap_or(message)
+    without_label(message, word)
 }
 
 /// Returns how long ago a time was.
