@@ -10,6 +10,7 @@
 //! | [`rollout`] | the fields that control when nodes start, shared by NodeOps and upgrades |
 //! | [`conditions`], [`names`] | condition types and reasons; labels, annotations and finalizers |
 //! | [`agent`] | the arguments and result codes of the node agent |
+//! | [`finished`], [`next_boot`] | annotations that outlive a status |
 //! | [`crds`] | the CRDs, with their defaults and CEL validation rules |
 //!
 //! The CRDs and `docs/reference` are generated from these types by `cargo xtask generate`, so the
@@ -32,7 +33,9 @@ pub mod agent;
 mod concurrency;
 pub mod conditions;
 pub mod crds;
+pub mod finished;
 pub mod names;
+pub mod next_boot;
 mod node_reason;
 pub mod nodeop;
 pub mod nodeopupgrade;

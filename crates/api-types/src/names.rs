@@ -82,6 +82,18 @@ pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 /// for the new NodeOp.
 pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
 
+/// Annotation on a finished NodeOp or NodeOpUpgrade, which keeps it finished after a restore. Its
+/// value is a [`Finished`](crate::finished::Finished).
+pub const ANNOTATION_FINISHED: &str = "operator.kairos.io/finished";
+
+/// Annotation on a Node to which an upgrade has written its image without rebooting it. Its value
+/// is a [`NextBoot`](crate::next_boot::NextBoot).
+pub const ANNOTATION_NEXT_BOOT: &str = "operator.kairos.io/next-boot";
+
+/// Annotation on a Node: the upgrade, as `namespace/name`, that has failed or was stopped there
+/// after its command had started. The next upgrade verifies the node even if it runs its image.
+pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
+
 /// Annotation on a NodeOp, set by the controller that owns it: how to retry it. The message of a
 /// failed NodeOp ends with this text instead of the advice to create another one.
 pub const ANNOTATION_RETRY_ADVICE: &str = "operator.kairos.io/retry-advice";

@@ -1,0 +1,56 @@
+//! The record of an operation's end in its metadata. Backup tools restore the annotations of an
+//! object, but not its status.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{Resource, ResourceExt as _};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::names::ANNOTATION_FINISHED;
+
+/// The value of the annotation [`ANNOTATION_FINISHED`], as JSON.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Finished {
+    /// The name of the operation, so that a copy under another name runs.
+    pub name: String,
+    /// A hash of what was requested, so that a changed request runs. Later versions of the operator
+    /// must compute the same hash, or they would run the operations in older backups again.
+    pub request: String,
+    /// How the operation ended.
+    pub result: OperationResult,
+    /// When the operation ended. The Go operator did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
+    /// When the image of an upgrade was requested, which decides the order of upgrades.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_at: Option<Time>,
+}
+
+/// How an operation ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationResult {
+    /// It succeeded.
+    Completed,
+    /// It failed.
+    Failed,
+}
+
+impl Finished {
+    /// Returns the record in the annotation, if it is about this object and this request.
+    pub fn of(operation: &impl Resource, request: &str) -> Option<Self> {
+        let value = operation.annotations().get(ANNOTATION_FINISHED)?;
+        let record: Self = serde_json::from_str(value).ok()?;
+        (record.name == operation.name_any() && record.request == request).then_some(record)
+    }
+
+    /// Returns the merge patch that stores this record, unless the operation has it already.
+    pub fn patch(&self, operation: &impl Resource) -> Option<Value> {
+        let value = json!(self).to_string();
+        if operation.annotations().get(ANNOTATION_FINISHED) == Some(&value) {
+            return None;
+        }
+        let annotations = json!({ANNOTATION_FINISHED: value});
+        Some(json!({"metadata": {"uid": operation.uid(), "annotations": annotations}}))
+    }
+}

@@ -1,0 +1,113 @@
+//! The mark on a Node to which an upgrade has written its image without rebooting it.
+
+use std::fmt;
+
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use serde::{Deserialize, Serialize};
+
+use crate::names::ANNOTATION_NEXT_BOOT;
+
+/// Maximum size of the annotation, in bytes. A kubelet can write it too, and it is shown to users.
+const MAX_BYTES: usize = 1024;
+
+/// The value of the annotation [`ANNOTATION_NEXT_BOOT`], as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextBoot {
+    /// The image that the node boots next.
+    pub image: String,
+    /// The boot in which the image was written. The mark says nothing about any other boot.
+    #[serde(rename = "bootID")]
+    pub boot_id: String,
+    /// The upgrade that wrote the image, as `namespace/name`. It may no longer exist.
+    pub upgrade: String,
+    /// Whether the image was written completely.
+    pub installation: Installation,
+}
+
+/// How far the command of an upgrade has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Installation {
+    /// The command has succeeded.
+    Finished,
+    /// The command has failed or was stopped, perhaps after it had activated the image.
+    Interrupted,
+}
+
+impl NextBoot {
+    /// Returns the mark of a Node, unless the node has rebooted since it was set.
+    pub fn of(node: &Node) -> Option<Self> {
+        let value = node.annotations().get(ANNOTATION_NEXT_BOOT)?;
+        if value.len() > MAX_BYTES {
+            return None;
+        }
+        let mark: Self = serde_json::from_str(value).ok()?;
+        let current = &node.status.as_ref()?.node_info.as_ref()?.boot_id;
+        let is_printable = !mark.to_string().contains(char::is_control);
+        (mark.boot_id == *current && is_printable).then_some(mark)
+    }
+
+    /// Returns the value of the annotation.
+    pub fn to_annotation(&self) -> String {
+        // Serializing plain values cannot fail.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// A clause about the node, with the remedy.
+impl fmt::Display for NextBoot {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = match self.installation {
+            Installation::Finished => "boots",
+            Installation::Interrupted => "may boot",
+        };
+        write!(
+            formatter,
+            "{verb} {} next, which upgrade {} has not verified; before it reboots, upgrade it to \
+             the image that it should run",
+            self.image, self.upgrade
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::{NodeStatus, NodeSystemInfo};
+
+    use super::*;
+
+    fn node(annotation: String, boot_id: &str) -> Node {
+        let mut node = Node {
+            status: Some(NodeStatus {
+                node_info: Some(NodeSystemInfo {
+                    boot_id: boot_id.to_owned(),
+                    ..NodeSystemInfo::default()
+                }),
+                ..NodeStatus::default()
+            }),
+            ..Node::default()
+        };
+        node.annotations_mut()
+            .insert(ANNOTATION_NEXT_BOOT.to_owned(), annotation);
+        node
+    }
+
+    #[test]
+    fn a_mark_counts_only_in_its_boot_and_if_it_can_be_shown() {
+        for (image, boot_id, counts) in [
+            ("os:v2", "boot-1", true),
+            ("os:v2", "boot-2", false),
+            ("os:\u{1b}[2J", "boot-1", false),
+            (&"i".repeat(MAX_BYTES), "boot-1", false),
+        ] {
+            let mark = NextBoot {
+                image: image.to_owned(),
+                boot_id: "boot-1".to_owned(),
+                upgrade: "shop/to-v2".to_owned(),
+                installation: Installation::Finished,
+            };
+            let found = NextBoot::of(&node(mark.to_annotation(), boot_id));
+            assert_eq!(found, counts.then_some(mark), "{image} in {boot_id}");
+        }
+    }
+}
