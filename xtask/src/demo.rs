@@ -14,9 +14,9 @@ use anyhow::{Context, ensure};
 use assets::Tool;
 
 use crate::{
-    agent, inputs,
+    agent, inputs, output,
     root::{Preparation, Root},
-    workspace::{PLUGIN, Workspace},
+    workspace::{self, PLUGIN, Workspace},
 };
 
 /// The demo, and the binaries of its first step. The others are compiled while the demo runs, so
@@ -98,7 +98,12 @@ fn without_root(workspace: &Workspace) -> anyhow::Result<ExitCode> {
         || assets::get(&API_SERVER),
         || compile(workspace, &binaries),
     )?;
-    run_to_end(workspace.binary("demo").arg("without-root"))
+    run_to_end(
+        workspace
+            .binary("demo")
+            .arg("without-root")
+            .envs([elapsed_variable()]),
+    )
 }
 
 fn with_real_nodes(
@@ -123,6 +128,7 @@ fn with_real_nodes(
     if let Some(k3s) = &arguments.k3s {
         environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
+    environment.push(elapsed_variable());
     let mut demo = root.command(&workspace.binaries().join("demo"), &environment);
     if arguments.kairos_vm.is_some() {
         compile(workspace, &OPERATIONS)?;
@@ -160,6 +166,12 @@ fn with_real_nodes(
             .with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok(exit_code(status))
+}
+
+/// Returns the variable that tells the demo how many seconds have passed before its start.
+fn elapsed_variable() -> (&'static str, String) {
+    let seconds = output::total_time().unwrap_or_default().as_secs();
+    ("KAIROS_E2E_ELAPSED_SECONDS", seconds.to_string())
 }
 
 fn run_to_end(demo: &mut Command) -> anyhow::Result<ExitCode> {
@@ -200,20 +212,18 @@ fn compile_in_background(workspace: &Workspace, binaries: &[&str]) -> anyhow::Re
     for (name, _) in cargo.get_envs() {
         nice.env_remove(name);
     }
-    let status = nice.current_dir(&workspace.root).status();
-    has_compiled(status.context("failed to start nice")?)
+    nice.current_dir(&workspace.root);
+    ensure_compiled(output::passes(nice)?)
 }
 
 fn compile(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
-    let mut cargo = workspace.build_binaries(binaries.iter().copied());
-    // One progress line instead of a line for each crate. Errors are still shown.
-    let status = assets::with_progress("compiling the demo", 160, || cargo.arg("--quiet").status());
-    has_compiled(status.context("failed to start cargo")?)
+    let cargo = workspace.build_binaries(binaries.iter().copied());
+    ensure_compiled(workspace::compile("compiling the demo", 160, cargo)?)
 }
 
-fn has_compiled(status: ExitStatus) -> anyhow::Result<()> {
+fn ensure_compiled(has_compiled: bool) -> anyhow::Result<()> {
     ensure!(
-        status.success(),
+        has_compiled,
         "failed to build the demo; see the compiler errors above"
     );
     Ok(())

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 
+use crate::output;
 use crate::workspace::{Workspace, cargo_home};
 
 /// The versions to install if the machine has no cargo-deny: that of conda-forge, and that of
@@ -43,10 +44,7 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
     command
         .args(["licenses", "bans", "sources"])
         .args(arguments.advisories.then_some("advisories"));
-    let status = command
-        .status()
-        .with_context(|| format!("failed to start {}", binary.display()))?;
-    Ok(status.success())
+    output::passes(command)
 }
 
 /// Returns the path of cargo-deny: an installed binary, the conda-forge package, or a binary built

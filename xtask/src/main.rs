@@ -9,6 +9,7 @@ mod generate;
 mod image;
 mod inputs;
 mod mutants;
+mod output;
 mod plugin;
 mod release;
 mod root;
@@ -29,6 +30,9 @@ use workspace::Workspace;
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// Also print the output of the compiler, and of checks and tests that pass.
+    #[arg(long, short, global = true)]
+    verbose: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -52,7 +56,9 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match run(&Arguments::parse().command) {
+    let arguments = Arguments::parse();
+    output::set_verbose(arguments.verbose);
+    match run(&arguments.command) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -9,7 +9,7 @@ use std::{
     ffi::OsStr,
     io::{self, BufRead, IsTerminal as _, Write as _},
     path::Path,
-    process::{Command, Stdio},
+    process::Command,
     thread,
     time::Duration,
 };
@@ -17,6 +17,8 @@ use std::{
 use anyhow::{Context, ensure};
 use assets::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, root_file_system};
 use clap::ValueEnum;
+
+use crate::output;
 
 /// Where processes under sudo keep root file systems and the dumps of failed tests.
 const SUDO_CACHE: &str = "/var/cache/kairos-operator-e2e";
@@ -94,14 +96,14 @@ impl Root {
         }
         let xtask = env::current_exe().context("failed to find the running binary")?;
         let value = preparation.to_possible_value();
-        let status = self
-            .command(&xtask, &[])
+        let mut command = self.command(&xtask, &[]);
+        command
             .arg("prepare")
-            .args(value.as_ref().map(clap::builder::PossibleValue::get_name))
-            .stdin(Stdio::null())
-            .status()
-            .context("failed to start sudo")?;
-        ensure!(status.success(), "failed to prepare real nodes, see above");
+            .args(value.as_ref().map(clap::builder::PossibleValue::get_name));
+        let is_prepared = assets::with_progress("preparing real nodes as root", 100, || {
+            output::passes(command)
+        })?;
+        ensure!(is_prepared, "failed to prepare real nodes, see above");
         Ok(())
     }
 

@@ -10,6 +10,8 @@ use std::{
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
+use crate::output;
+
 /// The package of the kubectl plugin. Unlike controllers, it runs on the machines of users and has
 /// no image.
 pub(crate) const PLUGIN: &str = "kubectl-kairos";
@@ -222,12 +224,13 @@ fn cargo() -> Command {
 }
 
 /// Runs a build by cargo, and reports whether it succeeded. `seconds` is the time that it usually
-/// takes. Cargo draws its own progress on a terminal, and elsewhere is silent while it links.
+/// takes.
 pub(crate) fn compile(what: &str, seconds: u64, mut cargo: Command) -> anyhow::Result<bool> {
-    let last_line = assets::leave_last_line();
-    let status = assets::with_progress(what, seconds, || cargo.status());
-    drop(last_line);
-    Ok(status.context("failed to start cargo")?.success())
+    if !output::is_verbose() {
+        // Otherwise an error would follow a line for each of some hundred crates.
+        cargo.env("CARGO_TERM_QUIET", "true");
+    }
+    assets::with_progress(what, seconds, || output::passes(cargo))
 }
 
 /// Returns the directory in which cargo keeps files for all projects of this user.

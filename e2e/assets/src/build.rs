@@ -4,13 +4,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
 use crate::cache::{cache_directory, find_cached};
-use crate::progress::{progress, with_progress};
+use crate::progress::with_progress;
 use crate::tool::{GoPackage, NEWEST_KUBERNETES, Tool};
 
 /// How to install Go for all users.
@@ -147,7 +146,6 @@ fn build(
     path: &str,
     binary: &Path,
 ) -> anyhow::Result<()> {
-    let start = Instant::now();
     // Built under another name and renamed, so that a killed build never looks finished.
     let unfinished = binary.with_extension("unfinished");
     command.arg("-o").arg(&unfinished).arg(path);
@@ -156,7 +154,6 @@ fn build(
     })?;
     fs::rename(&unfinished, binary)
         .with_context(|| format!("failed to put {} in place", binary.display()))?;
-    progress(format!("built {name} in {} s", start.elapsed().as_secs()));
     Ok(())
 }
 

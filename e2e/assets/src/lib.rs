@@ -51,7 +51,7 @@ pub use debian::{debian_binary, faketime, file as debian_file};
 pub use host::is_root;
 pub use k3s::{K3S_VARIABLE, K3s};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
-pub use progress::{Progress, leave_last_line, progress, with_progress};
+pub use progress::{Progress, Visibility, print, progress, set_progress, with_progress};
 pub use supported::{Reason, real_nodes_possible, supported};
 pub use tool::{CONTROL_PLANE, KUBERNETES_VERSION, NEWEST_KUBERNETES, NODE, OTHERS, Tool};
 

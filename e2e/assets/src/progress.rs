@@ -1,104 +1,149 @@
-//! Progress reporting for slow work: a bar on a terminal, and periodic lines elsewhere.
+//! Progress of slow work: a line for each running task on a terminal, and elsewhere one line for
+//! all of them every 30 seconds.
 
 use std::io::{IsTerminal as _, stderr, stdout};
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
 
-/// Interval between progress lines for the same work. Output should never stall for ten seconds.
-const LINE_INTERVAL: Duration = Duration::from_secs(8);
-/// Interval between redraws of a bar.
-const BAR_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of characters of a full bar.
-const BAR_WIDTH: u64 = 20;
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Makes a terminal clear its last line.
-const CLEAR: &str = "\r\x1b[K";
+/// Interval between the lines in a log.
+const LINE_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between redraws on a terminal.
+const BAR_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Held by the work whose bar is in the last line of the terminal.
-static LAST_LINE: Mutex<()> = Mutex::new(());
+static BARS: LazyLock<MultiProgress> = LazyLock::new(|| {
+    thread::spawn(report_forever);
+    MultiProgress::with_draw_target(draw_target(Visibility::Shown))
+});
+static STATE: Mutex<State> = Mutex::new(State {
+    tasks: Vec::new(),
+    next_id: 0,
+    visibility: Visibility::Shown,
+});
 
-/// Prints one progress line to standard error.
+struct State {
+    tasks: Vec<Task>,
+    next_id: u64,
+    visibility: Visibility,
+}
+
+struct Task {
+    id: u64,
+    what: String,
+    /// The seconds that it usually takes, if that is known.
+    usual: Option<u64>,
+    bar: ProgressBar,
+}
+
+/// Whether the progress of running tasks is printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// The default.
+    Shown,
+    /// Other output must not be interrupted.
+    Hidden,
+}
+
+/// Shows or hides the progress of all tasks of this process.
+pub fn set_progress(visibility: Visibility) {
+    state().visibility = visibility;
+    BARS.clear().unwrap_or_default();
+    BARS.set_draw_target(draw_target(visibility));
+}
+
+/// Prints a line to standard error, above the lines of the running tasks.
 pub fn progress(line: impl AsRef<str>) {
-    // The last line can hold a bar.
-    let clear = if stderr().is_terminal() { CLEAR } else { "" };
-    eprintln!("{clear}{}", line.as_ref());
+    BARS.suspend(|| eprintln!("{}", line.as_ref()));
+}
+
+/// Prints a line to standard output, above the lines of the running tasks.
+pub fn print(line: impl AsRef<str>) {
+    BARS.suspend(|| println!("{}", line.as_ref()));
 }
 
 /// Runs `work` and shows its progress. `seconds` is the time that it usually takes if nothing is
 /// cached.
 pub fn with_progress<T>(what: &str, seconds: u64, work: impl FnOnce() -> T) -> T {
-    // On a terminal, the progress of cargo can replace the bar, so this line has the time too.
-    progress(format!("{what}, up to about {seconds} s"));
-    let _shown = Progress::show(what, seconds);
+    let _shown = Progress::show(what, Some(seconds));
     work()
 }
 
-/// Shows progress until it is dropped.
-pub struct Progress(Option<(Sender<()>, JoinHandle<()>)>);
+/// Shows the progress of a task until it is dropped.
+pub struct Progress(u64);
 
 impl Progress {
-    /// Starts a bar or periodic lines for work that usually takes `seconds`.
-    pub fn show(what: &str, seconds: u64) -> Self {
+    /// Starts a task that usually takes these seconds.
+    pub fn show(what: &str, usual: Option<u64>) -> Self {
+        let style = ProgressStyle::with_template("{spinner} {wide_msg}")
+            .unwrap_or_else(|_| ProgressStyle::default_spinner());
+        let bar = BARS.add(ProgressBar::new_spinner().with_style(style));
+        let mut state = state();
+        let id = state.next_id;
+        state.next_id += 1;
         let what = what.to_owned();
-        let (working, finished) = mpsc::channel::<()>();
-        let shows = thread::spawn(move || {
-            let start = Instant::now();
-            // Other lines would continue a bar if they reach the terminal through a pipe.
-            let has_bar = stderr().is_terminal() && stdout().is_terminal();
-            let interval = if has_bar { BAR_INTERVAL } else { LINE_INTERVAL };
-            let mut last_line = None;
-            while finished.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                let elapsed = start.elapsed().as_secs();
-                if !has_bar {
-                    progress(line(&what, elapsed, seconds));
-                    continue;
-                }
-                last_line = last_line.or_else(|| LAST_LINE.try_lock().ok());
-                if last_line.is_some() {
-                    eprint!("{CLEAR}{}", bar(&what, elapsed, seconds));
-                }
-            }
-            if last_line.is_some() {
-                eprint!("{CLEAR}");
-            }
+        state.tasks.push(Task {
+            id,
+            what,
+            usual,
+            bar,
         });
-        Self(Some((working, shows)))
+        Self(id)
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if let Some((working, shows)) = self.0.take() {
-            drop(working);
-            // The next line of the caller must not follow a bar.
-            shows.join().unwrap_or_default();
+        for task in state().tasks.extract_if(.., |task| task.id == self.0) {
+            task.bar.finish_and_clear();
+            BARS.remove(&task.bar);
         }
     }
 }
 
-/// Keeps bars off the terminal's last line until the returned guard is dropped, because another
-/// process, such as cargo, draws there.
-pub fn leave_last_line() -> MutexGuard<'static, ()> {
-    LAST_LINE.lock().unwrap_or_else(PoisonError::into_inner)
+fn state() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn line(what: &str, elapsed: u64, usual: u64) -> String {
-    format!("{what}: {elapsed} of about {usual} s")
+/// Lines that reach the terminal through a pipe would garble the bars.
+fn is_terminal() -> bool {
+    stderr().is_terminal() && stdout().is_terminal()
 }
 
-/// Returns a line of at most 80 columns, because a terminal clears only one line.
-fn bar(what: &str, elapsed: u64, usual: u64) -> String {
-    let character = |cell: u64| {
-        if cell * usual < elapsed * BAR_WIDTH {
-            '='
+fn draw_target(visibility: Visibility) -> ProgressDrawTarget {
+    if visibility == Visibility::Shown && is_terminal() {
+        ProgressDrawTarget::stderr()
+    } else {
+        ProgressDrawTarget::hidden()
+    }
+}
+
+fn report_forever() {
+    let line_of = |task: &Task| line(&task.what, task.bar.elapsed().as_secs(), task.usual);
+    loop {
+        if is_terminal() {
+            thread::sleep(BAR_INTERVAL);
+            for task in &state().tasks {
+                task.bar.set_message(line_of(task));
+                task.bar.tick();
+            }
         } else {
-            ' '
+            thread::sleep(LINE_INTERVAL);
+            let state = state();
+            let lines: Vec<String> = state.tasks.iter().map(line_of).collect();
+            if state.visibility == Visibility::Shown && !lines.is_empty() {
+                eprintln!("{}", lines.join("; "));
+            }
         }
-    };
-    let cells: String = (0..BAR_WIDTH).map(character).collect();
-    format!("[{cells}] {what:.45}: {elapsed}/{usual} s")
+    }
+}
+
+fn line(what: &str, elapsed: u64, usual: Option<u64>) -> String {
+    match usual {
+        Some(usual) => format!("{what}: {elapsed} of about {usual} s"),
+        None => format!("{what}: {elapsed} s"),
+    }
 }
 
 #[cfg(test)]
@@ -106,25 +151,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_full_after_the_usual_time_and_keeps_counting() {
-        for (elapsed, expected) in [
-            (0, "[                    ] adding: 0/60 s"),
-            (30, "[==========          ] adding: 30/60 s"),
-            (60, "[====================] adding: 60/60 s"),
-            (90, "[====================] adding: 90/60 s"),
-        ] {
-            assert_eq!(bar("adding", elapsed, 60), expected);
-        }
-    }
-
-    #[test]
     fn a_line_names_the_work_and_its_usual_duration() {
-        assert_eq!(line("adding", 8, 60), "adding: 8 of about 60 s");
+        assert_eq!(line("adding", 8, Some(60)), "adding: 8 of about 60 s");
+        assert_eq!(line("adding", 90, Some(60)), "adding: 90 of about 60 s");
+        assert_eq!(line("adding", 8, None), "adding: 8 s");
     }
 
     #[test]
-    fn a_bar_fits_in_a_terminal() {
-        assert!(bar(&"long ".repeat(30), 1000, 600).len() <= 80);
+    fn a_task_is_listed_while_it_runs() {
+        let is_listed = || state().tasks.iter().any(|task| task.what == "counting");
+        assert!(with_progress("counting", 1, is_listed));
+        assert!(!is_listed());
     }
 
     #[test]

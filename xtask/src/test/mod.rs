@@ -1,5 +1,5 @@
-//! `cargo xtask test`: runs the tests and prints their output, a table, and the line
-//! `N passed, N failed`.
+//! `cargo xtask test`: runs the tests, and prints the output of those that fail, a table, and the
+//! line `N passed, N failed`.
 
 mod rbac;
 mod report;
@@ -228,6 +228,6 @@ fn build(workspace: &Workspace, selected: &[Suite]) -> anyhow::Result<Row> {
 /// Prints an error that affects only some tests.
 fn report_and_continue(result: anyhow::Result<()>) {
     if let Err(error) = result {
-        println!("{error:#}; the tests that need this will fail");
+        assets::print(format!("{error:#}; the tests that need this will fail"));
     }
 }

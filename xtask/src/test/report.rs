@@ -2,6 +2,8 @@
 
 use std::{ops::AddAssign, process::ExitCode, time::Duration};
 
+use crate::output;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) passed: usize,
@@ -69,6 +71,10 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn print(&self) -> ExitCode {
+        if let Some(time) = output::total_time() {
+            let (minutes, seconds) = (time.as_secs() / 60, time.as_secs() % 60);
+            println!("\nfinished after {minutes} min {seconds} s, including the compilation");
+        }
         println!("{}", self.lines().join("\n"));
         if self.is_good() {
             ExitCode::SUCCESS

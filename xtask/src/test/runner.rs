@@ -1,25 +1,22 @@
 //! Runs `cargo test` for each test file, and reads the summary lines.
 
 use std::{
-    io::{BufRead, BufReader},
-    process::Stdio,
-    sync::mpsc::{self, RecvTimeoutError},
     sync::{Mutex, PoisonError},
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use anyhow::{Context, bail};
+use anyhow::bail;
+use assets::Progress;
 
 use super::report::{Counts, Row};
 use crate::{
+    output,
     root::Root,
     suites::{self, OptIn, Suite},
     workspace::{Workspace, compile},
 };
 
-/// Interval between progress lines while tests are running.
-const LINE_INTERVAL: Duration = Duration::from_secs(8);
 /// Number of test files that run at once, because most of them wait for Pods, reboots and leases.
 const CONCURRENT_FILES: usize = 4;
 /// Kills a test file that hangs. Its output then names the test, which has been running for over 60
@@ -87,8 +84,8 @@ pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
     compile("compiling all tests", 400, cargo)
 }
 
-/// Starts these test files in their order, several at once. Prints the output of each when it
-/// finishes, and returns their rows.
+/// Starts these test files in their order, several at once. Prints the output of each that
+/// fails, and returns their rows.
 pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let next = Mutex::new(plan.files.iter());
     let rows = Mutex::new(Vec::new());
@@ -98,117 +95,75 @@ pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Ve
             let Some(file) = taken else {
                 return Ok(());
             };
-            println!("{file}: running");
+            let waiting = next.lock().unwrap_or_else(PoisonError::into_inner).len();
+            let number = plan.files.len() - waiting;
+            let task = format!("{file} ({number}/{})", plan.files.len());
+            let _shown = Progress::show(&task, None);
             let start = Instant::now();
-            let mut output = String::new();
-            let counts = run(
-                workspace,
-                &plan.arguments(file),
-                &plan.environment,
-                |line| {
-                    output.push_str(line);
-                    output.push('\n');
-                },
-            )?;
+            let (counts, text) = run(workspace, &plan.arguments(file), &plan.environment)?;
             let row = Row::ran(file, counts, start.elapsed());
-            println!(
-                "{file}: finished after {} s\n{output}",
-                row.elapsed.as_secs()
-            );
+            if !row.is_good() || output::is_verbose() || suites::is_on_request(file) {
+                let seconds = row.elapsed.as_secs();
+                assets::print(format!(
+                    "{file}: finished after {seconds} s
+{text}"
+                ));
+            }
             rows.lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .push(row);
         }
     };
-    let print = |seconds: u64| {
-        let left = next.lock().unwrap_or_else(PoisonError::into_inner).len();
-        let all = plan.files.len();
-        println!("running tests: {seconds} s, {left} of {all} files have not started");
-    };
     thread::scope(|scope| {
         let workers: Vec<_> = (0..CONCURRENT_FILES).map(|_| scope.spawn(worker)).collect();
-        with_heartbeat(LINE_INTERVAL, print, || {
-            for worker in workers {
-                match worker.join() {
-                    Ok(result) => result?,
-                    Err(_) => bail!("failed to read the output of tests: a thread panicked"),
-                }
+        for worker in workers {
+            match worker.join() {
+                Ok(result) => result?,
+                Err(_) => bail!("failed to read the output of tests: a thread panicked"),
             }
-            anyhow::Ok(())
-        })
+        }
+        anyhow::Ok(())
     })?;
     Ok(rows.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Runs `work`, and calls `print` with the elapsed seconds after each interval. Tests use progress
-/// lines even on a terminal, because their output and cargo's would corrupt a progress bar.
-fn with_heartbeat<T>(
-    interval: Duration,
-    print: impl Fn(u64) + Send,
-    work: impl FnOnce() -> T,
-) -> T {
-    let (working, finished) = mpsc::channel::<()>();
-    thread::scope(|scope| {
-        scope.spawn(move || {
-            let start = Instant::now();
-            while finished.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                print(start.elapsed().as_secs());
-            }
-        });
-        let done = work();
-        drop(working);
-        done
-    })
-}
-
-/// Runs one selection and passes each line of output to `print`. If the run fails without a failed
+/// Runs one selection, and returns its counts and its output. If the run fails without a failed
 /// test, or a test binary exits without a summary, this counts as one failure.
 fn run(
     workspace: &Workspace,
     selection: &[String],
     environment: &[(&str, String)],
-    mut print: impl FnMut(&str),
-) -> anyhow::Result<Counts> {
-    let mut child = workspace
-        .cargo(["test", "--workspace", "--no-fail-fast"])
+) -> anyhow::Result<(Counts, String)> {
+    let mut cargo = workspace.cargo(["test", "--workspace", "--no-fail-fast"]);
+    cargo
         .args(selection)
-        .envs(environment.iter().map(|(name, value)| (name, value)))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("failed to start `cargo test`")?;
-    let Some(output) = child.stdout.take() else {
-        bail!("failed to read the output of `cargo test`")
-    };
+        .envs(environment.iter().map(|(name, value)| (name, value)));
+    let (has_passed, mut text) = output::capture(cargo)?;
     let mut counts = Counts::default();
     let mut without_summary = 0;
-    for line in BufReader::new(output).split(b'\n') {
-        let bytes = line.context("failed to read the output of `cargo test`")?;
-        let line = String::from_utf8_lossy(&bytes);
-        print(&line);
-        if is_header(&line) {
+    for line in text.lines() {
+        if is_header(line) {
             without_summary += 1;
         }
-        if let Some(summary) = summary(&line) {
+        if let Some(summary) = summary(line) {
             counts += summary;
             without_summary -= 1;
         }
     }
-    let status = child.wait().context("failed to wait for `cargo test`")?;
     if without_summary > 0 {
-        print(
+        text.push_str(
             "a test binary exited without its summary: one of its tests aborted the process, \
-             or hung",
+             or hung\n",
         );
     }
     if counts == Counts::default() {
-        print("no test has run");
+        text.push_str("no test has run\n");
     }
-    let is_good = status.success() && without_summary == 0 && counts.passed > 0;
+    let is_good = has_passed && without_summary == 0 && counts.passed > 0;
     if !is_good && counts.failed == 0 {
         counts.failed = 1;
     }
-    Ok(counts)
+    Ok((counts, text))
 }
 
 /// Reports whether this is the first line of a test binary: `running 3 tests`.
@@ -284,17 +239,6 @@ mod tests {
     fn the_first_line_of_a_test_binary_is_known() {
         assert!(is_header("running 1 test") && is_header("running 12 tests"));
         assert!(!is_header("running the tests") && !is_header("running 3 tests at once"));
-    }
-
-    #[test]
-    fn lines_are_printed_while_tests_are_silent() {
-        let (sender, receiver) = mpsc::channel();
-        let print = move |_: u64| sender.send(()).unwrap();
-        let silent = || receiver.recv_timeout(Duration::from_mins(1));
-        assert_eq!(
-            with_heartbeat(Duration::from_millis(1), print, silent),
-            Ok(())
-        );
     }
 
     #[test]

@@ -14,7 +14,12 @@ use std::{
 use anyhow::Context;
 use assets::Tool;
 
-use crate::{generate, suites, workspace::Workspace};
+use crate::{
+    generate,
+    output::{self, passes},
+    suites,
+    workspace::Workspace,
+};
 
 /// Directory of the workflows.
 const WORKFLOWS: &str = ".github/workflows/";
@@ -37,6 +42,10 @@ pub(crate) struct Outcome {
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let outcome = check(workspace, arguments)?;
+    println!(
+        "tidy: {} checks passed, {} failed",
+        outcome.passed, outcome.failed
+    );
     Ok(if outcome.failed == 0 {
         ExitCode::SUCCESS
     } else {
@@ -44,16 +53,18 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     })
 }
 
-/// Runs all checks, and prints what to fix and a line per check.
+/// Runs all checks, and prints what to fix.
 pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<Outcome> {
     let mut outcome = Outcome::default();
     let mut report = |name: &str, is_good: bool| {
         if is_good {
             outcome.passed += 1;
-            println!("tidy: {name}: ok");
+            if output::is_verbose() {
+                assets::print(format!("tidy: {name}: ok"));
+            }
         } else {
             outcome.failed += 1;
-            println!("tidy: {name}: see above what to fix");
+            assets::print(format!("tidy: {name}: see above what to fix"));
         }
     };
     let layers = dependencies::layers(workspace);
@@ -68,8 +79,8 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
     report("links", print(&links::check(&pages, &workspace.files()?)));
     report("test names", print(&suites::misnamed(workspace)));
     report("generated files", print(&stale(workspace)?));
-    let mut format = workspace.cargo(["fmt", "--all", "--check"]);
-    report("format", passes(&mut format)?);
+    let format = workspace.cargo(["fmt", "--all", "--check"]);
+    report("format", passes(format)?);
     if !arguments.quick {
         report("clippy", clippy(workspace)?);
         report("shellcheck", shellcheck(workspace)?);
@@ -81,25 +92,15 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
 /// Prints findings. Returns true if there are none.
 fn print(findings: &[String]) -> bool {
     for finding in findings {
-        println!("{finding}");
+        assets::print(finding);
     }
     findings.is_empty()
-}
-
-/// Runs a binary, which prints its findings. Returns true if there are none.
-fn passes(command: &mut Command) -> anyhow::Result<bool> {
-    let started = command.status();
-    let name = command.get_program().display();
-    let status = started.with_context(|| format!("failed to start {name}: install it"))?;
-    Ok(status.success())
 }
 
 fn clippy(workspace: &Workspace) -> anyhow::Result<bool> {
     let mut clippy = workspace.cargo(["clippy", "--workspace", "--all-targets", "--quiet"]);
     clippy.args(["--", "-D", "warnings"]);
-    assets::with_progress("checking everything with clippy", 180, || {
-        passes(&mut clippy)
-    })
+    assets::with_progress("checking everything with clippy", 180, || passes(clippy))
 }
 
 /// Returns the shellcheck of a fixed Debian release, because other versions report other findings.
@@ -128,7 +129,7 @@ fn shellcheck(workspace: &Workspace) -> anyhow::Result<bool> {
             .current_dir(&workspace.root)
             .args(["--format=gcc", "--shell", shell])
             .args(&scripts);
-        is_good &= scripts.is_empty() || passes(&mut shellcheck)?;
+        is_good &= scripts.is_empty() || passes(shellcheck)?;
     }
     Ok(is_good)
 }
@@ -144,7 +145,7 @@ fn actionlint(workspace: &Workspace) -> anyhow::Result<bool> {
         .args(["-oneline", "-shellcheck"])
         .arg(shellcheck_binary()?)
         .args(workflows);
-    assets::with_progress("checking the workflows", 5, || passes(&mut actionlint))
+    assets::with_progress("checking the workflows", 5, || passes(actionlint))
 }
 
 fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {

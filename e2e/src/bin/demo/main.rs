@@ -5,14 +5,14 @@ mod readme;
 mod stand_in;
 
 use std::env;
-use std::io::{IsTerminal as _, stdin, stdout};
+use std::io::stdin;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use e2e::assets::root_file_system::{self, BUILD_TOOLS};
-use e2e::assets::{self, Progress, Tool};
+use e2e::assets::{self, Progress, Tool, Visibility};
 use e2e::chart;
 use e2e::cluster::Cluster;
 use e2e::images::{self, Store, Upgrade};
@@ -39,15 +39,13 @@ const BUILD: &str = "kubectl apply -f e2e/src/bin/demo/osartifact.yaml";
 const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --timeout 5m";
 const DOWNLOAD: &str = "kubectl kairos download demo demo.iso";
 const COMMAND: &str = "kubectl kairos run -- grep VERSION /host/etc/kairos-release";
+const KEEP: &str = "- Keep this cluster running, and use it yourself: cargo xtask demo --keep";
 const NEXT_STEPS: &str = "\
-- Keep this cluster running, and use it yourself: cargo xtask demo --keep
 - Install the operator in your own cluster: docs/install.md
 - Read what it promises about your nodes: docs/guarantees.md";
 const LEFT_OUT: &str = "\
 - Left out here: real nodes, the node labels, a command on all nodes, and the image build.
-  To see them, run cargo xtask demo as root, or let it use sudo.
-- Install the operator in your own cluster: docs/install.md
-- Read what it promises about your nodes: docs/guarantees.md";
+  To see them, run cargo xtask demo as root, or let it use sudo.";
 const DATABASE_RUNS: &str = "kubectl rollout status statefulset/database --timeout 3m";
 
 /// The commands of the README, in its order. It shows their output in this demo.
@@ -99,7 +97,7 @@ async fn main() -> anyhow::Result<()> {
 /// Shows the preview and the upgrade on Node objects with a stand-in for their kubelets. This needs
 /// only an API server, and no root.
 async fn without_root() -> anyhow::Result<()> {
-    let started_at = Instant::now();
+    let started_at = start_of_command();
     let cluster = Cluster::builder().start().await?;
     let controllers = ["nodeop-controller", "upgrade-controller"];
     operator::install_controllers(&cluster, &controllers).await?;
@@ -120,7 +118,7 @@ async fn without_root() -> anyhow::Result<()> {
     );
     let shell = Shell::new(started_at, &cluster, Vec::new())?;
     // The check of the image needs real nodes.
-    shell.run(&format!("{PREVIEW} --no-preflight"), 5).await?;
+    shell.run(&format!("{PREVIEW} --no-preflight")).await?;
     heading(
         "Upgrade, with one broken node",
         &format!(
@@ -136,14 +134,13 @@ async fn without_root() -> anyhow::Result<()> {
     let client = cluster.client()?;
     let upgrade = format!("kubectl kairos upgrade {KAIROS} --name to-v4.1.2");
     let has_succeeded = tokio::select! {
-        has_succeeded = shell.show(&upgrade, 20) => has_succeeded?,
+        has_succeeded = shell.show(&upgrade) => has_succeeded?,
         Err(error) = stand_in::run(&client, &script) => return Err(error),
     };
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
-    shell.run(STATUS, 1).await?;
+    shell.run(STATUS).await?;
     shell.compare_with_readme(STATUS).await?;
-    let seconds = started_at.elapsed().as_secs();
-    heading(&format!("Done in {seconds} s. Try next"), LEFT_OUT);
+    conclude(started_at, &format!("{LEFT_OUT}\n{NEXT_STEPS}"));
     Ok(())
 }
 
@@ -166,7 +163,7 @@ async fn machine() -> anyhow::Result<()> {
 
 /// Runs all commands on four real nodes.
 async fn everything(keep: bool) -> anyhow::Result<()> {
-    let started_at = Instant::now();
+    let started_at = start_of_command();
     println!("starting a control plane and four real nodes");
     let node = |name: &str| {
         let node = NodeSpec::new(name).kairos_release(release("v4.0.3"));
@@ -193,56 +190,72 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
          reads each node's Kairos release.",
     );
     shell
-        .run("kubectl apply -k e2e/src/bin/demo > /dev/null", 5)
+        .run("kubectl apply -k e2e/src/bin/demo > /dev/null")
         .await?;
-    shell.run(LABELED, 15).await?;
-    shell.run(NODES, 1).await?;
-    shell.run(DATABASE_RUNS, 1).await?;
+    shell.run(LABELED).await?;
+    shell.run(NODES).await?;
+    shell.run(DATABASE_RUNS).await?;
 
-    let shown = Progress::show("compiling the next controllers", 120);
-    block_in_place(wait_for_compiler)?;
-    drop(shown);
+    between_steps(
+        "compiling the next controllers",
+        120,
+        spawn_blocking(wait_for_compiler),
+    )
+    .await??;
     for controller in ["nodeop-controller", "upgrade-controller"] {
         block_in_place(|| store_controller(nodes.images(), controller))?;
     }
     let images = nodes.images().clone();
     let last_step = spawn_blocking(move || prepare_last_step(&images));
-    shell.run(START_CONTROLLERS, 1).await?;
-    shell.run(CONTROLLERS_RUN, 10).await?;
+    shell.run(START_CONTROLLERS).await?;
+    shell.run(CONTROLLERS_RUN).await?;
     show_upgrade(&shell).await?;
     heading(
         "Run a command on all nodes",
         "A NodeOp runs it with the node's root file system at /host.",
     );
-    shell.run(COMMAND, 10).await?;
+    shell.run(COMMAND).await?;
     heading(
         "Build an ISO and download it",
         "An OSArtifact builds it in a Pod, here with a stand-in for AuroraBoot.",
     );
-    let shown = Progress::show("making the images for the last step", 20);
-    last_step.await??;
-    drop(shown);
-    shell.run(START_ARTIFACT_CONTROLLER, 1).await?;
-    shell.run(BUILD, 1).await?;
-    shell.run(BUILT, 15).await?;
+    between_steps("making the images for the last step", 20, last_step).await??;
+    shell.run(START_ARTIFACT_CONTROLLER).await?;
+    shell.run(BUILD).await?;
+    shell.run(BUILT).await?;
     // The demo may run as root, which must leave no file in the checkout.
     let shell = Shell {
         directory: cluster.directory().to_owned(),
         ..shell
     };
-    shell.run(DOWNLOAD, 10).await?;
-    let seconds = started_at.elapsed().as_secs();
-    heading(&format!("Done in {seconds} s. Try next"), NEXT_STEPS);
-    if keep {
-        println!(
-            "\nThe cluster runs until you press Ctrl-C. To use it from another terminal:\n  \
-             export KUBECONFIG={} PATH={}",
-            cluster.kubeconfig().display(),
-            shell.path.display()
+    shell.run(DOWNLOAD).await?;
+    if !keep {
+        conclude(
+            started_at,
+            &format!(
+                "{KEEP}
+{NEXT_STEPS}"
+            ),
         );
-        tokio::signal::ctrl_c().await?;
+        return Ok(());
     }
-    Ok(())
+    let advice = format!(
+        "- Use this cluster from another terminal. It runs until you press Ctrl-C:
+  \
+         export KUBECONFIG={} PATH={}
+\
+         - Its registry has only the stand-ins, so kubectl kairos images finds no releases there.",
+        cluster.kubeconfig().display(),
+        shell.path.display()
+    );
+    conclude(
+        started_at,
+        &format!(
+            "{advice}
+{NEXT_STEPS}"
+        ),
+    );
+    Ok(tokio::signal::ctrl_c().await?)
 }
 
 /// Shows an upgrade that stops at the node whose new system does not boot.
@@ -251,7 +264,7 @@ async fn show_upgrade(shell: &Shell) -> anyhow::Result<()> {
         "Preview an upgrade",
         "The preview checks the image on the nodes and shows their order. It changes nothing.",
     );
-    shell.run(PREVIEW, 20).await?;
+    shell.run(PREVIEW).await?;
     heading(
         "Upgrade, with one broken node",
         &format!(
@@ -259,17 +272,46 @@ async fn show_upgrade(shell: &Shell) -> anyhow::Result<()> {
              previous image, and the upgrade stops there."
         ),
     );
-    shell.run(UPGRADE, 1).await?;
-    let has_succeeded = shell.show(&format!("{STATUS} --watch"), 50).await?;
+    shell.run(UPGRADE).await?;
+    let has_succeeded = shell.show(&format!("{STATUS} --watch")).await?;
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
-    shell.run(STATUS, 1).await?;
+    shell.run(STATUS).await?;
     shell.compare_with_readme(STATUS).await?;
-    shell.run(LABELED_AGAIN, 5).await?;
-    shell.run(NODES, 1).await
+    shell.run(LABELED_AGAIN).await?;
+    shell.run(NODES).await
+}
+
+/// Returns when the user started `cargo xtask demo`, which has compiled this binary since.
+fn start_of_command() -> Instant {
+    let now = Instant::now();
+    env::var("KAIROS_E2E_ELAPSED_SECONDS")
+        .ok()
+        .and_then(|seconds| now.checked_sub(Duration::from_secs(seconds.parse().ok()?)))
+        .unwrap_or(now)
+}
+
+/// Shows the progress of a wait between two steps. During a step, nothing else is printed.
+async fn between_steps<T>(what: &str, seconds: u64, wait: impl Future<Output = T>) -> T {
+    let _shown = Progress::show(what, Some(seconds));
+    assets::set_progress(Visibility::Shown);
+    let result = wait.await;
+    assets::set_progress(Visibility::Hidden);
+    result
+}
+
+/// Prints the total time, and what to do next.
+fn conclude(started_at: Instant, next_steps: &str) {
+    let seconds = started_at.elapsed().as_secs();
+    let time = format!("{} min {} s", seconds / 60, seconds % 60);
+    heading(
+        &format!("Done in {time}, including the compilation. Try next"),
+        next_steps,
+    );
 }
 
 /// Introduces a part of the demo.
 fn heading(title: &str, introduction: &str) {
+    assets::set_progress(Visibility::Hidden);
     println!("\n== {title} ==\n{introduction}");
 }
 
@@ -358,21 +400,17 @@ impl Shell {
         })
     }
 
-    /// Shows a command and its output. Fails if the command fails. `seconds` is the time that it
-    /// usually takes.
-    async fn run(&self, command: &str, seconds: u64) -> anyhow::Result<()> {
-        let has_succeeded = self.show(command, seconds).await?;
+    /// Shows a command and its output. Fails if the command fails.
+    async fn run(&self, command: &str) -> anyhow::Result<()> {
+        let has_succeeded = self.show(command).await?;
         ensure!(has_succeeded, "{command} failed");
         Ok(())
     }
 
     /// Shows a command and its output, and reports whether the command has succeeded.
-    async fn show(&self, command: &str, seconds: u64) -> anyhow::Result<bool> {
+    async fn show(&self, command: &str) -> anyhow::Result<bool> {
         let elapsed = self.started_at.elapsed().as_secs_f64();
         println!("\n{elapsed:>6.1} s  $ {command}");
-        // On a terminal, a progress bar would garble the command's output.
-        let _shown =
-            (!stdout().is_terminal()).then(|| Progress::show("waiting for the command", seconds));
         let status = self.command(command).status().await;
         Ok(status.context("failed to start sh")?.success())
     }
