@@ -7,7 +7,7 @@
 //! - Its expression runs in a child process with CPU and memory limits; see [`evaluator`].
 //! - Its messages contain no value of an object other than the object's name.
 //! - It runs in a background task, so that slow checks do not occupy the reconcile workers.
-//! - Once it has proven slow, it queues only with other slow checks; see [`Slots`].
+//! - Once it has proven slow, it queues only with other slow checks; see `Slots`.
 
 pub mod evaluator;
 mod expression;

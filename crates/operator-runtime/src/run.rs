@@ -51,7 +51,7 @@ pub struct Runtime {
 
 /// Runs a controller until the process receives a shutdown signal. `name` identifies the controller
 /// in its Lease, in Events and as field manager. The future from `build` must await
-/// [`Leadership::acquired`] before its first write, and return only after a shutdown.
+/// `Leadership::acquired` before its first write, and return only after a shutdown.
 ///
 /// A controller that loses its Lease is dropped with everything that it has spawned. `build` then
 /// creates a new one, which stands by and can become the leader again, as in a new process.

@@ -28,8 +28,8 @@ const WORKFLOWS: &str = ".github/workflows/";
 /// scripts and workflows.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Arguments {
-    /// Leave out clippy, which compiles the workspace, and shellcheck and actionlint, which must
-    /// be downloaded.
+    /// Leave out clippy and rustdoc, which compile the workspace, and shellcheck and actionlint,
+    /// which must be downloaded.
     #[arg(long)]
     quick: bool,
 }
@@ -83,6 +83,7 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
     report("format", passes(format)?);
     if !arguments.quick {
         report("clippy", clippy(workspace)?);
+        report("rustdoc", rustdoc(workspace)?);
         report("shellcheck", shellcheck(workspace)?);
         report("actionlint", actionlint(workspace)?);
     }
@@ -101,6 +102,14 @@ fn clippy(workspace: &Workspace) -> anyhow::Result<bool> {
     let mut clippy = workspace.cargo(["clippy", "--workspace", "--all-targets", "--quiet"]);
     clippy.args(["--", "-D", "warnings"]);
     assets::with_progress("checking everything with clippy", 180, || passes(clippy))
+}
+
+fn rustdoc(workspace: &Workspace) -> anyhow::Result<bool> {
+    let mut doc = workspace.cargo(["doc", "--workspace", "--no-deps", "--quiet", "--keep-going"]);
+    // The feature is that of tests, so that cargo can reuse the dependencies that clippy checked.
+    doc.args(["--document-private-items", "--features", "tokio/test-util"])
+        .env("RUSTDOCFLAGS", "-D warnings");
+    assets::with_progress("building the API documentation", 60, || passes(doc))
 }
 
 /// Returns the shellcheck of a fixed Debian release, because other versions report other findings.

@@ -103,7 +103,7 @@ fn write_parts(
     write().with_context(|| format!("failed to write image {name} to {}", path.display()))
 }
 
-/// Reads an archive with a single-layer image, as produced by [`write`]. Rejects content that does
+/// Reads an archive with a single-layer image, as produced by [`write()`]. Rejects content that does
 /// not match its digest.
 pub fn read(path: &Path) -> anyhow::Result<Blobs> {
     parts(path)

@@ -25,7 +25,7 @@ pub struct NewSystem {
     pub loader_version: u16,
 }
 
-/// Returns the free bytes that [`upgrade`] needs on the partition. It deletes the systems that it
+/// Returns the free bytes that `upgrade` needs on the partition. It deletes the systems that it
 /// replaces first, so only their growth counts.
 pub fn required_space(layout: &Layout, running: Slot, new: &Layout) -> u64 {
     let size = |layout: &Layout, prefix| layout.ukis(prefix).map(|uki| uki.size).sum::<u64>();
