@@ -5,6 +5,7 @@ mod agent;
 mod bench;
 mod demo;
 mod deny;
+mod docs;
 mod generate;
 mod image;
 mod inputs;
@@ -48,6 +49,7 @@ enum Command {
     Bench(bench::Arguments),
     Mutants(mutants::Arguments),
     Demo(demo::Arguments),
+    Docs(docs::Arguments),
     /// Prepare real nodes. `test` and `demo` run this under sudo.
     #[command(hide = true)]
     Prepare {
@@ -81,6 +83,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Bench(arguments) => bench::run(&workspace()?, arguments),
         Command::Mutants(arguments) => mutants::run(&workspace()?, arguments),
         Command::Demo(arguments) => demo::run(&workspace()?, arguments),
+        Command::Docs(arguments) => docs::run(&workspace()?, arguments),
         Command::Prepare { preparation } => preparation.run().map(|()| ExitCode::SUCCESS),
     }
 }

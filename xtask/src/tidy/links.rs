@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// Reports broken links. Each page has a path and a text; `files` are the paths of all files.
-pub(super) fn check(pages: &[(String, String)], files: &[String]) -> Vec<String> {
+pub(crate) fn check(pages: &[(String, String)], files: &[String]) -> Vec<String> {
     let headings: BTreeMap<&str, Vec<String>> = pages
         .iter()
         .map(|(path, text)| (path.as_str(), anchors(text)))
@@ -60,7 +60,7 @@ fn anchors(page: &str) -> Vec<String> {
 }
 
 /// Returns the path from the repository's root of a link in `page`.
-fn resolve(page: &str, relative: &str) -> String {
+pub(crate) fn resolve(page: &str, relative: &str) -> String {
     let mut parts: Vec<&str> = page.split('/').collect();
     if !relative.is_empty() {
         parts.pop();

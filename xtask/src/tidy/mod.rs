@@ -2,7 +2,7 @@
 
 mod dependencies;
 mod images;
-mod links;
+pub(crate) mod links;
 mod purity;
 
 use std::{
@@ -15,7 +15,7 @@ use anyhow::Context;
 use assets::Tool;
 
 use crate::{
-    generate,
+    docs, generate,
     output::{self, passes},
     suites,
     workspace::Workspace,
@@ -77,6 +77,7 @@ pub(crate) fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Res
     report("versions of images", print(&images::check(&files)));
     let pages = read(workspace, &["md"])?;
     report("links", print(&links::check(&pages, &workspace.files()?)));
+    report("table of contents", print(&docs::unlisted(&pages)));
     report("test names", print(&suites::misnamed(workspace)));
     report("generated files", print(&stale(workspace)?));
     let format = workspace.cargo(["fmt", "--all", "--check"]);
@@ -167,7 +168,10 @@ fn stale(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
 }
 
 /// Returns path and text of each file with one of these extensions that git tracks or would track.
-fn read(workspace: &Workspace, extensions: &[&str]) -> anyhow::Result<Vec<(String, String)>> {
+pub(crate) fn read(
+    workspace: &Workspace,
+    extensions: &[&str],
+) -> anyhow::Result<Vec<(String, String)>> {
     workspace
         .files()?
         .into_iter()
