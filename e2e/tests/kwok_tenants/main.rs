@@ -11,3 +11,4 @@ mod fixture;
 mod health;
 mod hostile;
 mod memory;
+mod unreadable;

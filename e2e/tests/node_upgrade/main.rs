@@ -37,7 +37,7 @@ const SUPERSEDED_IMAGE: &str = "registry.example.com/kairos:superseded";
 /// Runs all cases on one cluster, because cluster startup and reboots take most of the time. Each
 /// case starts with the nodes as the previous case left them.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_of_real_nodes_stops_at_the_first_failure_and_reports_it() {
+async fn upgrades_of_real_nodes_fail_succeed_fall_back_and_follow_edits() {
     let _lock = nodes::lock_passive_image().unwrap();
     let fixture = Fixture::start().await;
     for (name, version, upgrade, seconds) in [

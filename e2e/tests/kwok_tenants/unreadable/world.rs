@@ -1,5 +1,5 @@
-//! The cluster with all controllers that the tests of this binary share. Before its CRDs became
-//! strict, it stored objects that our types cannot parse.
+//! A cluster with all controllers. Before its CRDs became strict, it stored
+//! objects that our types cannot parse.
 
 use api_types::crds;
 use e2e::cluster::{Cluster, ControlPlane, TempNamespace};
@@ -9,7 +9,7 @@ use e2e::tasks::{CONTROLLERS, STAGES, Tasks, chosen_node, create};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use crate::legacy::{LEGACY_NAMESPACE, STORED};
+use super::legacy::{LEGACY_NAMESPACE, STORED};
 
 pub(crate) struct Shared {
     pub(crate) cluster: Cluster,

@@ -9,8 +9,8 @@ use kube::Api;
 use kube::api::{DeleteParams, ListParams};
 use serde_json::{Value, json};
 
-use crate::legacy::{LEGACY_NAMESPACE, STORED, Stored};
-use crate::world::{assert_others_are_served, shared};
+use super::legacy::{LEGACY_NAMESPACE, STORED, Stored};
+use super::world::{assert_others_are_served, shared};
 
 /// Returns the condition that says why the controller does nothing.
 fn rejection(object: &Value) -> Option<Value> {
