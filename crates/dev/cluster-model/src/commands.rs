@@ -1,9 +1,11 @@
 //! What the commands in the operator's Pods do to a machine, and how they exit. This is the model's
 //! only knowledge of the node agent and of the upgrade.
 
+use api_types::agent::OverridableCheck;
 use api_types::names::ENV_IMAGE_DIGEST;
 use serde_json::Value;
 
+use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::System;
 use crate::state::pod::{Exit, Purpose};
@@ -29,6 +31,24 @@ fn variable<'a>(pod: &'a Object, name: &str) -> Option<&'a str> {
         .iter()
         .find(|variable| variable["name"] == name)?["value"]
         .as_str()
+}
+
+/// Returns the options of the node agent, if this command runs a step of an upgrade.
+pub(crate) fn upgrade_options(command: &Value) -> Option<Value> {
+    items(command)
+        .iter()
+        .find_map(|argument| text(argument).strip_prefix("--options="))
+        .map(|options| options.parse().unwrap())
+}
+
+/// Reports whether these options make the node agent write the recovery system.
+pub(crate) fn writes_recovery(options: &Value) -> bool {
+    text(&options["stage"]).starts_with("Recovery")
+}
+
+/// Reports whether the node agent rejects a lower version yet.
+pub(crate) fn knows_downgrade() -> bool {
+    "Downgrade".parse::<OverridableCheck>().is_ok()
 }
 
 impl World {
@@ -66,39 +86,91 @@ impl World {
         let purpose = state.purpose;
         let node = state.node.clone();
         let operation = state.operation.clone();
-        if node == self.scenario.target() && self.has_fault(Fault::ContainerFails(purpose)) {
-            self.log(format!("the {purpose:?} container fails on {node}"));
-            return Some(Exit::new(1, "it failed"));
-        }
-        if purpose == Purpose::Command {
-            self.note_command_success(&operation, &node);
-        }
-        Some(match self.history.upgrade_image(&operation) {
-            Some(image) => {
-                let digest = variable(pod, ENV_IMAGE_DIGEST).map(str::to_owned);
-                self.run_upgrade(purpose, &node, &System { digest, ..image })
+        let container = &pod["spec"]["containers"][0];
+        let options = upgrade_options(&container["command"]);
+        let fails =
+            node == self.scenario.target() && self.has_fault(Fault::ContainerFails(purpose));
+        let exit = match &options {
+            _ if fails => {
+                self.log(format!("the {purpose:?} container fails on {node}"));
+                Exit::new(1, "it failed")
+            }
+            Some(options) => {
+                let image = System {
+                    image: text(&container["image"]).split('@').next()?.to_owned(),
+                    digest: variable(pod, ENV_IMAGE_DIGEST).map(str::to_owned),
+                };
+                match purpose {
+                    Purpose::Preflight => self.run_preflight(&node, &image, options),
+                    Purpose::Command => self.run_apply(&operation, &node, image, options),
+                    _ => self.run_verify(&node, &image),
+                }
             }
             None => Exit::new(0, ""),
-        })
+        };
+        let can_verify = options.is_some() || !self.history.operations[&operation].is_upgrade();
+        match purpose {
+            Purpose::Command if exit.code == 0 => self.note_command_success(&operation, &node),
+            Purpose::Verify if can_verify => {
+                self.note_verification(&operation, &node, exit.code == 0);
+            }
+            _ => {}
+        }
+        Some(exit)
     }
 
-    fn run_upgrade(&mut self, purpose: Purpose, node: &str, image: &System) -> Exit {
-        let machine = self.machine(node);
-        let booted = machine.booted.version().to_owned();
-        match purpose {
-            Purpose::Preflight if machine.is_up_to_date(image) => {
-                self.note_up_to_date(node);
-                Exit::new(0, format!("UpToDate {booted}; the node has this version"))
-            }
-            Purpose::Command => {
-                machine.active = image.clone();
-                Exit::new(0, "")
-            }
-            Purpose::Verify if machine.booted.is_same(image) => {
-                Exit::new(0, format!("Upgraded {booted}"))
-            }
-            Purpose::Verify => Exit::new(1, format!("WrongVersion {booted}; not the target")),
-            _ => Exit::new(0, ""),
+    /// Plays `node-agent upgrade preflight`.
+    fn run_preflight(&self, node: &str, image: &System, options: &Value) -> Exit {
+        let machine = &self.machines[node];
+        let booted = machine.booted.version();
+        let is_up_to_date = machine.is_up_to_date(image);
+        let is_newer = booted > image.version() && !writes_recovery(options);
+        let may_downgrade = items(&options["allow"]).iter().any(|it| it == "Downgrade");
+        if is_up_to_date && options["skip"] != "Never" {
+            Exit::new(0, format!("UpToDate {booted}; the node has this version"))
+        } else if !is_up_to_date && options["stage"] == "RecoveryAfterActive" {
+            Exit::new(
+                0,
+                format!("NotRunning {booted}; the node has left the image"),
+            )
+        } else if is_newer && options["skip"] == "SameOrNewerVersion" {
+            Exit::new(0, format!("NewerVersion {booted}; the node keeps it"))
+        } else if is_newer && !may_downgrade && knows_downgrade() {
+            Exit::new(1, "Downgrade; the image has a lower version")
+        } else {
+            Exit::new(0, "")
+        }
+    }
+
+    /// Plays `node-agent upgrade apply`.
+    fn run_apply(&mut self, operation: &str, node: &str, image: System, options: &Value) -> Exit {
+        if !writes_recovery(options) {
+            self.check_image_write(operation, node, &image.image);
+            let machine = self.machine(node);
+            machine.passive = machine.booted.clone();
+            machine.active = image;
+        } else if options["stage"] == "Recovery" || self.machines[node].is_up_to_date(&image) {
+            self.check_recovery_write(operation, node, &image.image);
+            self.machine(node).recovery = image;
+        } else {
+            return Exit::new(1, "the node has left the image");
+        }
+        Exit::new(0, "")
+    }
+
+    /// Plays `node-agent upgrade verify`.
+    fn run_verify(&self, node: &str, image: &System) -> Exit {
+        let booted = &self.machines[node].booted;
+        let version = booted.version();
+        if !booted.is_same(image) {
+            Exit::new(1, format!("WrongVersion {version}; not the target"))
+        } else if self.suffers_from(node, Setting::ImageFailsVerification) {
+            Exit::new(
+                1,
+                format!("NoNetwork {version}; the gateway does not answer"),
+            )
+        } else {
+            Exit::new(0, format!("Upgraded {version}"))
         }
     }
 
@@ -110,7 +182,9 @@ impl World {
             return Some(Exit::new(0, ""));
         }
         let number = |name| flag(container, name).map(|value| value.parse::<u64>().unwrap());
-        let not_after = number("--not-after").map(|at| at - START.as_second().cast_unsigned());
+        // The agent reads this time from the clock of its node.
+        let origin = START.as_second() + self.machines[&state.node].clock_error;
+        let not_after = number("--not-after").map(|at| at.saturating_sub(origin.cast_unsigned()));
         if not_after.is_some_and(|at| self.is_due(at)) {
             return Some(Exit::new(0, "RebootExpired; the time limit passed"));
         }

@@ -15,6 +15,10 @@ pub(crate) enum Moment {
     Step(NodeStep),
     /// The node's command has failed. A scenario that uses this moment makes it fail.
     Failed,
+    /// The node has succeeded.
+    Succeeded,
+    /// The whole operation has ended.
+    Finished,
 }
 
 /// Something that happens to the target node, to its peer, to the operation or to the controllers.
@@ -41,6 +45,8 @@ pub(crate) enum Disturbance {
     StuckPod,
     /// A database's primary arrives, which moves away once the node is cordoned.
     DatabasePrimary,
+    /// The DaemonSet is deleted, and the Deployments are scaled down.
+    ShrinkWorkloads,
 
     /// The node reports `NotReady` for a short time.
     NotReady,
@@ -48,6 +54,8 @@ pub(crate) enum Disturbance {
     Flap,
     /// The machine restarts by itself.
     PowerCut,
+    /// The machine restarts into its previous image.
+    FallBack,
     /// The machine goes down for good.
     Die,
     /// The machine goes down for good, and its Node is deleted.
@@ -100,16 +108,32 @@ pub(crate) enum Disturbance {
     UncordonOnFailure,
     /// The upgrade gets a newer image.
     ChangeImage,
-    /// The upgrade gets the image that the nodes started with.
+    /// The upgrade gets the image that the nodes started with, and allows the downgrade.
     RevertImage,
+    /// The same, without allowing it.
+    LowerImage,
+    /// One commit adds a pull secret to all upgrades.
+    AddPullSecret,
     /// The upgrade is retried through its annotation.
     Retry,
     /// The operation is deleted.
     Delete,
+    /// The operation is deleted, and another client's finalizer keeps it for a while.
+    DeleteWithFinalizer,
+    /// That finalizer is removed. This only follows `DeleteWithFinalizer`.
+    RemoveFinalizer,
+    /// `kubectl replace` removes the annotations and finalizers of the operation.
+    Replace,
+    /// All operations are deleted, and restored without UID, owner and status, as Velero does it.
+    Restore,
+    /// All upgrades are deleted, and created again from Git.
+    Recreate,
     /// The node's Job is deleted.
     DeleteJob,
     /// A second operation of the same kind selects the same nodes.
     SecondOperation,
+    /// An upgrade to a newer image selects the same nodes.
+    LaterUpgrade,
     /// A plain command selects the same nodes.
     SecondCommand,
 
@@ -130,6 +154,10 @@ pub(crate) enum Disturbance {
 
     /// The controllers crash and restart.
     Crash,
+    /// Only the nodeop-controller does.
+    CrashNodeOpController,
+    /// The upgrade-controller is down for some minutes.
+    StopUpgradeController,
     /// The controllers crash after their next write.
     CrashAfterWrite,
     /// A second process leads while the first one still works.
@@ -138,9 +166,81 @@ pub(crate) enum Disturbance {
     StaleNodes,
     /// Watches of Jobs, Pods and NodeOps lag.
     StaleWork,
+    /// All watches end with 410, so that the controllers list again.
+    ExpireWatches,
 }
 
 impl Disturbance {
+    /// Reports whether it is something that the user or a tool does to the operation.
+    pub(crate) fn is_user_action(self) -> bool {
+        self.holds_rollout()
+            || matches!(
+                self,
+                Self::RaiseConcurrency
+                    | Self::DisableDrain
+                    | Self::ChangeImage
+                    | Self::RevertImage
+                    | Self::LowerImage
+                    | Self::AddPullSecret
+                    | Self::Retry
+                    | Self::Replace
+                    | Self::Restore
+                    | Self::Recreate
+                    | Self::SecondOperation
+                    | Self::LaterUpgrade
+            )
+    }
+
+    /// Reports whether the user expects no further node to start after it.
+    pub(crate) fn holds_rollout(self) -> bool {
+        matches!(
+            self,
+            Self::Pause | Self::CloseWindow | Self::Delete | Self::DeleteWithFinalizer
+        )
+    }
+
+    pub(crate) fn takes_node_down(self) -> bool {
+        matches!(
+            self,
+            Self::NotReady
+                | Self::Flap
+                | Self::PowerCut
+                | Self::FallBack
+                | Self::Die
+                | Self::DeleteNode
+        )
+    }
+
+    /// Reports whether the table has it at this moment.
+    pub(crate) fn can_happen_at(self, moment: Moment) -> bool {
+        use NodeStep::{Rebooting, Soaking, Verifying};
+        match (self, moment) {
+            (Self::Restore | Self::Recreate, _) => {
+                matches!(moment, Moment::Failed | Moment::Finished)
+            }
+            // Earlier, it is a power cut.
+            (Self::FallBack, Moment::Step(step)) => matches!(step, Rebooting | Verifying | Soaking),
+            (_, Moment::Step(_) | Moment::Failed) => true,
+            // Anything else is a disturbance of the next node, or of none.
+            (_, Moment::Succeeded) => self.takes_node_down() || self == Self::AddPullSecret,
+            (_, Moment::Finished) => self.is_user_action(),
+        }
+    }
+
+    /// Reports whether it uses up time that a timeout counts, so that two such may exceed one.
+    pub(crate) fn uses_up_time(self) -> bool {
+        matches!(
+            self,
+            Self::NotReady
+                | Self::PeerNotReady
+                | Self::PowerCut
+                | Self::ShortenTimeouts
+                | Self::RegistryOutage
+                | Self::SlowPull
+                | Self::FailWrites
+        )
+    }
+
     /// Reports whether a node may fail because of this disturbance alone, at this moment.
     pub(crate) fn may_fail_a_node(self, moment: Moment) -> bool {
         match self {
@@ -155,6 +255,8 @@ impl Disturbance {
             | Self::BarePod
             | Self::StuckPod
             | Self::Flap
+            | Self::FallBack
+            | Self::LowerImage
             | Self::Die
             | Self::DeleteNode
             | Self::PeerDies
@@ -178,6 +280,18 @@ impl Disturbance {
             Self::PowerCut => moment == Moment::Step(NodeStep::AwaitingReboot),
             _ => false,
         }
+    }
+
+    /// Reports whether the right reaction to it depends on the role of the node.
+    pub(crate) fn depends_on_role(self) -> bool {
+        matches!(
+            self,
+            Self::NotReady
+                | Self::Die
+                | Self::RaiseConcurrency
+                | Self::SecondOperation
+                | Self::TwoLeaders
+        )
     }
 
     /// Reports whether it causes a transition that only some kinds of operation have.

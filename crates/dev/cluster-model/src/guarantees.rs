@@ -3,23 +3,33 @@
 //! The checks judge what happens to machines, Pods and cordons. They read an operation's status
 //! only for what a guarantee says about it, such as which nodes have failed. This file records the
 //! history that they share, and calls them; each guarantee has a module.
+//!
+//! Each NodeOp is held to its own spec. An upgrade is also held to the spec that the user wrote,
+//! whatever NodeOps it generates; `requests` records that.
 
 mod at_most_once;
 mod cordons;
 mod drained;
 mod limits;
+mod no_surprises;
 mod one_image;
 mod progress;
 mod quorum;
+mod requests;
+mod true_success;
+mod upgrade_limits;
+mod workloads;
 
 use std::collections::BTreeMap;
 
 use api_types::NodeOpSpec;
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODE};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODE, LABEL_NODEOPUPGRADE};
 use serde_json::Value;
 
+pub(crate) use self::requests::RESTORED;
+use crate::commands::{upgrade_options, writes_recovery};
 use crate::jobs;
-use crate::machines::{claimant, is_cordoned};
+use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::server::WATCH_LAG;
 use crate::state::faults::Fault;
 use crate::state::history::{Action, Record, Violation, entries, has_failed, is_terminal, track};
@@ -32,6 +42,11 @@ use crate::world::{Actor, World};
 
 /// Time that a controller may take to notice a change that it learns of through a watch.
 const REACTION: Seconds = 2;
+
+/// Reports whether a node is in progress. One that is only verified again is not disrupted.
+fn has_slot(entry: &Value) -> bool {
+    entry["phase"] == "Running" && entry["recheck"].is_null()
+}
 
 impl World {
     fn violate(&mut self, class: impl Into<String>, explanation: impl AsRef<str>) {
@@ -53,9 +68,12 @@ impl World {
 
     /// Reports whether a condition has held for long enough that the controller must know it.
     fn is_noticed(&self, since: Option<Seconds>) -> bool {
+        since.is_some_and(|since| since < self.known_until())
+    }
+
+    fn watch_lag(&self) -> Seconds {
         let is_stale = |kind| self.has_fault(Fault::StaleCache(kind));
-        let lag = u64::from(is_stale(Kind::Node) || is_stale(Kind::Job)) * WATCH_LAG;
-        since.is_some_and(|since| self.now > since + REACTION + lag)
+        u64::from(is_stale(Kind::Node) || is_stale(Kind::Job)) * WATCH_LAG
     }
 
     /// Reports whether a Job or reboot Pod of this NodeOp runs on the node, or is about to.
@@ -88,6 +106,11 @@ impl World {
         after: Option<&Object>,
         actor: Actor<'_>,
     ) {
+        // A request must be known before its first result, and its end follows its last one.
+        let is_operation = matches!(kind, Kind::NodeOp | Kind::NodeOpUpgrade);
+        if is_operation && before.is_none() {
+            self.request_written(before, after, actor);
+        }
         match (kind, before, after) {
             (Kind::Node, None, Some(node)) => {
                 self.history.node(node.name());
@@ -133,6 +156,9 @@ impl World {
             }
             _ => {}
         }
+        if is_operation && before.is_some() {
+            self.request_written(before, after, actor);
+        }
     }
 
     fn node_changed(&mut self, before: &Object, after: &Object, actor: Actor<'_>) {
@@ -142,6 +168,10 @@ impl World {
         let record = self.history.node(name);
         track(&mut record.protected_since, is_protected, now);
         record.was_protected |= is_protected;
+        track(&mut record.not_ready_since, !is_ready(after), now);
+        if before["status"]["nodeInfo"]["bootID"] != after["status"]["nodeInfo"]["bootID"] {
+            record.boot_shown_at = Some(now);
+        }
         if is_cordoned(before) != is_cordoned(after) {
             self.check_cordon_change(after, actor);
         }
@@ -182,14 +212,19 @@ impl World {
             self.history
                 .transitions
                 .extend(Transition::between(old, entry));
-            if old["phase"] != "Running" && entry["phase"] == "Running" {
+            if !has_slot(old) && has_slot(entry) {
                 self.check_start(uid, node);
+                self.check_upgrade_start(uid, node);
                 self.check_new_node(uid, node);
                 self.check_start_after_lost_member(uid, node);
             }
-            if is_terminal(entry) {
-                self.check_result(uid, node);
+            // The first status of an upgrade's NodeOp may repeat the results of its predecessor.
+            let is_first = before.is_none_or(|it| entries(it).next().is_none());
+            if !is_terminal(entry) || is_first && self.history.operations[uid].is_upgrade() {
+                continue;
             }
+            self.check_result(uid, node);
+            self.note_result(uid, node);
             if has_failed(entry) {
                 self.note_failure(node);
             }
@@ -200,6 +235,9 @@ impl World {
             let message = text(&after["status"]["message"]);
             self.log(format!("  {} is {}: {message}", after.name(), text(phase)));
             self.check_nothing_left_out(uid);
+            if phase == "Completed" {
+                self.check_completed(uid);
+            }
         }
     }
 
@@ -214,6 +252,12 @@ impl World {
             .or_insert_with(|| Record {
                 object: after.clone(),
                 spec: NodeOpSpec::default(),
+                request: after
+                    .label(LABEL_NODEOPUPGRADE)
+                    .unwrap_or(after.name())
+                    .to_owned(),
+                writes_recovery: upgrade_options(&after["spec"]["command"])
+                    .is_some_and(|options| writes_recovery(&options)),
                 exists: true,
                 disrupts: false,
                 selected: Vec::new(),
@@ -271,6 +315,9 @@ impl World {
             Action::Command => work.started_at = work.started_at.or(Some(now)),
             Action::Reboot => work.reboot_permitted_at = work.reboot_permitted_at.or(Some(now)),
         }
+        if action == Action::Claim {
+            self.note_claim(operation, node);
+        }
         if action == Action::Command {
             self.check_single_job(operation, node);
             self.check_reboot_is_admitted(operation, node);
@@ -280,6 +327,9 @@ impl World {
         }
         self.check_quorum(action, operation, node);
         self.check_limits(action, operation, node);
+        self.check_upgrade_limits(action, operation, node);
+        self.check_finished_nodes(action, operation, node);
+        self.check_requested(action, operation, node);
     }
 
     pub(crate) fn note_command_start(&mut self, operation: &str, node: &str) {
@@ -287,14 +337,13 @@ impl World {
         let work = self.history.work(operation, node);
         work.command_started = true;
         work.boot = boot;
+        if self.history.operations[operation].reboots() {
+            self.history.attempt(operation, node).verification = None;
+        }
     }
 
     pub(crate) fn note_command_success(&mut self, operation: &str, node: &str) {
         self.history.work(operation, node).command_succeeded = true;
-        self.permit_uncordon(node);
-    }
-
-    pub(crate) fn note_up_to_date(&mut self, node: &str) {
         self.permit_uncordon(node);
     }
 }

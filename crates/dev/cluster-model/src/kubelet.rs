@@ -1,19 +1,32 @@
 //! Kubelets: run the Pods of their machine, and report them while they can reach the API server.
 
 use api_types::names::{LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::machines::is_ready;
+use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::Power;
-use crate::state::pod::{Exit, PodState, Purpose, Run};
+use crate::state::pod::{Exit, PodState, Purpose, Report, Run};
+use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
-use crate::time::{Seconds, seconds};
+use crate::time::{Seconds, local_timestamp, seconds};
+use crate::workloads::shows_ready;
 use crate::world::{Actor, Deletion, World};
 
 /// Time that a workload takes to shut down.
 const SHUTDOWN: Seconds = 4;
 /// Time after which Kubernetes removes the Pods of a deleted Node.
 const POD_GC_DELAY: Seconds = 60;
+/// Time from a boot until its workloads restart. Until then, their status is that of the last boot.
+const RESTART: Seconds = 6;
+/// Time for which a DaemonSet looks fine on an image that breaks it.
+const CRASH_AFTER: Seconds = 4;
+
+fn ready_condition(is_ready: bool, since: &Value) -> Value {
+    let status = if is_ready { "True" } else { "False" };
+    json!({"type": "Ready", "status": status, "lastTransitionTime": since})
+}
 
 impl World {
     pub(crate) fn new_pod_state(&self, pod: &Object) -> PodState {
@@ -47,6 +60,11 @@ impl World {
             previous_message: None,
             image_id: String::new(),
             has_sidecar: purpose == Purpose::Command && self.has_fault(Fault::SidecarInjected),
+            profile: None,
+            pin: None,
+            is_ready: false,
+            restarts: 0,
+            was_evicted: false,
             reported: None,
         }
     }
@@ -57,6 +75,7 @@ impl World {
             if node.is_empty() {
                 continue;
             }
+            let pod = self.mark_not_ready_with_node(pod, &node);
             if let Some(deleted) = self.history.node_deleted_at(&node)
                 && self.pods[pod.name()].created <= deleted + POD_GC_DELAY
             {
@@ -72,9 +91,51 @@ impl World {
                 self.pods.get_mut(pod.name()).unwrap().run = run;
                 self.wake();
             }
+            self.probe(&pod);
             if self.api_up_since.is_some() && self.machines[&node].power == Power::On {
                 self.report_pod(&pod);
             }
+        }
+    }
+
+    fn node_is_ready(&self, node: &str) -> bool {
+        self.node(node).is_some_and(|node| is_ready(&node))
+    }
+
+    /// Plays the node lifecycle controller, which marks the workloads of a node that is not Ready.
+    fn mark_not_ready_with_node(&mut self, pod: Object, node: &str) -> Object {
+        let is_workload = self.pods[pod.name()].profile.is_some();
+        let is_wrong = is_workload && shows_ready(&pod) && !self.node_is_ready(node);
+        if !is_wrong || self.api_up_since.is_none() {
+            return pod;
+        }
+        if let Some(report) = &mut self.pods.get_mut(pod.name()).unwrap().reported {
+            report.is_ready = false;
+        }
+        let mut value = pod.to_value();
+        value["status"]["conditions"][0] = ready_condition(false, &local_timestamp(self.now, 0));
+        self.update(Kind::Pod, &pod, value, Actor::Kubernetes)
+    }
+
+    /// Finds out whether a Pod works.
+    fn probe(&mut self, pod: &Object) {
+        let state = &self.pods[pod.name()];
+        let (is_ready, has_crashed) = match (&state.run, state.profile) {
+            (&Run::Running { since }, Some(profile)) => {
+                let is_broken = profile == Profile::Daemon
+                    && self.suffers_from(&state.node, Setting::ImageBreaksDaemon);
+                match profile.startup() {
+                    None => (false, true),
+                    Some(_) if is_broken && self.is_due(since + CRASH_AFTER) => (false, true),
+                    Some(startup) => (self.is_due(since + startup), false),
+                }
+            }
+            (run, _) => (matches!(run, Run::Running { .. }), false),
+        };
+        let state = self.pods.get_mut(pod.name()).unwrap();
+        state.is_ready = is_ready;
+        if state.profile.is_some() {
+            state.previous_message = has_crashed.then_some("it crashed");
         }
     }
 
@@ -107,6 +168,9 @@ impl World {
         {
             return None;
         }
+        if state.restarts > 0 && !self.is_due(self.machines[&state.node].booted_at + RESTART) {
+            return None;
+        }
         let is_slow = state.node == self.scenario.target() && self.has_fault(Fault::SlowPull);
         if state.purpose == Purpose::Preflight && is_slow {
             return None;
@@ -126,14 +190,32 @@ impl World {
     }
 
     fn report_pod(&mut self, pod: &Object) {
-        let state = self.pods.get_mut(pod.name()).unwrap();
+        let state = &self.pods[pod.name()];
+        if state.restarts > 0 && matches!(state.run, Run::Pending { .. }) {
+            return;
+        }
         let is_gone = state.has_finished() && pod.is_terminating();
+        let is_ready =
+            state.is_ready && (state.profile.is_none() || self.node_is_ready(&state.node));
+        let current = Some(Report {
+            run: state.run.clone(),
+            previous_message: state.previous_message,
+            is_ready,
+        });
         let mut pod = pod.clone();
-        let current = Some((state.run.clone(), state.previous_message));
         if is_gone || state.reported != current {
-            state.reported = current;
+            let clock_error = self.machines[&state.node].clock_error;
+            // A container that has restarted was not Ready in between, even if nobody saw that.
+            let is_unchanged = (state.reported.as_ref())
+                .is_some_and(|it| it.is_ready == is_ready && it.run == state.run);
+            let ready = if is_unchanged {
+                pod["status"]["conditions"][0].clone()
+            } else {
+                ready_condition(is_ready, &local_timestamp(self.now, clock_error))
+            };
             let mut value = pod.to_value();
-            value["status"] = state.status(pod.is_terminating());
+            value["status"] = state.status(&ready, pod.is_terminating(), clock_error);
+            self.pods.get_mut(pod.name()).unwrap().reported = current;
             pod = self.update(Kind::Pod, &pod, value, Actor::Kubernetes);
         }
         if is_gone {
@@ -153,7 +235,9 @@ impl World {
     pub(crate) fn interrupt_pods(&mut self, node: &str) {
         let now = self.now;
         for state in self.pods.values_mut().filter(|state| state.node == node) {
+            state.is_ready = false;
             if matches!(state.run, Run::Running { .. }) {
+                state.restarts += u32::from(state.purpose == Purpose::Workload);
                 state.run = match state.purpose {
                     Purpose::Workload | Purpose::Reboot => Run::Pending { since: now },
                     _ => Run::Ended {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use api_types::names::{ANNOTATION_CLAIMED_BY, LABEL_MANAGED};
 use serde_json::{Value, json};
 
-use crate::scenario::{OLD_IMAGE, Role};
+use crate::scenario::{NEW_IMAGE, OLD_IMAGE, Role};
+use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::{Health, Heartbeat, Machine, Power, System};
 use crate::store::{Kind, Object, text};
-use crate::time::{Seconds, timestamp};
+use crate::time::{Seconds, local_timestamp};
 use crate::world::{Actor, World};
 
 /// The name of the worker that joins later.
@@ -18,6 +19,8 @@ pub(crate) const HEARTBEAT_NAMESPACE: &str = "kube-node-lease";
 pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// Silence after which Kubernetes reports a node as not Ready (`node-monitor-grace-period`).
 pub(crate) const MONITOR_GRACE: Seconds = 50;
+/// Time from a boot until an image fails that fails later. Its verification has passed by then.
+const LATER: Seconds = 10;
 
 pub(crate) fn is_ready(node: &Object) -> bool {
     node["status"]["conditions"][0]["status"] == "True"
@@ -53,13 +56,20 @@ impl World {
         };
         let machine = Machine {
             role,
-            is_tainted: role == Role::ControlPlane && self.scenario.shape.nodes().len() > 1,
+            is_tainted: role == Role::ControlPlane && self.scenario.shape.has_taints(),
             power: Power::On,
             health: Health::Ready,
             heartbeat: Heartbeat::Since(self.now),
             boot: 1,
+            booted_at: self.now,
             booted: installed.clone(),
-            active: installed,
+            active: installed.clone(),
+            passive: installed.clone(),
+            recovery: installed,
+            clock_error: match role {
+                Role::ControlPlane => 0,
+                Role::Worker => self.scenario.setting.clock_error(),
+            },
             images: BTreeMap::new(),
         };
         self.machines.insert(name.to_owned(), machine);
@@ -88,7 +98,7 @@ impl World {
                 "version": machine.booted.version(),
             }},
             "spec": {},
-            "status": {"conditions": [self.ready_condition("True")], "nodeInfo": {
+            "status": {"conditions": [self.ready_condition(name, "True")], "nodeInfo": {
                 "bootID": machine.boot_id(), "kubeletVersion": "v1.37.0", "architecture": "amd64",
                 "operatingSystem": "linux", "containerRuntimeVersion": "", "kernelVersion": "",
                 "kubeProxyVersion": "", "machineID": "", "osImage": "", "systemUUID": "",
@@ -106,8 +116,59 @@ impl World {
         self.create(Kind::Node, node, Actor::Kubernetes);
     }
 
-    fn ready_condition(&self, status: &str) -> Value {
-        json!({"type": "Ready", "status": status, "lastTransitionTime": timestamp(self.now)})
+    fn ready_condition(&self, name: &str, status: &str) -> Value {
+        // Only the node lifecycle controller writes Unknown.
+        let error = i64::from(status != "Unknown") * self.machines[name].clock_error;
+        let since = local_timestamp(self.now, error);
+        json!({"type": "Ready", "status": status, "lastTransitionTime": since})
+    }
+
+    /// Reports whether a machine runs an image that has this defect.
+    pub(crate) fn suffers_from(&self, name: &str, defect: Setting) -> bool {
+        self.scenario.setting == defect && self.machines[name].booted.image == NEW_IMAGE
+    }
+
+    /// Reboots a machine into its previous image, as the rollback watchdog does.
+    pub(crate) fn fall_back(&mut self, name: &str) {
+        let machine = self.machine(name);
+        machine.active = machine.passive.clone();
+        self.reboot(name);
+    }
+
+    fn boot(&mut self, name: &str) {
+        let now = self.now;
+        let machine = self.machine(name);
+        machine.power = Power::On;
+        machine.boot += 1;
+        machine.booted_at = now;
+        machine.booted = machine.active.clone();
+        if self.suffers_from(name, Setting::ImageDoesNotBoot) {
+            let machine = self.machine(name);
+            machine.booted = machine.passive.clone();
+        } else if self.suffers_from(name, Setting::ImageKillsNode) {
+            self.machine(name).power = Power::Dead;
+            return self.log(format!("{name} hangs in its boot"));
+        }
+        let version = self.machines[name].booted.version();
+        self.log(format!("{name} has booted {version}"));
+    }
+
+    fn fail_later(&mut self, name: &str) {
+        let machine = &self.machines[name];
+        let dies = self.suffers_from(name, Setting::ImageDiesLater);
+        let falls_back = self.suffers_from(name, Setting::ImageFallsBackLater);
+        if machine.power != Power::On
+            || !(dies || falls_back)
+            || !self.is_due(machine.booted_at + LATER)
+        {
+            return;
+        }
+        self.log(format!("the image fails on {name}"));
+        if dies {
+            self.power_off(name, Power::Dead);
+        } else {
+            self.fall_back(name);
+        }
     }
 
     /// Restarts a machine. A worker is back before Kubernetes notices; a control-plane node is not.
@@ -171,13 +232,9 @@ impl World {
             if let Power::Rebooting { until } = self.machines[name].power
                 && self.is_due(until)
             {
-                let machine = self.machine(name);
-                machine.power = Power::On;
-                machine.boot += 1;
-                machine.booted = machine.active.clone();
-                let line = format!("{name} has booted {}", machine.booted.version());
-                self.log(line);
+                self.boot(name);
             }
+            self.fail_later(name);
         }
         self.update_connectivity();
         if let Some(api_up_since) = self.api_up_since {
@@ -215,7 +272,7 @@ impl World {
             "status": {"nodeInfo": {"bootID": machine.boot_id()}},
         });
         if changes {
-            patch["status"]["conditions"] = json!([self.ready_condition(ready)]);
+            patch["status"]["conditions"] = json!([self.ready_condition(name, ready)]);
             if machine.health != Health::Flapping {
                 self.log(format!("Node {name} shows Ready={ready}"));
             }
@@ -226,7 +283,7 @@ impl World {
     /// Brings the heartbeat Leases up to date. They are written only when a client reads them.
     pub(crate) fn publish_heartbeats(&mut self) {
         for (name, machine) in &self.machines {
-            let renewed = timestamp(machine.last_heartbeat(self.now));
+            let renewed = local_timestamp(machine.last_heartbeat(self.now), machine.clock_error);
             let lease = json!({
                 "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
                 "metadata": {"name": name, "namespace": HEARTBEAT_NAMESPACE},

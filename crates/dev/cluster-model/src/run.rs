@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use api_types::nodeop::NodeStep;
 use futures::future::LocalBoxFuture;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{Instant, sleep_until};
 
 use crate::disturbance::Moment;
-use crate::scenario::{Operation, Scenario};
+use crate::scenario::Scenario;
 use crate::server;
 use crate::state::history::Violation;
+use crate::state::processes::Controller;
 use crate::time::{START, Seconds};
 use crate::transition::Transition;
 use crate::world::World;
@@ -25,17 +26,17 @@ const RESTART: Seconds = 5;
 /// Time for which two processes lead at once.
 const OVERLAP: Seconds = 20;
 
-/// What a process of the controllers gets from the model.
+/// What a process of a controller gets from the model.
 pub struct Process {
     /// The connection to the modeled API server.
     pub client: Client,
     /// The simulated wall clock.
     pub now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
-    /// Whether the scenario has a NodeOpUpgrade.
-    pub has_upgrades: bool,
+    /// The controller to run.
+    pub controller: Controller,
 }
 
-/// Runs the controllers under test as the leader, forever. Dropping the future is a crash.
+/// Runs a controller under test as the leader, forever. Dropping the future is a crash.
 pub type Controllers = fn(Process) -> LocalBoxFuture<'static, ()>;
 
 /// The result of one scenario.
@@ -45,58 +46,83 @@ pub(crate) struct Outcome {
     pub(crate) violations: Vec<Violation>,
     /// What happened, each line with its time in seconds.
     pub(crate) story: Vec<(u64, String)>,
-    /// The steps of the target node, each with its duration in seconds.
-    pub(crate) steps: Vec<(NodeStep, u64)>,
     /// The transitions of all nodes.
     pub(crate) transitions: BTreeSet<Transition>,
 }
 
 impl World {
-    pub(crate) fn crash_controllers(&mut self) {
-        for process in &mut self.processes.0 {
-            process.has_crashed = true;
+    /// Returns the controllers that this scenario needs.
+    fn controllers(&self) -> &'static [Controller] {
+        if self.scenario.operation.is_upgrade() {
+            &[Controller::NodeOp, Controller::Upgrade]
+        } else {
+            &[Controller::NodeOp]
         }
-        self.processes.start(self.now + RESTART);
     }
 
-    pub(crate) fn start_second_leader(&mut self) {
+    /// Starts a process of each controller. Those that still lead do so for a while.
+    pub(crate) fn start_controllers(&mut self) {
         for process in &mut self.processes.0 {
             process.end.get_or_insert(self.now + OVERLAP);
         }
-        self.processes.start(self.now);
+        for &controller in self.controllers() {
+            self.processes.start(controller, self.now);
+        }
     }
 
-    fn outcome(&mut self) -> Outcome {
-        let reached = &self.script.reached;
-        let ends = reached
-            .iter()
-            .skip(1)
-            .map(|(_, at)| *at)
-            .chain(self.script.finished_at);
-        let steps = reached
-            .iter()
-            .zip(ends)
-            .filter_map(|(&(moment, at), end)| match moment {
-                Moment::Step(step) => Some((step, end - at)),
-                Moment::Failed => None,
-            });
-        Outcome {
-            steps: steps.collect(),
-            transitions: std::mem::take(&mut self.history.transitions),
-            violations: std::mem::take(&mut self.history.violations),
-            story: std::mem::take(&mut self.story),
+    pub(crate) fn crash_controller(&mut self, controller: Controller) {
+        self.processes.crash(controller, self.now + RESTART);
+    }
+
+    pub(crate) fn crash_controllers(&mut self) {
+        for &controller in self.controllers() {
+            self.crash_controller(controller);
         }
     }
 }
 
 /// Runs a scenario until the cluster is at rest or makes no more progress.
 pub(crate) fn run(scenario: &Scenario, controllers: Controllers) -> Outcome {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_time().start_paused(true).build().unwrap();
-    LocalSet::new().block_on(&runtime, drive(scenario, controllers))
+    let shared = run_until(scenario, controllers, World::is_over);
+    let mut world = shared.lock();
+    Outcome {
+        transitions: std::mem::take(&mut world.history.transitions),
+        violations: std::mem::take(&mut world.history.violations),
+        story: std::mem::take(&mut world.story),
+    }
 }
 
-async fn drive(scenario: &Scenario, controllers: Controllers) -> Outcome {
+/// Returns the steps of the target node, each with its duration.
+pub(crate) fn steps(scenario: &Scenario, controllers: Controllers) -> Vec<(NodeStep, Seconds)> {
+    let has_result = |world: &mut World| world.script.finished_at.is_some() || world.is_over();
+    let shared = run_until(scenario, controllers, has_result);
+    let script = &shared.lock().script;
+    script
+        .reached
+        .iter()
+        .zip(script.reached.iter().skip(1))
+        .filter_map(|(&(moment, at), &(_, end))| match moment {
+            Moment::Step(step) => Some((step, end - at)),
+            _ => None,
+        })
+        .collect()
+}
+
+fn run_until(
+    scenario: &Scenario,
+    controllers: Controllers,
+    is_over: fn(&mut World) -> bool,
+) -> Arc<Mutex<World>> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().unwrap();
+    LocalSet::new().block_on(&runtime, drive(scenario, controllers, is_over))
+}
+
+async fn drive(
+    scenario: &Scenario,
+    controllers: Controllers,
+    is_over: fn(&mut World) -> bool,
+) -> Arc<Mutex<World>> {
     let started = Instant::now();
     let shared = Arc::new(Mutex::new(World::new(scenario)));
     let mut tasks: Vec<Option<JoinHandle<()>>> = Vec::new();
@@ -106,7 +132,8 @@ async fn drive(scenario: &Scenario, controllers: Controllers) -> Outcome {
         let mut world = shared.lock();
         world.now = now;
         world.tick();
-        if world.is_over() {
+        world.observe_relay();
+        if is_over(&mut world) {
             break;
         }
         // A process needs the API server to become the leader.
@@ -119,15 +146,19 @@ async fn drive(scenario: &Scenario, controllers: Controllers) -> Outcome {
                 Some(task) => assert!(!task.is_finished(), "a controller ended in {scenario}"),
                 None if can_lead && !process.has_crashed && now >= process.start => {
                     process.start = now;
+                    let clock_error = SignedDuration::from_secs(match process.controller {
+                        Controller::NodeOp => 0,
+                        Controller::Upgrade => scenario.setting.clock_error(),
+                    });
                     *task = Some(spawn_local(controllers(Process {
                         client: server::client(&shared, id),
-                        now: Arc::new(move || START + started.elapsed()),
-                        has_upgrades: scenario.operation == Operation::Upgrade,
+                        now: Arc::new(move || START + clock_error + started.elapsed()),
+                        controller: process.controller,
                     })));
                 }
                 None => {}
             }
         }
     }
-    shared.lock().outcome()
+    shared
 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use strum::VariantArray;
 
 use crate::disturbance::{Disturbance, Moment};
+use crate::setting::Setting;
 use crate::store::Kind;
 use crate::time::Seconds;
 
@@ -13,10 +14,14 @@ use crate::time::Seconds;
 const NAMESPACE: &str = "ops";
 pub(crate) const OLD_IMAGE: &str = "example.com/kairos:v1";
 pub(crate) const NEW_IMAGE: &str = "example.com/kairos:v2";
+const NEXT_IMAGE: &str = "example.com/kairos:v3";
+const LAST_IMAGE: &str = "example.com/kairos:v4";
 /// Name of the operation whose steps time the disturbances.
 pub(crate) const MAIN: &str = "main";
 /// Timeouts are short because controllers poll while they wait, which costs real time.
 pub(crate) const NODE_READY_TIMEOUT: Seconds = 240;
+/// Longer than any wait for a workload that will be back.
+const WORKLOAD_TIMEOUT: Seconds = 150;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -24,7 +29,7 @@ pub(crate) enum Role {
     Worker,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// One untainted control-plane node.
     Single,
@@ -32,6 +37,12 @@ pub(crate) enum Shape {
     Pair,
     /// Three tainted control-plane nodes and three workers.
     Six,
+    /// Two untainted control-plane nodes. The API server is down while either reboots.
+    Twin,
+    /// Three untainted control-plane nodes, the default of k3s.
+    Servers,
+    /// One tainted control-plane node and three workers. The target is the first one to start.
+    Four,
 }
 
 impl Shape {
@@ -48,11 +59,37 @@ impl Shape {
                 ("w2", Worker),
                 ("w3", Worker),
             ],
+            Self::Twin => &[("cp1", ControlPlane), ("cp2", ControlPlane)],
+            Self::Servers => &[
+                ("cp1", ControlPlane),
+                ("cp2", ControlPlane),
+                ("cp3", ControlPlane),
+            ],
+            Self::Four => &[
+                ("cp1", ControlPlane),
+                ("w1", Worker),
+                ("w2", Worker),
+                ("w3", Worker),
+            ],
         }
+    }
+
+    /// Reports whether its control-plane nodes are tainted.
+    pub(crate) fn has_taints(self) -> bool {
+        self.nodes().iter().any(|(_, role)| *role == Role::Worker)
+    }
+
+    /// Returns the nodes that take ordinary Pods.
+    pub(crate) fn untainted(self) -> Vec<&'static str> {
+        self.nodes()
+            .iter()
+            .filter(|(_, role)| *role == Role::Worker || !self.has_taints())
+            .map(|(name, _)| *name)
+            .collect()
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Operation {
     /// A NodeOp that passes through every step.
     Reboot,
@@ -66,13 +103,38 @@ pub(crate) enum Operation {
     Command,
     /// A command with a preflight and a verification, which does not disrupt the node.
     CheckedCommand,
+    /// A NodeOpUpgrade that soaks, stops at the first failure, and writes the recovery system.
+    CarefulUpgrade,
+    /// A NodeOpUpgrade after an earlier one has completed, which still exists.
+    NextUpgrade,
 }
 
 impl Operation {
+    pub(crate) fn is_upgrade(self) -> bool {
+        matches!(
+            self,
+            Self::Upgrade | Self::CarefulUpgrade | Self::NextUpgrade
+        )
+    }
+
+    pub(crate) fn reboots(self) -> bool {
+        self == Self::Reboot || self.is_upgrade()
+    }
+
     pub(crate) fn kind(self) -> Kind {
-        match self {
-            Self::Upgrade => Kind::NodeOpUpgrade,
-            _ => Kind::NodeOp,
+        if self.is_upgrade() {
+            Kind::NodeOpUpgrade
+        } else {
+            Kind::NodeOp
+        }
+    }
+
+    /// Returns an image with a higher version than that of this upgrade.
+    pub(crate) fn newer_image(self) -> &'static str {
+        if self == Self::NextUpgrade {
+            LAST_IMAGE
+        } else {
+            NEXT_IMAGE
         }
     }
 
@@ -84,11 +146,12 @@ impl Operation {
                 "rebootTimeoutSeconds": 200, "maxFailures": 1, "minReadySeconds": 15,
                 "preflight": {"command": ["true"]}, "verify": {"command": ["true"]},
             }),
-            // Long enough for the agent to force a reboot.
-            Self::Upgrade => json!({
-                "image": NEW_IMAGE, "drainOptions": drain, "rebootTimeoutSeconds": 480,
-                "fallbackAfterSeconds": 0, "maxFailures": "34%",
-            }),
+            Self::Upgrade => json!({"image": NEW_IMAGE, "maxFailures": "34%"}),
+            // A machine that fails later is back before the end of this soak.
+            Self::CarefulUpgrade => {
+                json!({"image": NEW_IMAGE, "minReadySeconds": 40, "upgradeRecovery": true})
+            }
+            Self::NextUpgrade => json!({"image": NEXT_IMAGE}),
             // A deleted control-plane node is waited for as long as a reboot.
             Self::Drain | Self::Repair => {
                 json!({"drainOptions": drain, "rebootTimeoutSeconds": 200})
@@ -101,11 +164,19 @@ impl Operation {
             }),
         };
         spec["nodeSelector"] = json!({"matchLabels": {"pool": "selected"}});
-        if self != Self::Upgrade {
+        spec["workloadTimeoutSeconds"] = json!(WORKLOAD_TIMEOUT);
+        if self.is_upgrade() {
+            spec["drainOptions"] = drain;
+            // Long enough for the agent to force a reboot.
+            spec["rebootTimeoutSeconds"] = json!(480);
+            spec["activeDeadlineSeconds"] = json!(480);
+            spec["fallbackAfterSeconds"] = json!(0);
+        } else {
             spec["command"] = json!(["true"]);
             spec["backoffLimit"] = json!(0);
             spec["nodeReadyTimeoutSeconds"] = json!(NODE_READY_TIMEOUT);
-        } else if name == MAIN {
+        }
+        if self == Self::Upgrade && name == MAIN {
             spec["nodeSelector"]["matchLabels"]["version"] = json!("v1");
         }
         json!({
@@ -131,10 +202,28 @@ pub struct Scenario {
     /// The role of the target: the node that is disturbed.
     pub(crate) role: Role,
     pub(crate) operation: Operation,
+    pub(crate) setting: Setting,
     pub(crate) events: Vec<Event>,
 }
 
 impl Scenario {
+    pub(crate) fn new(operation: Operation, shape: Shape, role: Role, setting: Setting) -> Self {
+        Self {
+            shape,
+            role,
+            operation,
+            setting,
+            events: Vec::new(),
+        }
+    }
+
+    pub(crate) fn with(&self, events: &[Event]) -> Self {
+        Self {
+            events: events.to_vec(),
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn target(&self) -> &'static str {
         match (self.shape, self.role) {
             (_, Role::ControlPlane) => "cp1",
@@ -149,8 +238,9 @@ impl Scenario {
             (Shape::Single, _) => None,
             (Shape::Pair, Role::ControlPlane) => Some("w1"),
             (Shape::Pair, Role::Worker) => Some("cp1"),
-            (Shape::Six, Role::ControlPlane) => Some("cp3"),
-            (Shape::Six, Role::Worker) => Some("w3"),
+            (Shape::Twin, _) => Some("cp2"),
+            (Shape::Six, Role::ControlPlane) | (Shape::Servers, _) => Some("cp3"),
+            (Shape::Six, Role::Worker) | (Shape::Four, _) => Some("w3"),
         }
     }
 
@@ -162,17 +252,33 @@ impl Scenario {
             (Shape::Pair, Role::ControlPlane) => &["cp1", "w1"],
             (Shape::Pair, Role::Worker) => &["w1"],
             (Shape::Six, Role::ControlPlane) => &["cp1", "cp2", "w1"],
-            (Shape::Six, Role::Worker) => &["w1", "w2", "w3"],
+            (Shape::Twin, _) => &["cp1", "cp2"],
+            (Shape::Servers, _) => &["cp1", "cp2", "cp3"],
+            (Shape::Four, _) if self.operation == Operation::CarefulUpgrade => &["w1", "w2"],
+            (Shape::Six, Role::Worker) | (Shape::Four, _) => &["w1", "w2", "w3"],
         }
     }
 
-    /// Reports whether this is a random scenario. A case of the table has at most one disturbance.
-    pub(crate) fn is_random(&self) -> bool {
+    /// Reports whether it combines disturbances, as the random scenarios do.
+    pub(crate) fn is_combined(&self) -> bool {
         self.events.len() > 1
     }
 
+    /// Reports whether the target's command is made to fail. A bad image fails the node by itself.
     pub(crate) fn starts_with_failure(&self) -> bool {
-        (self.events.iter()).any(|event| event.moment == Moment::Failed)
+        !self.setting.is_bad_image() && self.events.iter().any(|it| it.moment == Moment::Failed)
+    }
+
+    /// Reports whether a node may fail without any disturbance.
+    pub(crate) fn may_fail_a_node(&self) -> bool {
+        let hosts = self.shape.untainted().len();
+        match self.setting {
+            // The drain may not evict the Pods, and their PDB never allows the loss of both.
+            Setting::CrowdedEmptyDir => self.operation == Operation::Reboot && hosts > 1,
+            // The critical Pod has nowhere to go, so that the PDB is never lifted.
+            Setting::Storage => hosts == 1 && self.shape != Shape::Single,
+            setting => setting.is_bad_image(),
+        }
     }
 
     pub(crate) fn disturbances(&self) -> impl Iterator<Item = Disturbance> {
@@ -182,7 +288,6 @@ impl Scenario {
     /// Reports whether a disturbance can happen in this scenario.
     pub(crate) fn admits(&self, disturbance: Disturbance) -> bool {
         use Disturbance as D;
-        let reboots = matches!(self.operation, Operation::Reboot | Operation::Upgrade);
         let is_large = |role| self.shape == Shape::Six && self.role == role;
         match disturbance {
             D::PeerNotReady | D::PeerDies => self.peer().is_some(),
@@ -194,31 +299,93 @@ impl Scenario {
             ),
             D::DatabasePrimary => is_large(Role::Worker),
             D::RaiseConcurrency | D::StopOnFailure => self.selected().len() > 1,
-            D::ChangeImage | D::RevertImage | D::Retry => self.operation == Operation::Upgrade,
+            D::ChangeImage
+            | D::RevertImage
+            | D::LowerImage
+            | D::Retry
+            | D::AddPullSecret
+            | D::Recreate
+            | D::LaterUpgrade
+            | D::FallBack
+            | D::CrashNodeOpController
+            | D::StopUpgradeController => self.operation.is_upgrade(),
+            D::RemoveFinalizer => false,
             // The CRD lets a drain be enabled only if the operation disrupts without it.
-            D::RejectReboot | D::DenyHostPid | D::EnableDrain => reboots,
+            D::RejectReboot | D::DenyHostPid | D::EnableDrain | D::ShrinkWorkloads => {
+                self.operation.reboots()
+            }
             _ => true,
         }
     }
 
-    /// Returns every combination of shape, role and operation, without disturbances.
-    pub(crate) fn undisturbed() -> Vec<Self> {
+    /// Returns the combinations of shape, role and operation that get every disturbance.
+    pub(crate) fn basic() -> Vec<Self> {
+        use Operation as O;
+        use Role::{ControlPlane, Worker};
         let mut scenarios = Vec::new();
-        for &operation in Operation::VARIANTS {
-            for &shape in Shape::VARIANTS {
-                for role in [Role::ControlPlane, Role::Worker] {
-                    if shape.nodes().iter().any(|node| node.1 == role) {
-                        scenarios.push(Self {
-                            shape,
-                            role,
-                            operation,
-                            events: Vec::new(),
-                        });
-                    }
-                }
+        for operation in [
+            O::Reboot,
+            O::Upgrade,
+            O::Drain,
+            O::Repair,
+            O::Command,
+            O::CheckedCommand,
+        ] {
+            for (shape, role) in [
+                (Shape::Single, ControlPlane),
+                (Shape::Pair, ControlPlane),
+                (Shape::Pair, Worker),
+                (Shape::Six, ControlPlane),
+                (Shape::Six, Worker),
+            ] {
+                scenarios.push(Self::new(operation, shape, role, Setting::Basic));
             }
         }
         scenarios
+    }
+
+    /// Returns the operations that reboot, in each setting and each small shape.
+    pub(crate) fn variations() -> Vec<Self> {
+        use Operation as O;
+        use Role::{ControlPlane, Worker};
+        let mut scenarios = vec![Self::new(
+            O::NextUpgrade,
+            Shape::Pair,
+            Worker,
+            Setting::Basic,
+        )];
+        for operation in [O::Reboot, O::Upgrade, O::CarefulUpgrade] {
+            for &setting in Setting::VARIANTS {
+                for (shape, role) in [
+                    (Shape::Single, ControlPlane),
+                    (Shape::Pair, ControlPlane),
+                    (Shape::Twin, ControlPlane),
+                    (Shape::Servers, ControlPlane),
+                    (Shape::Four, Worker),
+                ] {
+                    scenarios.push(Self::new(operation, shape, role, setting));
+                }
+            }
+        }
+        let basic = Self::basic();
+        scenarios.retain(|it| it.is_distinct() && !basic.contains(it));
+        scenarios
+    }
+
+    /// Reports whether a variation can show something that the others cannot.
+    fn is_distinct(&self) -> bool {
+        let is_extreme = matches!(self.shape, Shape::Single | Shape::Four);
+        match (self.operation, self.setting) {
+            (_, Setting::Basic) => true,
+            (Operation::Reboot, setting) if setting.is_bad_image() => false,
+            (Operation::CarefulUpgrade, setting) => setting.is_bad_image() && is_extreme,
+            (_, setting) if setting.is_bad_image() => {
+                matches!(self.shape, Shape::Servers | Shape::Four)
+            }
+            (_, setting) if setting.clock_error() != 0 => self.shape == Shape::Four,
+            (Operation::Reboot, _) => is_extreme,
+            _ => true,
+        }
     }
 }
 
@@ -230,10 +397,13 @@ impl fmt::Display for Scenario {
             "{:?}/{:?}/{:?}",
             self.operation, self.shape, self.role
         )?;
+        if self.setting != Setting::Basic {
+            write!(formatter, "/{:?}", self.setting)?;
+        }
         for event in &self.events {
             match event.moment {
                 Moment::Step(step) => write!(formatter, "/{step:?}")?,
-                Moment::Failed => write!(formatter, "/Failed")?,
+                end => write!(formatter, "/{end:?}")?,
             }
             write!(formatter, "+{}:{:?}", event.delay, event.disturbance)?;
         }

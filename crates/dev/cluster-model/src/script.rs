@@ -1,16 +1,24 @@
 //! Plays a scenario: creates its operations, follows the target node, and applies each disturbance
 //! when it is due.
 
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODE};
+use api_types::names::{
+    ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODE, LABEL_NODEOPUPGRADE,
+};
 use api_types::nodeop::NodeStep;
 use serde_json::{Value, json};
 
 use crate::admission;
+use crate::commands::knows_downgrade;
 use crate::disturbance::{Disturbance, Moment, SHORT_OUTAGE};
+use crate::guarantees::RESTORED;
+use crate::jobs::is_finished;
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};
+use crate::setting::Setting;
 use crate::state::faults::Fault;
+use crate::state::history::is_terminal;
 use crate::state::machine::{Health, Power};
 use crate::state::pod::Purpose;
+use crate::state::processes::Controller;
 use crate::state::workload::Profile;
 use crate::store::{Kind, Object};
 use crate::time::Seconds;
@@ -21,8 +29,30 @@ const HOLD: Seconds = 100;
 /// Time after which [`Disturbance::IncludeLateNode`] lets its node join.
 const LATE_JOIN: Seconds = 200;
 const FOREVER: Seconds = 1_000_000;
-/// Name of the NodeOp that fails before a [`Operation::Repair`].
+/// When the first operation is created. All workloads have been Ready for a while by then.
+const FIRST_OPERATION: Seconds = 62;
+const FOREIGN_FINALIZER: &str = "example.com/hold";
+/// Name of the operation that precedes a [`Operation::Repair`] or a [`Operation::NextUpgrade`].
 const EARLIER: &str = "earlier";
+
+/// Returns an operation as the user has it in Git.
+fn from_git(object: &Object) -> Value {
+    json!({
+        "apiVersion": object["apiVersion"], "kind": object["kind"], "spec": object["spec"],
+        "metadata": {"name": object.name(), "namespace": object["metadata"]["namespace"]},
+    })
+}
+
+/// Returns an operation as Velero restores it by default.
+fn restored(object: &Object) -> Value {
+    let mut copy = from_git(object);
+    for field in ["labels", "annotations", "finalizers"] {
+        let patch = json!({field: object["metadata"][field]});
+        fake_apiserver::merge(&mut copy["metadata"], &patch);
+    }
+    copy["metadata"]["labels"][RESTORED] = json!("restore");
+    copy
+}
 
 impl World {
     pub(crate) fn has_fault(&self, fault: Fault) -> bool {
@@ -37,11 +67,20 @@ impl World {
     }
 
     /// Records the moment that a status shows for the target.
-    pub(crate) fn note_progress(&mut self, operation: &Object) {
-        let entry = &operation["status"]["nodeStatuses"][self.scenario.target()];
-        if operation.name() != MAIN || self.script.finished_at.is_some() {
+    pub(crate) fn note_progress(&mut self, kind: Kind, operation: &Object) {
+        if operation.name() != MAIN {
             return;
         }
+        if kind == Kind::NodeOp && self.script.finished_at.is_none() {
+            self.note_step(operation);
+        }
+        if kind == self.scenario.operation.kind() && is_terminal(&operation["status"]) {
+            self.script.reach(Moment::Finished, self.now);
+        }
+    }
+
+    fn note_step(&mut self, operation: &Object) {
+        let entry = &operation["status"]["nodeStatuses"][self.scenario.target()];
         if let Ok(step) = serde_json::from_value(entry["step"].clone()) {
             // A node that gets its slot at once passes through Waiting without a status write.
             if step == NodeStep::Draining {
@@ -53,6 +92,8 @@ impl World {
             self.script.finished_at = Some(self.now);
             if entry["phase"] == "Failed" {
                 self.script.reach(Moment::Failed, self.now);
+            } else {
+                self.script.reach(Moment::Succeeded, self.now);
             }
             for purpose in [Purpose::Preflight, Purpose::Command, Purpose::Verify] {
                 self.faults.take(Fault::ContainerFails(purpose));
@@ -61,11 +102,12 @@ impl World {
     }
 
     pub(crate) fn run_script(&mut self) {
-        if !self.script.has_main && self.is_due(2) && self.api_up_since.is_some() {
+        if !self.script.has_main && self.is_due(FIRST_OPERATION) && self.api_up_since.is_some() {
             self.create_operations();
         }
         self.apply_due_disturbances();
         if self.api_up_since.is_some() {
+            self.restore_backup();
             let undo = std::mem::take(&mut self.script.undo).into_iter();
             let (due, later): (Vec<_>, _) = undo.partition(|undo| self.is_due(undo.0));
             self.script.undo = later;
@@ -93,6 +135,15 @@ impl World {
             }
             self.faults.take(command_fails);
         }
+        if self.scenario.operation == Operation::NextUpgrade {
+            let kind = Kind::NodeOpUpgrade;
+            let Some(earlier) = self.store.get(kind, EARLIER) else {
+                return self.create_operation(kind, Operation::Upgrade.manifest(EARLIER));
+            };
+            if !is_terminal(&earlier["status"]) {
+                return;
+            }
+        }
         if self.scenario.starts_with_failure() {
             self.add_fault(command_fails, FOREVER);
         }
@@ -102,7 +153,52 @@ impl World {
         if (self.scenario.disturbances()).any(|it| it == Disturbance::EnableDrain) {
             manifest["spec"]["drainOptions"]["enabled"] = json!(false);
         }
+        if self.scenario.setting == Setting::TwoDatabases {
+            manifest["spec"]["concurrency"] = json!(2);
+        }
         self.create_operation(operation.kind(), manifest);
+    }
+
+    fn operations(&self) -> Vec<(Kind, Object)> {
+        [Kind::NodeOpUpgrade, Kind::NodeOp]
+            .into_iter()
+            .flat_map(|kind| self.store.list(kind).into_iter().map(move |it| (kind, it)))
+            .collect()
+    }
+
+    /// Deletes all operations. `copy` returns what is created again in the place of each.
+    fn back_up_and_delete(&mut self, copy: fn(&Object) -> Option<Value>) {
+        self.note_user_deletion();
+        for (kind, object) in self.operations() {
+            if !object.is_terminating() {
+                self.script
+                    .backup
+                    .extend(copy(&object).map(|it| (kind, it)));
+                self.remove(kind, Some(object));
+            }
+        }
+    }
+
+    fn restore_backup(&mut self) {
+        if !self.script.backup.is_empty() && self.operations().is_empty() {
+            self.script.last_disturbance = self.now;
+            for (kind, manifest) in std::mem::take(&mut self.script.backup) {
+                self.create_operation(kind, manifest);
+            }
+        }
+    }
+
+    /// Notes whether a disturbance that happens now excuses the failure of a node.
+    fn note_harm(&mut self, disturbance: Disturbance) {
+        let (moment, _) = *self.script.reached.last().unwrap();
+        let target = Some(self.scenario.target());
+        let interrupts_command = disturbance == Disturbance::PowerCut
+            && (self.store.list(Kind::Job).iter())
+                .any(|job| job.label(LABEL_NODE) == target && !is_finished(job));
+        let script = &mut self.script;
+        script.delays += usize::from(disturbance.uses_up_time());
+        script.may_fail_a_node |=
+            disturbance.may_fail_a_node(moment) || interrupts_command || script.delays > 1;
     }
 
     fn create_operation(&mut self, kind: Kind, mut manifest: Value) {
@@ -124,6 +220,7 @@ impl World {
             let disturbance = self.script.pending.remove(index).disturbance;
             self.log(format!("* {disturbance:?}"));
             self.script.last_disturbance = self.now;
+            self.note_harm(disturbance);
             self.apply(disturbance);
             self.wake();
         }
@@ -135,6 +232,7 @@ impl World {
         self.run_machines();
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each disturbance")]
     fn apply(&mut self, disturbance: Disturbance) {
         use Disturbance as D;
         let target = self.scenario.target();
@@ -166,11 +264,13 @@ impl World {
             D::TolerantPod => self.add_workload(Profile::Tolerant, &[target]),
             D::StuckPod => self.add_workload(Profile::Stuck, &[target]),
             D::DatabasePrimary => self.add_workload(Profile::Database, &[target, peer]),
+            D::ShrinkWorkloads => self.shrink_workloads(),
 
             D::NotReady => self.start_short_outage(target),
             D::PeerNotReady => self.start_short_outage(peer),
             D::Flap => self.machine(target).health = Health::Flapping,
             D::PowerCut => self.reboot(target),
+            D::FallBack => self.fall_back(target),
             D::Die => self.power_off(target, Power::Dead),
             D::DeleteNode => {
                 self.remove(Kind::Node, self.node(target));
@@ -226,12 +326,51 @@ impl World {
                 self.edit(kind, MAIN, &patch);
             }
             D::UncordonOnFailure => self.edit_spec(&json!({"uncordonOnFailure": true})),
-            D::ChangeImage => self.edit_spec(&json!({"image": "example.com/kairos:v3"})),
-            D::RevertImage => self.edit_spec(&json!({"image": OLD_IMAGE})),
+            D::ChangeImage => self.edit_spec(&json!({"image": operation.newer_image()})),
+            D::RevertImage if knows_downgrade() => {
+                self.edit_spec(&json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}));
+            }
+            D::RevertImage | D::LowerImage => self.edit_spec(&json!({"image": OLD_IMAGE})),
+            D::AddPullSecret => {
+                let patch = spec(json!({"imagePullSecrets": [{"name": "registry"}]}));
+                for upgrade in self.store.list(kind) {
+                    self.edit(kind, upgrade.name(), &patch);
+                }
+            }
             D::Retry => self.edit(kind, MAIN, &annotation(ANNOTATION_RETRY_NODES, json!("1"))),
             D::Delete => {
                 self.note_user_deletion();
                 self.remove(kind, self.store.get(kind, MAIN));
+            }
+            D::DeleteWithFinalizer => {
+                self.edit_finalizers(|finalizers| finalizers.push(json!(FOREIGN_FINALIZER)));
+                self.apply(D::Delete);
+                self.script.schedule(D::RemoveFinalizer, self.now + HOLD);
+            }
+            D::RemoveFinalizer => {
+                self.edit_finalizers(|finalizers| finalizers.retain(|it| it != FOREIGN_FINALIZER));
+            }
+            D::Replace => {
+                if self
+                    .store
+                    .get(kind, MAIN)
+                    .is_some_and(|it| !it.is_terminating())
+                {
+                    let patch = json!({"metadata": {"annotations": null, "finalizers": null}});
+                    self.edit(kind, MAIN, &patch);
+                }
+            }
+            D::Restore => self.back_up_and_delete(|object| Some(restored(object))),
+            D::Recreate => self.back_up_and_delete(|object| {
+                object
+                    .label(LABEL_NODEOPUPGRADE)
+                    .is_none()
+                    .then(|| from_git(object))
+            }),
+            D::LaterUpgrade => {
+                let mut manifest = operation.manifest("later");
+                manifest["spec"]["image"] = json!(operation.newer_image());
+                self.create_operation(kind, manifest);
             }
             D::DeleteJob => {
                 self.remove(
@@ -262,8 +401,13 @@ impl World {
             }
 
             D::Crash => self.crash_controllers(),
+            D::CrashNodeOpController => self.crash_controller(Controller::NodeOp),
+            D::StopUpgradeController => self
+                .processes
+                .crash(Controller::Upgrade, self.now + 2 * HOLD),
+            D::ExpireWatches => self.expire_watches(),
             D::CrashAfterWrite => self.add_fault(Fault::CrashAfterWrite, FOREVER),
-            D::TwoLeaders => self.start_second_leader(),
+            D::TwoLeaders => self.start_controllers(),
             D::StaleNodes => self.add_fault(Fault::StaleCache(Kind::Node), FOREVER),
             D::StaleWork => {
                 for kind in [Kind::Job, Kind::Pod, Kind::NodeOp] {
@@ -280,6 +424,15 @@ impl World {
             timeouts["drainOptions"] = json!({"timeoutSeconds": 60});
         }
         self.edit_spec(&timeouts);
+    }
+
+    fn edit_finalizers(&mut self, change: fn(&mut Vec<Value>)) {
+        let kind = self.scenario.operation.kind();
+        if let Some(object) = self.store.get(kind, MAIN) {
+            let mut finalizers = object.finalizers().to_vec();
+            change(&mut finalizers);
+            self.edit(kind, MAIN, &json!({"metadata": {"finalizers": finalizers}}));
+        }
     }
 
     fn edit_spec(&mut self, spec: &Value) {

@@ -81,7 +81,7 @@ pub fn search(
     let work = || {
         while let Some(scenario) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let outcome = run(scenario, controllers);
-            if !scenario.is_random() {
+            if !scenario.is_combined() {
                 let mut transitions = transitions.lock();
                 for &transition in &outcome.transitions {
                     transitions

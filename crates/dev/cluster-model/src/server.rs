@@ -106,7 +106,7 @@ impl Call {
     }
 
     fn is_dry_run(&self) -> bool {
-        self.query.contains_key("dryRun")
+        self.query.contains_key("dryRun") || self.body["deleteOptions"]["dryRun"].is_array()
     }
 }
 
@@ -276,12 +276,6 @@ impl World {
         if call.kind == Kind::NodeOp {
             // An upgrade cannot set this timeout, and an hour of polling is slow to simulate.
             value["spec"]["nodeReadyTimeoutSeconds"] = json!(crate::scenario::NODE_READY_TIMEOUT);
-            // The model does not run commands, and copying long scripts is slow too.
-            for pointer in ["/command", "/preflight/command", "/verify/command"] {
-                if let Some(command) = value["spec"].pointer_mut(pointer) {
-                    *command = json!(["upgrade"]);
-                }
-            }
         }
         let created = self.create(call.kind, value, call.actor());
         Reply::Json(201, created.to_string())
@@ -336,9 +330,22 @@ impl World {
                 foreground: false,
                 grace: call.body["deleteOptions"]["gracePeriodSeconds"].as_u64(),
             };
+            self.pods.get_mut(pod.name()).unwrap().was_evicted = true;
             self.delete(Kind::Pod, pod, how, call.actor());
+            self.update_budgets();
         }
         success()
+    }
+
+    /// Ends all watches as an API server does that has lost their history.
+    pub(crate) fn expire_watches(&mut self) {
+        let event = json!({"type": "ERROR", "object": {
+            "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 410,
+            "reason": "Expired", "message": "too old resource version",
+        }});
+        for watch in std::mem::take(&mut self.watches) {
+            drop(watch.events.unbounded_send(format!("{event}\n").into()));
+        }
     }
 
     /// Sends each watch the changes that it has not seen. During an outage, watches hang.

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod machine;
 pub(crate) mod pod;
 pub(crate) mod processes;
+pub(crate) mod request;
 pub(crate) mod script;
 pub(crate) mod watch;
 pub(crate) mod workload;

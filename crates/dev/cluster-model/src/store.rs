@@ -18,6 +18,12 @@ pub(crate) enum Kind {
     NodeOpUpgrade,
     Lease,
     PodDisruptionBudget,
+    Deployment,
+    ReplicaSet,
+    StatefulSet,
+    DaemonSet,
+    PersistentVolume,
+    PersistentVolumeClaim,
     /// Kinds of which the model has no objects. Events are accepted and dropped.
     Empty,
 }
@@ -32,7 +38,13 @@ impl Kind {
             "nodeopupgrades" => Self::NodeOpUpgrade,
             "leases" => Self::Lease,
             "poddisruptionbudgets" => Self::PodDisruptionBudget,
-            "events" | "version" | "persistentvolumes" | "volumeattachments" => Self::Empty,
+            "deployments" => Self::Deployment,
+            "replicasets" => Self::ReplicaSet,
+            "statefulsets" => Self::StatefulSet,
+            "daemonsets" => Self::DaemonSet,
+            "persistentvolumes" => Self::PersistentVolume,
+            "persistentvolumeclaims" => Self::PersistentVolumeClaim,
+            "events" | "version" | "volumeattachments" => Self::Empty,
             other => panic!("the model does not serve {other}; add it to store::Kind"),
         }
     }

@@ -1,15 +1,16 @@
 //! Generates scenarios: a table that is complete by construction, and random combinations of its
 //! cases. None is written by hand.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use api_types::nodeop::NodeStep;
 use fastrand::Rng;
 use strum::VariantArray as _;
 
 use crate::disturbance::{Disturbance, Moment};
-use crate::run::{Controllers, run};
-use crate::scenario::{Event, Scenario};
+use crate::run::{Controllers, steps};
+use crate::scenario::{Event, Operation, Role, Scenario, Shape};
+use crate::setting::Setting;
 use crate::time::Seconds;
 
 /// Time into a step at which its disturbance is applied, if the step lasts longer.
@@ -18,87 +19,180 @@ const MID_STEP: Seconds = 2;
 /// How much of the table to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// Every step × role × disturbance. Shapes and kinds of operation rotate, unless the
-    /// disturbance depends on them.
+    /// Every moment × disturbance. Roles, shapes and kinds of operation rotate, unless the
+    /// disturbance depends on them. The variations get what the user does at a few moments.
     Rotating,
-    /// The product of all five, both at the start and in the middle of each step.
+    /// The product of all five, both at the start and in the middle of each step. The variations
+    /// get every disturbance at every moment.
     Full,
 }
 
+/// The moments of a scenario, each with its duration.
+type Moments = Vec<(Moment, Seconds)>;
+
 /// Returns the disturbance table. An undisturbed run of each operation supplies its steps.
 pub fn table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
-    let mut scenarios = Scenario::undisturbed();
-    let mut cells: Vec<Vec<Scenario>> = Vec::new();
-    let mut index_of = HashMap::new();
-    for base in scenarios.clone() {
-        let steps = run(&base, controllers).steps;
-        let moments = steps
-            .iter()
-            .map(|&(step, lasts)| (Moment::Step(step), lasts))
-            .chain([(Moment::Failed, Seconds::MAX)]);
-        for (moment, lasts) in moments {
-            for &disturbance in Disturbance::VARIANTS {
-                let delays = match coverage {
-                    _ if lasts <= MID_STEP || disturbance.delays_pod_start() => &[0][..],
-                    Coverage::Rotating => &[MID_STEP],
-                    Coverage::Full => &[0, MID_STEP],
-                };
-                if !base.admits(disturbance) {
-                    continue;
-                }
-                let shape = disturbance.depends_on_shape(moment).then_some(base.shape);
-                let operation = disturbance.depends_on_operation(moment);
-                let operation = operation.then_some(base.operation);
-                let key = format!("{:?}", (moment, disturbance, shape, operation, base.role));
-                let index = *index_of.entry(key).or_insert_with(|| {
-                    cells.push(Vec::new());
-                    cells.len() - 1
-                });
-                cells[index].extend(delays.iter().map(|&delay| Scenario {
-                    events: vec![Event {
-                        moment,
-                        delay,
-                        disturbance,
-                    }],
-                    ..base.clone()
+    let mut scenarios = Scenario::basic();
+    scenarios.extend(Scenario::variations());
+    scenarios.extend(disturbed_basics(controllers, coverage));
+    scenarios.extend(disturbed_variations(controllers, coverage));
+    scenarios
+}
+
+fn moments(base: &Scenario, controllers: Controllers) -> Moments {
+    let ends = [Moment::Failed, Moment::Succeeded, Moment::Finished];
+    steps(base, controllers)
+        .into_iter()
+        .map(|(step, lasts)| (Moment::Step(step), lasts))
+        .chain(ends.map(|moment| (moment, Seconds::MAX)))
+        .collect()
+}
+
+/// Returns each disturbance that a scenario admits, at each of these moments.
+fn events(base: &Scenario, moments: &Moments, coverage: Coverage) -> Vec<Event> {
+    let mut events = Vec::new();
+    for &(moment, lasts) in moments {
+        for &disturbance in Disturbance::VARIANTS {
+            let delays = match coverage {
+                _ if lasts <= MID_STEP || disturbance.delays_pod_start() => &[0][..],
+                Coverage::Rotating => &[MID_STEP],
+                Coverage::Full => &[0, MID_STEP],
+            };
+            if base.admits(disturbance) && disturbance.can_happen_at(moment) {
+                events.extend(delays.iter().map(|&delay| Event {
+                    moment,
+                    delay,
+                    disturbance,
                 }));
             }
         }
     }
+    events
+}
+
+fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
+    for base in Scenario::basic() {
+        for event in events(&base, &moments(&base, controllers), coverage) {
+            let Event {
+                moment,
+                disturbance,
+                ..
+            } = event;
+            let shape = disturbance.depends_on_shape(moment).then_some(base.shape);
+            let role = (shape.is_some() || disturbance.depends_on_role()).then_some(base.role);
+            let operation = disturbance.depends_on_operation(moment);
+            let operation = operation.then_some(base.operation);
+            let key = format!("{:?}", (moment, disturbance, shape, operation, role));
+            cells.entry(key).or_default().push(base.with(&[event]));
+        }
+    }
     for step in <NodeStep as strum::VariantNames>::VARIANTS {
-        let is_reached = cells.iter().any(|cell| {
+        let is_reached = cells.values().any(|cell| {
             matches!(cell[0].events[0].moment, Moment::Step(it) if <&str>::from(it) == *step)
         });
         assert!(is_reached, "no Operation of the model reaches {step}");
     }
-    let mut turns = HashMap::new();
-    for mut cell in cells {
-        if coverage == Coverage::Full {
-            scenarios.append(&mut cell);
-            continue;
+    match coverage {
+        Coverage::Full => cells.into_values().flatten().collect(),
+        // The choice depends only on the cell, so that a new disturbance changes no other case.
+        Coverage::Rotating => cells
+            .into_iter()
+            .map(|(key, mut cell)| {
+                let seed = key.bytes().fold(0, |seed: u64, byte| {
+                    seed.wrapping_mul(31).wrapping_add(byte.into())
+                });
+                cell.swap_remove(Rng::with_seed(seed).usize(..cell.len()))
+            })
+            .collect(),
+    }
+}
+
+fn disturbed_variations(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    let mut moments_of = HashMap::new();
+    let mut scenarios = Vec::new();
+    for base in Scenario::variations().into_iter().filter(is_disturbed) {
+        // A bad image would end the run before its later steps.
+        let moments = moments_of.entry(base.operation).or_insert_with(|| {
+            let basic = Scenario::new(base.operation, Shape::Four, Role::Worker, Setting::Basic);
+            moments(&basic, controllers)
+        });
+        for event in events(&base, moments, Coverage::Rotating) {
+            let is_wanted = coverage == Coverage::Full || is_routine(&base, event);
+            if is_wanted {
+                scenarios.push(base.with(&[event]));
+            }
+            // Whatever the user does, the upgrade-controller may be down at that time.
+            let is_careful =
+                (base.operation, base.setting) == (Operation::CarefulUpgrade, Setting::Basic);
+            let is_urgent = event.disturbance.holds_rollout()
+                && event.moment == Moment::Step(NodeStep::Running);
+            if is_careful
+                && event.disturbance.is_user_action()
+                && (is_urgent || coverage == Coverage::Full)
+            {
+                let outage = Event {
+                    delay: 0,
+                    disturbance: Disturbance::StopUpgradeController,
+                    ..event
+                };
+                scenarios.push(base.with(&[outage, event]));
+            }
         }
-        let event = cell[0].events[0];
-        let key = format!("{:?}{:?}", event.moment, event.disturbance);
-        let first = turns.len();
-        let turn = turns.entry(key).or_insert(first);
-        *turn += 1;
-        scenarios.push(cell.swap_remove(*turn % cell.len()));
     }
     scenarios
+}
+
+/// Reports whether a variation stands for its setting, shape or operation in the table.
+fn is_disturbed(base: &Scenario) -> bool {
+    match (base.operation, base.shape) {
+        (Operation::NextUpgrade, shape) => shape == Shape::Pair,
+        (Operation::CarefulUpgrade, shape) => shape == Shape::Four,
+        (Operation::Upgrade, Shape::Four) => !base.setting.is_bad_image(),
+        (Operation::Upgrade, _) => base.setting == Setting::Basic,
+        _ => false,
+    }
+}
+
+/// Reports whether a disturbed variation runs with [`Coverage::Rotating`].
+fn is_routine(base: &Scenario, event: Event) -> bool {
+    use Disturbance as D;
+    use NodeStep::{Rebooting, Running, Soaking};
+    let disturbance = event.disturbance;
+    let is_at = |step| event.moment == Moment::Step(step);
+    match (base.operation, base.setting) {
+        (Operation::NextUpgrade, _) => {
+            disturbance.is_user_action() && event.moment == Moment::Finished
+        }
+        // What the user does before and after the failure.
+        (Operation::CarefulUpgrade, setting) if setting.is_bad_image() => {
+            matches!(disturbance, D::AddPullSecret | D::Retry | D::ChangeImage)
+                && (is_at(Rebooting) || event.moment == Moment::Failed)
+        }
+        (Operation::CarefulUpgrade, _) => {
+            disturbance.is_user_action() && (is_at(Running) || event.moment == Moment::Finished)
+                || disturbance.takes_node_down()
+                    && (is_at(Soaking) || event.moment == Moment::Succeeded)
+        }
+        (_, Setting::LocalDatabase | Setting::SlowStart) => {
+            matches!(
+                disturbance,
+                D::Crash | D::SecondOperation | D::ShrinkWorkloads
+            ) && (is_at(Running) || is_at(Soaking))
+        }
+        _ => false,
+    }
 }
 
 /// Returns a scenario that combines two to five cases of the table, with other delays.
 pub fn random(table: &[Scenario], seed: u64) -> Scenario {
     let mut rng = Rng::with_seed(seed);
     let mut scenario = rng.choice(table).unwrap().clone();
-    let is_compatible = |other: &&Scenario| {
-        (other.shape, other.role, other.operation)
-            == (scenario.shape, scenario.role, scenario.operation)
-    };
     let events: Vec<Event> = table
         .iter()
-        .filter(is_compatible)
-        .flat_map(|other| other.events.clone())
+        .filter(|other| other.operation == scenario.operation)
+        .flat_map(|other| other.events.iter().copied())
+        .filter(|event| scenario.admits(event.disturbance))
         .collect();
     for _ in 0..rng.usize(1..=4) {
         let mut event = *rng.choice(&events).unwrap();

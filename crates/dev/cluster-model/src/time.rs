@@ -11,7 +11,12 @@ pub(crate) const START: Timestamp = Timestamp::constant(1_800_000_000, 0);
 
 /// Returns a time as the API writes it.
 pub(crate) fn timestamp(at: Seconds) -> Value {
-    json!((START + SignedDuration::from_secs(at.cast_signed())).to_string())
+    local_timestamp(at, 0)
+}
+
+/// Returns a time as it is written by a clock that is `error` seconds ahead.
+pub(crate) fn local_timestamp(at: Seconds, error: i64) -> Value {
+    json!((START + SignedDuration::from_secs(at.cast_signed() + error)).to_string())
 }
 
 /// The inverse of [`timestamp`].

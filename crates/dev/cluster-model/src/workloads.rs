@@ -1,15 +1,16 @@
-//! Workloads: their controllers, the scheduler, and PodDisruptionBudgets.
+//! Workloads: their controllers and the scheduler.
+
+mod budgets;
+mod objects;
 
 use serde_json::{Value, json};
 
-use crate::machines::{CONTROL_PLANE, is_cordoned, is_ready};
-use crate::scenario::Role;
+use crate::machines::{is_cordoned, is_ready};
+use crate::scenario::{Role, Shape};
 use crate::state::pod::Run;
 use crate::state::workload::{Profile, Workload};
 use crate::store::{Kind, Object, items, text};
-use crate::world::{Actor, World};
-
-const NAMESPACE: &str = "shop";
+use crate::world::{Actor, Deletion, World};
 
 /// Reports whether a Pod tolerates every taint, including that of a cordon.
 pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
@@ -18,21 +19,27 @@ pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
         .any(|toleration| toleration["key"].is_null())
 }
 
+/// Reports whether the API shows the Pod as Ready.
+pub(crate) fn shows_ready(pod: &Object) -> bool {
+    pod["status"]["conditions"][0]["status"] == "True"
+}
+
 impl World {
     pub(crate) fn add_workloads(&mut self) {
         let target = self.scenario.target();
-        let mut workers = self.scenario.shape.nodes().to_vec();
-        workers.retain(|(name, _)| !self.machines[*name].is_tainted);
-        let homes: Vec<_> = workers
-            .iter()
-            .rev()
-            .take(2)
-            .map(|(name, _)| *name)
-            .collect();
+        let hosts = self.scenario.shape.untainted();
+        let mut homes = hosts.clone();
+        if self.scenario.shape == Shape::Six {
+            homes.reverse();
+        }
+        homes.truncate(2);
         self.add_workload(Profile::Web, &homes);
         self.add_workload(Profile::Daemon, &[target]);
         if self.scenario.role == Role::ControlPlane {
             self.add_workload(Profile::Dns, &[target]);
+        }
+        for (profile, nodes) in self.scenario.setting.workloads(&hosts) {
+            self.add_workload(profile, &nodes);
         }
         for state in self.pods.values_mut() {
             state.run = Run::Running { since: 0 };
@@ -41,101 +48,172 @@ impl World {
 
     /// Starts a workload with one Pod on each of these nodes, whether or not they are cordoned.
     pub(crate) fn add_workload(&mut self, profile: Profile, nodes: &[&'static str]) {
-        if self.workloads.iter().any(|known| known.profile == profile) {
+        if self.workload(profile).is_some() {
             return;
         }
-        self.workloads.push(Workload {
+        let workload = Workload {
             profile,
-            replicas: nodes.len(),
-            home: nodes[0],
-        });
-        for (index, node) in nodes.iter().enumerate() {
-            let mut pod = self.workload_pod(profile);
+            nodes: nodes.to_vec(),
+        };
+        self.workloads.push(workload.clone());
+        for (kind, object) in objects::owners_and_volumes(&workload) {
+            self.create(kind, object, Actor::Kubernetes);
+        }
+        for (replica, node) in nodes.iter().enumerate() {
+            let mut pod = objects::pod(&workload, replica, self.new_id());
             pod["spec"]["nodeName"] = json!(node);
-            if profile == Profile::Database && index == 0 {
+            if profile == Profile::Database && replica == 0 {
                 pod["metadata"]["labels"]["role"] = json!("primary");
             }
-            self.create(Kind::Pod, pod, Actor::Kubernetes);
+            self.create_replica(&workload, replica, pod);
         }
-        let mut spec = match profile {
-            Profile::Web | Profile::Dns => json!({"maxUnavailable": 1}),
-            Profile::Unevictable => json!({"maxUnavailable": 0}),
-            Profile::Database => {
-                json!({"minAvailable": 1, "selector": {"matchLabels": {"role": "primary"}}})
-            }
-            _ => return,
-        };
-        spec["selector"]["matchLabels"]["app"] = json!(profile.app());
-        let budget = json!({
-            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-            "metadata": {"name": profile.app(), "namespace": NAMESPACE}, "spec": spec,
-        });
-        self.create(Kind::PodDisruptionBudget, budget, Actor::Kubernetes);
+        self.create_budget(profile);
         self.update_budgets();
     }
 
-    fn workload_pod(&mut self, profile: Profile) -> Value {
-        let app = profile.app();
-        let mut pod = json!({
-            "apiVersion": "v1", "kind": "Pod",
-            "metadata": {
-                "name": format!("{app}-{}", self.new_id()), "namespace": NAMESPACE,
-                "labels": {"app": app},
-            },
-            "spec": {"containers": []},
-        });
-        let owner = match profile {
-            Profile::Bare => return pod,
-            Profile::Daemon => "DaemonSet",
-            Profile::Database => "StatefulSet",
-            _ => "ReplicaSet",
-        };
-        pod["metadata"]["ownerReferences"] = json!([
-            {"apiVersion": "apps/v1", "kind": owner, "name": app, "uid": app, "controller": true},
-        ]);
-        match profile {
-            Profile::Dns => {
-                pod["spec"]["tolerations"] = json!([{"key": CONTROL_PLANE, "operator": "Exists"}]);
-            }
-            Profile::Daemon | Profile::Tolerant => {
-                pod["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
-            }
-            Profile::Stuck => pod["metadata"]["finalizers"] = json!(["example.com/stuck"]),
-            _ => {}
-        }
-        pod
+    fn create_replica(&mut self, workload: &Workload, replica: usize, pod: Value) {
+        let pod = self.create(Kind::Pod, pod, Actor::Kubernetes);
+        let state = self.pods.get_mut(pod.name()).unwrap();
+        state.profile = Some(workload.profile);
+        state.pin = workload
+            .profile
+            .is_pinned()
+            .then(|| workload.nodes[replica]);
     }
 
-    fn pods_of(&self, app: &str) -> Vec<Object> {
-        let mut pods = self.store.list(Kind::Pod);
-        pods.retain(|pod| pod.label("app") == Some(app) && !pod.is_terminating());
-        pods
+    pub(crate) fn workload(&self, profile: Profile) -> Option<&Workload> {
+        self.workloads.iter().find(|it| it.profile == profile)
+    }
+
+    /// Deletes the DaemonSet, and scales each Deployment down to one replica.
+    pub(crate) fn shrink_workloads(&mut self) {
+        for mut workload in std::mem::take(&mut self.workloads) {
+            let profile = workload.profile;
+            let replicas = match profile {
+                Profile::Daemon => 0,
+                Profile::Web | Profile::Slow | Profile::Cache => 1,
+                _ => {
+                    self.workloads.push(workload);
+                    continue;
+                }
+            };
+            let mut pods = self.pods_of(profile);
+            pods.sort_by_key(|pod| !shows_ready(pod));
+            for pod in pods.iter().skip(replicas) {
+                self.delete(Kind::Pod, pod, Deletion::default(), Actor::Kubernetes);
+            }
+            for (kind, owner) in self.owners_of(profile) {
+                if replicas == 0 {
+                    self.delete(kind, &owner, Deletion::default(), Actor::Kubernetes);
+                } else {
+                    let patch = json!({"spec": {"replicas": replicas}});
+                    self.patch(kind, owner.name(), &patch, Actor::Kubernetes);
+                }
+            }
+            if replicas > 0 {
+                workload.nodes.truncate(replicas);
+                self.workloads.push(workload);
+            }
+        }
+        self.update_budgets();
+    }
+
+    fn owners_of(&self, profile: Profile) -> Vec<(Kind, Object)> {
+        let app = profile.app();
+        [
+            Kind::Deployment,
+            Kind::ReplicaSet,
+            Kind::StatefulSet,
+            Kind::DaemonSet,
+        ]
+        .into_iter()
+        .filter_map(|kind| Some((kind, self.store.get(kind, &app)?)))
+        .collect()
+    }
+
+    /// Returns the Pods of a workload that are not terminating.
+    pub(crate) fn pods_of(&self, profile: Profile) -> Vec<Object> {
+        self.pods
+            .iter()
+            .filter(|(_, state)| state.profile == Some(profile))
+            .filter_map(|(name, _)| self.store.get(Kind::Pod, name))
+            .filter(|pod| !pod.is_terminating())
+            .collect()
+    }
+
+    /// Reports whether a Pod is Ready, and the API shows that.
+    pub(crate) fn is_serving(&self, pod: &Object) -> bool {
+        self.pods[pod.name()].is_ready && shows_ready(pod) && !pod.is_terminating()
+    }
+
+    /// Counts the Pods of a workload that are serving.
+    pub(crate) fn serving(&self, profile: Profile) -> usize {
+        self.pods_of(profile)
+            .iter()
+            .filter(|pod| self.is_serving(pod))
+            .count()
     }
 
     pub(crate) fn run_workloads(&mut self) {
         for workload in self.workloads.clone() {
-            let pods = self.pods_of(&workload.profile.app());
-            let is_replaced = !matches!(
-                workload.profile,
-                Profile::Bare | Profile::Daemon | Profile::Stuck
-            );
-            if is_replaced && pods.len() < workload.replicas {
-                let pod = self.workload_pod(workload.profile);
-                self.create(Kind::Pod, pod, Actor::Kubernetes);
+            let pods = self.pods_of(workload.profile);
+            if let Some(replica) = self.missing_replica(&workload, &pods) {
+                let pod = objects::pod(&workload, replica, self.new_id());
+                self.create_replica(&workload, replica, pod);
             }
             for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"].is_null()) {
-                self.schedule(pod, workload.home);
+                self.schedule(pod, workload.nodes[0]);
             }
-            if workload.profile == Profile::Database {
-                self.switch_primary(&pods);
+            match workload.profile {
+                Profile::Database => self.switch_primary(&pods),
+                Profile::VolumeEngine => self.guard_volume_engine(workload.nodes[0]),
+                _ => {}
             }
+            self.update_owners(&workload, &pods);
         }
         self.update_budgets();
     }
 
-    /// Reports whether the taints of a node let this Pod be scheduled there.
-    pub(crate) fn tolerates_taints(&self, pod: &Object, node: &str) -> bool {
-        !self.machines[node].is_tainted || pod["spec"]["tolerations"].is_array()
+    /// Returns a replica that the workload's controller creates now.
+    fn missing_replica(&self, workload: &Workload, pods: &[Object]) -> Option<usize> {
+        let profile = workload.profile;
+        if pods.len() >= workload.nodes.len() || profile.is_daemon() {
+            return None;
+        }
+        let node = self.node(workload.nodes[0]);
+        match profile {
+            Profile::Bare | Profile::Stuck => None,
+            Profile::Device => node.map(|_| 0),
+            Profile::VolumeEngine => node.filter(|node| !is_cordoned(node)).map(|_| 0),
+            // Its name is free only when the previous Pod is gone.
+            _ if profile.has_local_volume() => (0..workload.nodes.len()).find(|replica| {
+                !self
+                    .pods
+                    .contains_key(&format!("{}-{replica}", profile.app()))
+            }),
+            _ => Some(0),
+        }
+    }
+
+    fn update_owners(&mut self, workload: &Workload, pods: &[Object]) {
+        let ready = pods.iter().filter(|pod| shows_ready(pod)).count();
+        for (kind, owner) in self.owners_of(workload.profile) {
+            let field = if kind == Kind::DaemonSet {
+                "numberReady"
+            } else {
+                "readyReplicas"
+            };
+            if owner["status"][field] != ready {
+                let patch = json!({"status": {field: ready}});
+                self.patch(kind, owner.name(), &patch, Actor::Kubernetes);
+            }
+        }
+    }
+
+    /// Reports whether the taints of a node and the Pod's volume or template let it run there.
+    pub(crate) fn can_run_on(&self, pod: &Object, node: &str) -> bool {
+        self.pods[pod.name()].pin.is_none_or(|pin| pin == node)
+            && (!self.machines[node].is_tainted || pod["spec"]["tolerations"].is_array())
     }
 
     fn schedule(&mut self, pod: &Object, home: &str) {
@@ -143,7 +221,7 @@ impl World {
         nodes.retain(|node| {
             is_ready(node)
                 && (!is_cordoned(node) || tolerates_cordon(pod))
-                && self.tolerates_taints(pod, node.name())
+                && self.can_run_on(pod, node.name())
         });
         let preferred = nodes.iter().find(|node| node.name() == home);
         if let Some(node) = preferred.or(nodes.last()) {
@@ -164,69 +242,12 @@ impl World {
         let standby = pods
             .iter()
             .filter(is_schedulable)
-            .find(|pod| self.is_healthy(pod));
+            .find(|pod| shows_ready(pod));
         if let (Some(old), Some(new)) = (primary.filter(|pod| !is_schedulable(pod)), standby) {
             for (pod, role) in [(old, Value::Null), (new, json!("primary"))] {
                 let patch = json!({"metadata": {"labels": {"role": role}}});
                 self.patch(Kind::Pod, pod.name(), &patch, Actor::Kubernetes);
             }
         }
-    }
-
-    fn is_healthy(&self, pod: &Object) -> bool {
-        let node = self.node(text(&pod["spec"]["nodeName"]));
-        pod["status"]["phase"] == "Running" && node.is_some_and(|node| is_ready(&node))
-    }
-
-    /// Returns the Pods that a PDB covers, the number that it expects, and the number that must
-    /// stay healthy.
-    fn coverage(&self, budget: &Object) -> (Vec<Object>, usize, usize) {
-        let mut pods = self.pods_of(budget.name());
-        let Some(unavailable) = budget["spec"]["maxUnavailable"].as_u64() else {
-            pods.retain(|pod| pod.label("role").is_some());
-            return (pods, 1, 1);
-        };
-        let workload = self
-            .workloads
-            .iter()
-            .find(|workload| workload.profile.app() == budget.name());
-        let expected = workload.unwrap().replicas;
-        (
-            pods,
-            expected,
-            expected - usize::try_from(unavailable).unwrap(),
-        )
-    }
-
-    fn update_budgets(&mut self) {
-        for budget in self.store.list(Kind::PodDisruptionBudget) {
-            let (pods, expected, desired) = self.coverage(&budget);
-            let healthy = pods.iter().filter(|pod| self.is_healthy(pod)).count();
-            if budget["status"]["currentHealthy"] != healthy {
-                let patch = json!({"status": {
-                    "observedGeneration": 1, "expectedPods": expected, "desiredHealthy": desired,
-                    "currentHealthy": healthy,
-                    "disruptionsAllowed": healthy.saturating_sub(desired),
-                }});
-                self.patch(
-                    Kind::PodDisruptionBudget,
-                    budget.name(),
-                    &patch,
-                    Actor::Kubernetes,
-                );
-            }
-        }
-    }
-
-    /// Decides as the Eviction API does, with the default policy for unhealthy Pods.
-    pub(crate) fn budget_allows_eviction(&self, pod: &Object) -> bool {
-        let app = pod.label("app").unwrap_or_default();
-        let Some(budget) = self.store.get(Kind::PodDisruptionBudget, app) else {
-            return true;
-        };
-        let (mut others, _, desired) = self.coverage(&budget);
-        let is_covered = others.iter().any(|covered| covered.uid() == pod.uid());
-        others.retain(|other| other.uid() != pod.uid() && self.is_healthy(other));
-        !is_covered || pod["status"]["phase"] != "Running" || others.len() >= desired
     }
 }

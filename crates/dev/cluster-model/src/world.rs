@@ -81,6 +81,7 @@ impl World {
             next_tick: Cell::new(0),
             next_id: 0,
         };
+        world.start_controllers();
         world.add_machines();
         world.add_workloads();
         world
@@ -101,6 +102,7 @@ impl World {
             self.run_workloads();
         }
         self.observe_machines();
+        self.observe_workloads();
         self.deliver_watch_events();
     }
 
@@ -122,6 +124,10 @@ impl World {
         self.story.push((self.now, line.into()));
     }
 
+    pub(crate) fn pod(&self, name: &str) -> Option<Object> {
+        self.store.get(Kind::Pod, name)
+    }
+
     pub(crate) fn new_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
@@ -129,7 +135,10 @@ impl World {
 
     pub(crate) fn create(&mut self, kind: Kind, mut value: Value, actor: Actor<'_>) -> Object {
         let metadata = &mut value["metadata"];
-        metadata["uid"] = json!(format!("uid-{}", self.new_id()));
+        // The objects of a workload bring the UID by which they name each other.
+        if metadata["uid"].is_null() {
+            metadata["uid"] = json!(format!("uid-{}", self.new_id()));
+        }
         metadata["creationTimestamp"] = timestamp(self.now);
         metadata["generation"] = json!(1);
         if kind == Kind::Pod {
@@ -224,8 +233,8 @@ impl World {
     ) {
         self.wake();
         self.check_write(kind, before, after, actor);
-        if let (Kind::NodeOp, Some(operation)) = (kind, after) {
-            self.note_progress(operation);
+        if let (Kind::NodeOp | Kind::NodeOpUpgrade, Some(operation)) = (kind, after) {
+            self.note_progress(kind, operation);
         }
     }
 }

@@ -37,6 +37,7 @@ impl World {
         }
         self.check_needed(operation, node, "rebooted");
         self.check_kept_pods_are_named(operation, node);
+        self.note_restarts(operation, node);
     }
 
     pub(crate) fn check_eviction(&mut self, pod: &Object) {
@@ -44,6 +45,7 @@ impl World {
         self.log(format!("{} is evicted from {node}", pod.name()));
         if let Some(operation) = self.node(node).as_ref().and_then(claimant) {
             self.check_needed(operation, node, "drained");
+            self.check_disruption(operation, pod);
         }
         self.check_evictable(pod);
     }

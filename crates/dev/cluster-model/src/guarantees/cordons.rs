@@ -27,11 +27,8 @@ impl World {
             "uncordons"
         };
         self.log(format!("the operator {verb} {name}"));
-        let is_requested = self
-            .history
-            .operations
-            .values()
-            .any(|record| record.spec.uncordon_on_failure);
+        let is_requested = (self.history.requests.values())
+            .any(|request| request.spec()["uncordonOnFailure"] == true);
         match old {
             Some(Cordon::Administrator) => {
                 self.violate("G4 foreign-cordon-removed", "an administrator had set it");

@@ -1,14 +1,22 @@
 //! G2: drained means drained.
 
+use api_types::nodeop::DrainOptions;
+
 use crate::disturbance::SHORT_OUTAGE;
 use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::state::history::{Action, track};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
+use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
-use crate::time::seconds;
 use crate::workloads::tolerates_cordon;
 use crate::world::World;
+
+/// Reports whether the drain options forbid evicting the Pod.
+fn is_protected(pod: &Object, options: &DrainOptions) -> bool {
+    let has_empty_dir = pod["spec"]["volumes"][0]["emptyDir"].is_object();
+    pod.owner().is_null() && !options.force || has_empty_dir && !options.delete_empty_dir_data
+}
 
 impl World {
     /// Tracks which nodes take Pods.
@@ -28,30 +36,46 @@ impl World {
 
     /// Reports whether a node takes Pods now, or will after an operation or a short outage.
     fn takes_pods(&self, node: &Object) -> bool {
-        let since = seconds(&node["status"]["conditions"][0]["lastTransitionTime"]).unwrap();
-        let is_up = is_ready(node) || !self.is_due(since + SHORT_OUTAGE);
+        let since = self.history.nodes[node.name()].not_ready_since;
+        let is_up = since.is_none_or(|since| !self.is_due(since + SHORT_OUTAGE));
         let is_dead = self.machines[node.name()].power == Power::Dead;
         is_up && !is_dead && (!is_cordoned(node) || claimant(node).is_some())
     }
 
-    fn fits_elsewhere(&self, pod: &Object, node: &str) -> bool {
+    pub(super) fn fits_elsewhere(&self, pod: &Object, node: &str) -> bool {
         self.store.list(Kind::Node).iter().any(|other| {
             other.name() != node
                 && self.takes_pods(other)
                 && self.is_noticed(self.history.nodes[other.name()].takes_pods_since)
-                && self.tolerates_taints(pod, other.name())
+                && self.can_run_on(pod, other.name())
         })
+    }
+
+    /// Returns the options of the drain that the user expects on this node, or else those with which
+    /// the NodeOp drains it anyway.
+    fn drain_options(&self, operation: &str, node: &str) -> Option<DrainOptions> {
+        let record = &self.history.operations[operation];
+        let request = self.history.request(operation);
+        let since = request.nodes.get(node).map_or(0, |it| it.specs_since);
+        let is_requested = record.is_upgrade()
+            && record.reboots()
+            && request
+                .specs_since(since)
+                .all(|spec| spec["drainOptions"]["enabled"] == true);
+        if is_requested {
+            return Some(serde_json::from_value(request.spec()["drainOptions"].clone()).unwrap());
+        }
+        record.spec.drain_options.clone().filter(|it| it.enabled)
     }
 
     pub(super) fn check_drained(&mut self, action: Action, operation: &str, node: &str) {
         let record = &self.history.operations[operation];
-        let options = record.spec.drain_options.clone();
-        let Some(options) = options.filter(|options| options.enabled) else {
+        let Some(options) = self.drain_options(operation, node) else {
             // After an edit has switched the drain off, all Pods stay at the user's request.
             self.history.work(operation, node).kept_pods.clear();
             return;
         };
-        let reboots = record.spec.reboot_on_success;
+        let reboots = record.reboots();
         let started_at = record.work[node].started_at;
         if self.node(node).is_some_and(|node| !is_cordoned(&node)) {
             self.violate(
@@ -63,15 +87,15 @@ impl World {
         for pod in self.store.list(Kind::Pod) {
             let state = &self.pods[pod.name()];
             let is_finished = state.has_finished() && !pod.is_terminating();
-            let has_returned = tolerates_cordon(&pod) && Some(state.created) >= started_at;
+            let ignores_cordon = tolerates_cordon(&pod) || state.profile == Some(Profile::Device);
+            let has_returned = ignores_cordon && Some(state.created) >= started_at;
             let is_exempt = state.node != node
                 || state.purpose != Purpose::Workload
                 || is_finished
                 || has_returned
                 || pod.owner()["kind"] == "DaemonSet" && options.ignore_daemon_sets;
             let is_stuck = state.has_finished() && pod.is_terminating();
-            let is_forbidden = pod.owner().is_null() && !options.force;
-            if is_exempt || reboots && (is_stuck || is_forbidden) {
+            if is_exempt || reboots && (is_stuck || is_protected(&pod, &options)) {
                 continue;
             }
             if reboots && !self.fits_elsewhere(&pod, node) {
@@ -86,6 +110,9 @@ impl World {
             self.violate(class, format!("{} is still on {node}", pod.name()));
         }
         self.history.work(operation, node).kept_pods = kept;
+        if action == Action::Reboot {
+            self.check_budgets(node);
+        }
     }
 
     pub(super) fn check_kept_pods_are_named(&mut self, operation: &str, node: &str) {
@@ -108,8 +135,13 @@ impl World {
 
     /// Checks that an eviction is one that the drain options of the model allow.
     pub(super) fn check_evictable(&mut self, pod: &Object) {
-        let is_protected = pod.owner().is_null() || pod.owner()["kind"] == "DaemonSet";
-        if is_protected || self.pods[pod.name()].purpose != Purpose::Workload {
+        let node = self.node(text(&pod["spec"]["nodeName"]));
+        let options = node
+            .as_ref()
+            .and_then(|node| self.drain_options(claimant(node)?, node.name()));
+        let is_forbidden = options.is_some_and(|options| is_protected(pod, &options));
+        let is_unmanaged = pod.owner().is_null() || pod.owner()["kind"] == "DaemonSet";
+        if is_forbidden || is_unmanaged || self.pods[pod.name()].purpose != Purpose::Workload {
             self.violate("G2 forbidden-eviction", format!("{} must stay", pod.name()));
         }
     }

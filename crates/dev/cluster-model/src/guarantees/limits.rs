@@ -4,6 +4,7 @@ use api_types::NodeOpSpec;
 use api_types::names::ANNOTATION_REPLACED;
 use serde_json::Value;
 
+use super::{RESTORED, has_slot};
 use crate::disturbance::Disturbance;
 use crate::machines::NEW_NODE;
 use crate::scenario::{MAIN, Role};
@@ -17,17 +18,20 @@ pub(super) fn selects(spec: &NodeOpSpec, node: &Object) -> bool {
         list.iter()
             .any(|key| key == node.name() || key == node.uid())
     };
-    let matches = (spec
-        .node_selector
-        .iter()
-        .flat_map(|it| &it.match_labels)
-        .flatten())
-    .all(|(key, value)| node.label(key) == Some(value));
+    // The only selector with expressions is that of the recovery stage, which matches no node.
+    let matches = spec.node_selector.as_ref().is_none_or(|selector| {
+        selector.match_expressions.is_none()
+            && selector
+                .match_labels
+                .iter()
+                .flatten()
+                .all(|(key, value)| node.label(key) == Some(value))
+    });
     (matches || lists(&spec.include_nodes)) && !lists(&spec.exclude_nodes)
 }
 
 /// Resolves a whole number or a percentage, rounded down.
-fn count(value: &Value, total: usize) -> Option<usize> {
+pub(super) fn count(value: &Value, total: usize) -> Option<usize> {
     match value {
         Value::String(percent) => {
             Some(percent.trim_end_matches('%').parse::<usize>().ok()? * total / 100)
@@ -66,11 +70,8 @@ impl World {
     /// that the controller has read, so no edit can have escaped it.
     pub(super) fn check_start(&mut self, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
-        if entries(&record.object)
-            .filter(|(_, entry)| entry["phase"] == "Running")
-            .count()
-            > concurrency(&record)
-        {
+        let running = entries(&record.object).filter(|(_, entry)| has_slot(entry));
+        if running.count() > concurrency(&record) {
             self.violate(
                 "G5 concurrency-exceeded",
                 format!("{node} gets a slot too many"),
@@ -194,7 +195,14 @@ impl World {
         // A protected node is left out, and a protected control-plane node stops an upgrade.
         let has_protection = self.history.nodes.values().any(|it| it.was_protected);
         let is_replaced = record.object.annotation(ANNOTATION_REPLACED).is_some();
+        let request = self.history.request(operation);
+        let has_stopped =
+            request.is_upgrade() && self.exceeds_failure_limit(request, request.spec());
+        // A restored operation has had its run.
+        let is_restored = record.object.label(RESTORED).is_some();
         if is_replaced
+            || has_stopped
+            || is_restored
             || has_protection
             || control_plane_failed
             || self.has_too_many_failures(record)

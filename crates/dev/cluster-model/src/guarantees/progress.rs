@@ -5,6 +5,7 @@ use crate::state::faults::Fault;
 use crate::state::history::{entries, has_failed, is_terminal};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
+use crate::state::processes::Controller;
 use crate::store::{Kind, Object, text};
 use crate::time::Seconds;
 use crate::world::World;
@@ -15,6 +16,8 @@ const MAX_STALL: Seconds = 900;
 const MAX_DURATION: Seconds = 4000;
 /// Time for which a step may show no message.
 const MAX_SILENCE: Seconds = 120;
+/// Longer than any wait of an undisturbed operation, and shorter than its timeouts for workloads.
+const MAX_IDLE: Seconds = 120;
 /// Time that the controller gets to remove what nobody owns.
 const CLEANUP: Seconds = 100;
 /// More requests than this in one simulated second are a busy loop.
@@ -31,7 +34,7 @@ fn is_settled(operation: &Object) -> bool {
 impl World {
     /// Counts a request. Returns false if the controller loops without waiting.
     pub(crate) fn count_request(&mut self) -> bool {
-        let (second, count) = &mut self.history.requests;
+        let (second, count) = &mut self.history.calls;
         *count = if *second == self.now { *count + 1 } else { 1 };
         *second = self.now;
         let is_calm = *count < MAX_REQUESTS;
@@ -46,7 +49,8 @@ impl World {
 
     /// Reports whether the scenario has ended, and makes the final checks if so.
     pub(crate) fn is_over(&mut self) -> bool {
-        // Without a majority of the control plane, nothing can be expected of a controller.
+        // Without a majority of the control plane, there is no API server, so that no controller can
+        // finish or clean up, and the final checks would judge what it had no chance to do.
         if !self.control_plane_majority(|machine| machine.power != Power::Dead) {
             return true;
         }
@@ -80,6 +84,8 @@ impl World {
             return false;
         }
         self.check_leftovers();
+        self.check_pending_images();
+        self.check_waits_were_needed();
         self.check_new_node_was_reached();
         true
     }
@@ -120,25 +126,38 @@ impl World {
     }
 
     fn check_waits_are_explained(&mut self) {
-        let leads_since = self.api_up_since.max(Some(self.processes.last_start()));
-        let silent = self
-            .history
-            .operations
-            .values()
-            .filter(|record| record.exists && !record.object.is_terminating())
-            .find_map(|record| {
-                record.work.iter().find_map(|(node, work)| {
-                    let since = work.silent_since?.max(leads_since?);
-                    // The message of the operation explains why nodes are queued.
-                    let step = record.entry(node)["step"]
-                        .as_str()
-                        .filter(|it| *it != "Waiting")?;
-                    (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
-                })
-            });
+        let leads_since = self
+            .api_up_since
+            .max(Some(self.processes.last_start(Controller::NodeOp)));
+        let records = self.history.operations.values();
+        let mut live = records.filter(|record| record.exists && !record.object.is_terminating());
+        let silent = live.find_map(|record| {
+            record.work.iter().find_map(|(node, work)| {
+                let since = work.silent_since?.max(leads_since?);
+                // The message of the operation explains why nodes are queued.
+                let step = record.entry(node)["step"]
+                    .as_str()
+                    .filter(|it| *it != "Waiting")?;
+                (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
+            })
+        });
         if let Some((node, step)) = silent {
             let explanation = format!("the status does not say what {node} waits for");
             self.violate(format!("G6 silent-wait-in-{step}"), explanation);
+        }
+    }
+
+    /// Checks that an undisturbed operation does not wait out a timeout.
+    fn check_waits_were_needed(&mut self) {
+        let is_undisturbed = self.scenario.events.is_empty() && !self.script.may_fail_a_node;
+        let idle = self
+            .story
+            .windows(2)
+            .map(|lines| (lines[0].0, lines[1].0))
+            .find(|(from, to)| to - from > MAX_IDLE);
+        if is_undisturbed && let Some((from, to)) = idle {
+            let explanation = format!("nothing has happened from {from} s to {to} s");
+            self.violate("G6 needless-wait", explanation);
         }
     }
 
@@ -159,23 +178,24 @@ impl World {
         let work = &record.work[node];
         let reason = text(&entry["reason"]).to_owned();
         if has_failed(entry) {
-            let is_expected = match self.scenario.events.as_slice() {
-                _ if record.object.name() != MAIN || self.scenario.starts_with_failure() => true,
-                [] => false,
-                [event] => event.disturbance.may_fail_a_node(event.moment),
-                _ => true,
-            };
-            if !is_expected {
+            if record.request == MAIN && !self.script.may_fail_a_node {
                 let explanation = format!("nothing was wrong with {node} for long enough");
                 self.violate(format!("G6 needless-{reason}"), explanation);
             }
-        } else if entry["phase"] == "Completed" && reason != "Skipped" {
+        } else if reason == "Skipped" {
+            self.check_skip(operation, node);
+        } else if entry["phase"] == "Completed" {
             let has_rebooted = self.machines[node].boot > work.boot;
-            if !work.command_succeeded || record.spec.reboot_on_success && !has_rebooted {
-                self.violate(
-                    "G6 false-success",
-                    format!("the work on {node} was not done"),
-                );
+            let is_done = work.command_succeeded && (has_rebooted || !record.reboots());
+            // An upgrade may verify a node that an earlier NodeOp has written.
+            let only_verifies = record.is_upgrade() && record.reboots() && work.jobs == 0;
+            let reboots = record.reboots();
+            if !is_done && !only_verifies {
+                let explanation = format!("the work on {node} was not done");
+                self.violate("G6 false-success", explanation);
+            }
+            if reboots {
+                self.check_success(operation, node);
             }
         }
     }

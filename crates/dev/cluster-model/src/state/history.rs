@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::NodeOpSpec;
+use api_types::names::LABEL_NODEOPUPGRADE;
 use serde_json::Value;
 
 use crate::state::machine::System;
+use crate::state::request::{Attempt, Request};
 use crate::store::{Object, text};
 use crate::time::Seconds;
 use crate::transition::Transition;
@@ -59,6 +61,10 @@ pub(crate) struct Work {
 pub(crate) struct Record {
     pub(crate) object: Object,
     pub(crate) spec: NodeOpSpec,
+    /// The name of the object that the user has written: its own, or that of its upgrade.
+    pub(crate) request: String,
+    /// True if its command writes the recovery system.
+    pub(crate) writes_recovery: bool,
     pub(crate) exists: bool,
     /// True if it has cordoned, drained or rebooted by any spec since it started.
     pub(crate) disrupts: bool,
@@ -79,7 +85,16 @@ impl Record {
     }
 
     pub(crate) fn is_upgrade(&self) -> bool {
-        self.object.owner()["kind"] == "NodeOpUpgrade"
+        self.object.label(LABEL_NODEOPUPGRADE).is_some()
+    }
+
+    /// Reports whether the user expects it to reboot its nodes.
+    pub(crate) fn reboots(&self) -> bool {
+        if self.is_upgrade() {
+            !self.writes_recovery
+        } else {
+            self.spec.reboot_on_success
+        }
     }
 }
 
@@ -102,6 +117,12 @@ pub(crate) struct NodeRecord {
     pub(crate) takes_pods_since: Option<Seconds>,
     /// Since when it has been Ready and schedulable.
     pub(crate) schedulable_since: Option<Seconds>,
+    /// Since when its Node has not been Ready.
+    pub(crate) not_ready_since: Option<Seconds>,
+    /// When its Node last got a new boot ID.
+    pub(crate) boot_shown_at: Option<Seconds>,
+    /// The request for which it was last claimed.
+    pub(crate) claimed_for: Option<String>,
     pub(crate) deleted_at: Option<Seconds>,
     /// The NodeOp that was disrupting it when its Node was deleted.
     pub(crate) lost_by: Option<String>,
@@ -114,15 +135,21 @@ pub(crate) struct History {
     pub(crate) transitions: BTreeSet<Transition>,
     /// By UID.
     pub(crate) operations: BTreeMap<String, Record>,
+    /// By name.
+    pub(crate) requests: BTreeMap<String, Request>,
     pub(crate) nodes: BTreeMap<String, NodeRecord>,
+    /// The time before which the upgrade-controller must have passed on every edit.
+    pub(crate) relayed_until: Seconds,
+    /// When the upgrade-controller has recovered from failing requests.
+    pub(crate) relay_resumes_at: Seconds,
     /// True once an administrator has deleted the operation.
     pub(crate) has_user_deletion: bool,
     /// When a node last changed its step or phase.
     pub(crate) last_progress: Seconds,
     /// When an operation last had work left.
     pub(crate) last_busy: Seconds,
-    /// The current second, and the number of requests in it.
-    pub(crate) requests: (Seconds, u32),
+    /// The current second, and the number of API calls in it.
+    pub(crate) calls: (Seconds, u32),
 }
 
 impl History {
@@ -144,6 +171,19 @@ impl History {
     pub(crate) fn command_has_succeeded(&self, node: &str) -> bool {
         let mut work = (self.operations.values()).filter_map(|record| record.work.get(node));
         work.any(|work| work.command_succeeded)
+    }
+
+    /// Returns what the user has written to cause this NodeOp.
+    pub(crate) fn request(&self, operation: &str) -> &Request {
+        &self.requests[&self.operations[operation].request]
+    }
+
+    pub(crate) fn attempt(&mut self, operation: &str, node: &str) -> &mut Attempt {
+        let request = self
+            .requests
+            .get_mut(&self.operations[operation].request)
+            .unwrap();
+        request.nodes.entry(node.to_owned()).or_default()
     }
 
     pub(crate) fn work(&mut self, operation: &str, node: &str) -> &mut Work {

@@ -48,8 +48,13 @@ impl System {
 
     /// Returns the tag, which is also the version.
     pub(crate) fn version(&self) -> &str {
-        self.image.rsplit(':').next().unwrap()
+        version(&self.image)
     }
+}
+
+/// Returns the tag of an image, which is also its version. Versions compare like text.
+pub(crate) fn version(image: &str) -> &str {
+    image.rsplit(':').next().unwrap()
 }
 
 #[derive(Clone, Debug)]
@@ -61,9 +66,15 @@ pub(crate) struct Machine {
     pub(crate) heartbeat: Heartbeat,
     /// Number of the current boot.
     pub(crate) boot: u32,
+    pub(crate) booted_at: Seconds,
     pub(crate) booted: System,
     /// The system that the next boot uses.
     pub(crate) active: System,
+    /// The system to which it falls back.
+    pub(crate) passive: System,
+    pub(crate) recovery: System,
+    /// Seconds by which its clock is ahead.
+    pub(crate) clock_error: i64,
     /// The digests of the container images that it has pulled, by reference.
     pub(crate) images: BTreeMap<String, String>,
 }

@@ -3,7 +3,8 @@
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME};
 use serde_json::{Value, json};
 
-use crate::time::{Seconds, timestamp};
+use crate::state::workload::Profile;
+use crate::time::{Seconds, local_timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -41,6 +42,14 @@ pub(crate) enum Run {
     Ended { at: Seconds, exit: Exit },
 }
 
+/// The facts of which a Pod's status is made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) run: Run,
+    pub(crate) previous_message: Option<&'static str>,
+    pub(crate) is_ready: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct PodState {
     pub(crate) purpose: Purpose,
@@ -57,8 +66,17 @@ pub(crate) struct PodState {
     /// The image that the kubelet has got for the Pod. Empty before it starts.
     pub(crate) image_id: String,
     pub(crate) has_sidecar: bool,
+    /// The workload that it belongs to.
+    pub(crate) profile: Option<Profile>,
+    /// The only node on which it can run.
+    pub(crate) pin: Option<&'static str>,
+    /// Whether it works now, whatever its status shows.
+    pub(crate) is_ready: bool,
+    /// How often a boot has restarted its container.
+    pub(crate) restarts: u32,
+    pub(crate) was_evicted: bool,
     /// What the Pod's status shows.
-    pub(crate) reported: Option<(Run, Option<&'static str>)>,
+    pub(crate) reported: Option<Report>,
 }
 
 impl PodState {
@@ -66,15 +84,17 @@ impl PodState {
         matches!(self.run, Run::Ended { .. })
     }
 
-    pub(crate) fn status(&self, is_terminating: bool) -> Value {
+    /// Returns its status with this Ready condition, by a clock that is `clock_error` s ahead.
+    pub(crate) fn status(&self, ready: &Value, is_terminating: bool, clock_error: i64) -> Value {
+        let timestamp = |at| local_timestamp(at, clock_error);
         let main = match self.purpose {
             Purpose::Reboot => AGENT_CONTAINER,
             _ => CONTAINER_NAME,
         };
         let container = |name: &str, state: Value| {
             json!({
-                "name": name, "state": state, "ready": false, "restartCount": 0,
-                "image": "", "imageID": self.image_id,
+                "name": name, "state": state, "ready": ready["status"] == "True",
+                "restartCount": self.restarts, "image": "", "imageID": self.image_id,
             })
         };
         let waiting = |reason: &str| json!({"waiting": {"reason": reason}});
@@ -108,7 +128,7 @@ impl PodState {
         let mut containers = vec![container(main, state)];
         if let Some(message) = self.previous_message {
             containers[0]["lastState"] = json!({"terminated": {"exitCode": 1, "message": message}});
-            containers[0]["restartCount"] = json!(1);
+            containers[0]["restartCount"] = json!(self.restarts + 1);
             if phase == "Running" {
                 containers[0]["state"] = waiting("CrashLoopBackOff");
             }
@@ -117,10 +137,9 @@ impl PodState {
         if sidecar_runs {
             containers.push(container("sidecar", json!({"running": {}})));
         }
-        let ready = if phase == "Running" { "True" } else { "False" };
         json!({
             "phase": if sidecar_runs { "Running" } else { phase },
-            "conditions": [{"type": "Ready", "status": ready}],
+            "conditions": [ready],
             "containerStatuses": containers,
         })
     }

@@ -16,6 +16,12 @@ pub(crate) struct Script {
     pub(crate) finished_at: Option<Seconds>,
     /// Patches by which the administrator will undo a disturbance.
     pub(crate) undo: Vec<(Seconds, Kind, &'static str, Value)>,
+    /// The objects that will be created again once all operations are gone.
+    pub(crate) backup: Vec<(Kind, Value)>,
+    /// Whether something has happened for which a node may fail.
+    pub(crate) may_fail_a_node: bool,
+    /// The number of causes that use up the time of a timeout.
+    pub(crate) delays: usize,
     pub(crate) has_main: bool,
     pub(crate) last_disturbance: Seconds,
 }
@@ -27,6 +33,9 @@ impl Script {
             reached: Vec::new(),
             finished_at: None,
             undo: Vec::new(),
+            backup: Vec::new(),
+            may_fail_a_node: scenario.may_fail_a_node() || scenario.starts_with_failure(),
+            delays: scenario.setting.is_slow().into(),
             has_main: false,
             last_disturbance: 0,
         }
@@ -39,12 +48,11 @@ impl Script {
 
     /// Reports whether nothing more will happen unless the operation moves on.
     pub(crate) fn is_idle(&self) -> bool {
+        let mut pending = self.pending.iter();
         self.has_main
             && self.undo.is_empty()
-            && self
-                .pending
-                .iter()
-                .all(|event| self.due_at(event).is_none())
+            && self.backup.is_empty()
+            && pending.all(|event| self.due_at(event).is_none())
     }
 
     /// Adds a disturbance that another one causes.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Parser as _;
-use cluster_model::Process;
+use cluster_model::{Controller, Process};
 use futures::FutureExt as _;
-use futures::future::{LocalBoxFuture, join};
+use futures::future::LocalBoxFuture;
 use nodeop_controller::args::Args as NodeOpArgs;
 use operator_runtime::api::Requests;
 use operator_runtime::metrics::Metrics;
@@ -26,7 +26,7 @@ fn runtime(name: &'static str, process: &Process) -> Runtime {
     }
 }
 
-/// Runs both controllers. Their timeouts are short, because waiting costs real time.
+/// Runs one of the controllers. Their timeouts are short, because waiting costs real time.
 pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
     thread_local! {
         static NODEOP: NodeOpArgs = NodeOpArgs::parse_from([
@@ -41,21 +41,19 @@ pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
         ]);
     }
     async move {
-        let nodeop = async {
-            let runtime = runtime("nodeop-controller", &process);
-            let args = NODEOP.with(Clone::clone);
-            let ended = Box::pin(nodeop_controller::controller::run(runtime, args)).await;
-            panic!("the nodeop-controller ended: {ended:?}");
-        };
-        let upgrade = async {
-            if process.has_upgrades {
+        let ended = match process.controller {
+            Controller::NodeOp => {
+                let runtime = runtime("nodeop-controller", &process);
+                let args = NODEOP.with(Clone::clone);
+                Box::pin(nodeop_controller::controller::run(runtime, args)).await
+            }
+            Controller::Upgrade => {
                 let runtime = runtime("upgrade-controller", &process);
                 let args = UPGRADE.with(Clone::clone);
-                let ended = Box::pin(upgrade_controller::controller::run(runtime, args)).await;
-                panic!("the upgrade-controller ended: {ended:?}");
+                Box::pin(upgrade_controller::controller::run(runtime, args)).await
             }
         };
-        join(nodeop, upgrade).await;
+        panic!("the {:?} controller ended: {ended:?}", process.controller);
     }
     .boxed_local()
 }

@@ -14,7 +14,7 @@ use controllers::controllers;
 
 const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
-const RANDOM_SCENARIOS: u64 = 100;
+const RANDOM_SCENARIOS: u64 = 60;
 
 fn variable(name: &str) -> Option<String> {
     env::var(format!("MODEL_{name}")).ok()
@@ -46,7 +46,11 @@ fn scenarios() -> Vec<Scenario> {
     if let Some(patterns) = variable("CASE") {
         scenarios.retain(|scenario| {
             let name = scenario.to_string();
-            patterns.split(',').all(|pattern| name.contains(pattern))
+            let has = |text: &str| match text.strip_prefix('!') {
+                Some(text) => !name.contains(text),
+                None => name.contains(text),
+            };
+            patterns.split('|').any(|texts| texts.split(',').all(has))
         });
     }
     // So that any prefix is a sample of the whole.

@@ -1,0 +1,177 @@
+//! G9: a reboot respects PDBs, and a node keeps its slot until its workloads are back.
+
+use super::REACTION;
+use crate::machines::claimant;
+use crate::state::workload::Profile;
+use crate::store::Object;
+use crate::time::Seconds;
+use crate::workloads::shows_ready;
+use crate::world::World;
+
+/// The field that limits the waits for workloads, and its default.
+const WORKLOAD_TIMEOUT: (&str, Seconds) = ("/workloadTimeoutSeconds", 600);
+
+impl World {
+    fn workload_timeout(&self, operation: &str, node: &str) -> Seconds {
+        let (field, default) = WORKLOAD_TIMEOUT;
+        let request = self.history.request(operation);
+        request.shortest(field, default, request.nodes[node].specs_since)
+    }
+
+    /// Checks that the reboot of a drained node leaves each PDB the Pods that it requires, unless
+    /// no wait could achieve that.
+    pub(super) fn check_budgets(&mut self, node: &str) {
+        for profile in self.profiles() {
+            let Some(budget) = self.budget(profile) else {
+                continue;
+            };
+            let (here, elsewhere): (Vec<_>, Vec<_>) = budget
+                .pods
+                .iter()
+                .partition(|pod| self.pods[pod.name()].node == node);
+            let immovable = here
+                .iter()
+                .filter(|pod| !self.fits_elsewhere(pod, node))
+                .count();
+            // Only its operator knows when a custom resource can spare a Pod.
+            let can_hold = budget.expected >= immovable + budget.desired
+                || profile == Profile::VolumeEngine && self.machines.len() > 1;
+            let left = elsewhere
+                .iter()
+                .filter(|pod| shows_ready(pod) && !self.is_lost_in_reboot(pod))
+                .count();
+            if can_hold && left < budget.desired && here.iter().any(|pod| self.is_serving(pod)) {
+                let explanation = format!(
+                    "{node} reboots under {}, which then has {left} of {} required Pods",
+                    profile.app(),
+                    budget.desired
+                );
+                self.violate("G9 reboot-breaks-budget", explanation);
+            }
+        }
+    }
+
+    /// Reports whether an operation has permitted a reboot under this Pod, from which it has not
+    /// recovered. The API may still show it as Ready.
+    fn is_lost_in_reboot(&self, pod: &Object) -> bool {
+        let state = &self.pods[pod.name()];
+        let node = self.node(&state.node);
+        let work = node
+            .as_ref()
+            .and_then(claimant)
+            .and_then(|operation| self.history.operations[operation].work.get(&state.node));
+        work.is_some_and(|work| {
+            work.reboot_permitted_at.is_some()
+                && (work.boot == self.machines[&state.node].boot || !state.is_ready)
+        })
+    }
+
+    /// Checks what an eviction does to the Pod's workload, and to the others on its node.
+    pub(super) fn check_disruption(&mut self, operation: &str, pod: &Object) {
+        let state = self.pods[pod.name()].clone();
+        let (Some(profile), node) = (state.profile, &state.node) else {
+            return;
+        };
+        let is_overtaking = self.pods.iter().any(|(name, other)| {
+            let is_ending = self.pod(name).is_some_and(|pod| pod.is_terminating());
+            let is_ordinary = other
+                .profile
+                .is_some_and(|it| !it.is_daemon() && it != profile);
+            other.node == *node
+                && is_ordinary
+                && other.was_evicted
+                && is_ending
+                && !other.has_finished()
+        });
+        if profile == Profile::Critical && is_overtaking {
+            let explanation = format!("{} goes while other Pods are shutting down", pod.name());
+            self.violate("G9 critical-pod-evicted-early", explanation);
+        }
+        if !self.history.operations[operation].reboots() {
+            return;
+        }
+        let is_homeless = self
+            .machines
+            .keys()
+            .all(|other| other == node || !self.can_run_on(pod, other));
+        // Nothing in a Pod shows that its template names the node.
+        if is_homeless && profile.budget().is_none() && !profile.bypasses_scheduler() {
+            let explanation = format!("{} has no PDB, and is down until the uncordon", pod.name());
+            self.violate("G9 eviction-with-nowhere-to-go", explanation);
+        }
+        if !self.is_serving(pod) {
+            return;
+        }
+        let request = self.history.request(operation);
+        let attempt = &request.nodes[node];
+        let drain_timeout = request.shortest("/drainOptions/timeoutSeconds", 0, 0);
+        let timeout = self.workload_timeout(operation, node).min(drain_timeout);
+        let is_last = self
+            .pods_of(profile)
+            .iter()
+            .all(|other| other.uid() == pod.uid() || !shows_ready(other));
+        let has_replicas = self.workload(profile).is_some_and(|it| it.nodes.len() > 1);
+        if is_last
+            && has_replicas
+            && self.fits_elsewhere(pod, node)
+            && self.now + REACTION < attempt.claimed_at + timeout
+        {
+            let explanation = format!("{} has no other Ready Pod", profile.app());
+            self.violate("G9 last-ready-pod-evicted", explanation);
+        }
+        self.await_workload(operation, node, profile);
+    }
+
+    /// Records the workloads that restart with a node.
+    pub(super) fn note_restarts(&mut self, operation: &str, node: &str) {
+        self.history.attempt(operation, node).rebooted_at = Some(self.now);
+        for profile in self.profiles() {
+            let is_hit = self
+                .pods_of(profile)
+                .iter()
+                .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
+            if is_hit {
+                self.await_workload(operation, node, profile);
+            }
+        }
+    }
+
+    fn await_workload(&mut self, operation: &str, node: &str, profile: Profile) {
+        let serving = self.serving(profile);
+        let attempt = self.history.attempt(operation, node);
+        if matches!(profile.owner(), Some(("apps/v1", _)))
+            && let Some(&before) = attempt.serving_before.get(&profile)
+        {
+            attempt
+                .awaited
+                .entry(profile)
+                .or_insert(before.min(serving));
+        }
+    }
+
+    /// Forgets the workloads that are back, or that now want fewer Pods.
+    pub(crate) fn observe_workloads(&mut self) {
+        let mut requests = std::mem::take(&mut self.history.requests);
+        for attempt in requests.values_mut().flat_map(|it| it.nodes.values_mut()) {
+            attempt.awaited.retain(|&profile, needed| {
+                let wanted = self.workload(profile).map_or(0, |it| it.nodes.len());
+                self.serving(profile) < wanted.min(*needed)
+            });
+        }
+        self.history.requests = requests;
+    }
+
+    /// Checks the moment at which a rebooted node succeeds, and so gives up its slot.
+    pub(super) fn check_workloads_are_back(&mut self, operation: &str, node: &str) {
+        self.observe_workloads();
+        let attempt = &self.history.request(operation).nodes[node];
+        let timeout = self.workload_timeout(operation, node);
+        let is_early = attempt
+            .rebooted_at
+            .is_some_and(|at| self.now < at + timeout);
+        if is_early && let Some(profile) = attempt.awaited.keys().next() {
+            let explanation = format!("{node} succeeds, and {} is not back", profile.app());
+            self.violate("G9 success-before-workloads", explanation);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! What is special about a scenario from its start: its workloads, clocks or image.
+
+use strum::VariantArray;
+
+use crate::state::workload::Profile;
+
+/// Longer than every timeout of a scenario.
+const CLOCK_ERROR: i64 = 900;
+
+/// A new variant is tried with every small shape without further changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum Setting {
+    /// Only the workloads that every scenario has.
+    Basic,
+
+    /// A database has a replica on a local volume of each node.
+    LocalDatabase,
+    /// Two such databases, and a concurrency of 2. If each of two nodes evicted a replica of
+    /// another one, they would wait for each other's uncordon.
+    TwoDatabases,
+    /// A Deployment with a PDB has emptyDirs on two nodes.
+    EmptyDir,
+    /// The same, with both replicas on one node.
+    CrowdedEmptyDir,
+    /// A Deployment names its node.
+    NodeName,
+    /// A slow Deployment of two replicas has no PDB. The first drain puts both on one node.
+    SlowStart,
+    /// A single replica on a local volume has a strict PDB, and another Pod has none.
+    Singleton,
+    /// A Deployment and a DaemonSet are broken before the operation starts.
+    AlreadyBroken,
+    /// A storage system's PDB waits for a critical Pod to leave.
+    Storage,
+
+    /// The clocks of the workers and of the upgrade-controller are ahead.
+    ClockAhead,
+    /// They are behind.
+    ClockBehind,
+
+    /// The boot loader starts the previous image instead.
+    ImageDoesNotBoot,
+    /// No machine returns from booting the image.
+    ImageKillsNode,
+    /// The image boots and joins, but fails its verification.
+    ImageFailsVerification,
+    /// The DaemonSet crashes on the image, soon after it has become Ready.
+    ImageBreaksDaemon,
+    /// A machine goes down for good soon after it has booted the image.
+    ImageDiesLater,
+    /// A machine boots its previous image soon after it has booted this one.
+    ImageFallsBackLater,
+}
+
+impl Setting {
+    /// Returns the additional workloads, each with the nodes of its replicas. `hosts` are the nodes
+    /// that take Pods.
+    pub(crate) fn workloads(self, hosts: &[&'static str]) -> Vec<(Profile, Vec<&'static str>)> {
+        let first = hosts[0];
+        let second = hosts.get(1).copied().unwrap_or(first);
+        let on_first =
+            |profiles: &[Profile]| profiles.iter().map(|&it| (it, vec![first])).collect();
+        match self {
+            Self::LocalDatabase => vec![(Profile::Ledger, hosts.to_vec())],
+            Self::TwoDatabases => vec![
+                (Profile::Ledger, hosts.to_vec()),
+                (Profile::Queue, hosts.iter().rev().copied().collect()),
+            ],
+            Self::EmptyDir => vec![(Profile::Cache, vec![first, second])],
+            Self::CrowdedEmptyDir => vec![(Profile::Cache, vec![first, first])],
+            Self::NodeName => on_first(&[Profile::Device]),
+            Self::SlowStart => vec![(Profile::Slow, vec![second, first])],
+            Self::Singleton => on_first(&[Profile::Singleton, Profile::Batch]),
+            Self::AlreadyBroken => on_first(&[Profile::Broken, Profile::BrokenDaemon]),
+            Self::Storage => on_first(&[Profile::Batch, Profile::Critical, Profile::VolumeEngine]),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the seconds by which the affected clocks are ahead.
+    pub(crate) fn clock_error(self) -> i64 {
+        match self {
+            Self::ClockAhead => CLOCK_ERROR,
+            Self::ClockBehind => -CLOCK_ERROR,
+            _ => 0,
+        }
+    }
+
+    pub(crate) fn is_bad_image(self) -> bool {
+        matches!(
+            self,
+            Self::ImageDoesNotBoot
+                | Self::ImageKillsNode
+                | Self::ImageFailsVerification
+                | Self::ImageBreaksDaemon
+                | Self::ImageDiesLater
+                | Self::ImageFallsBackLater
+        )
+    }
+
+    /// Reports whether a workload takes long to become Ready.
+    pub(crate) fn is_slow(self) -> bool {
+        self.workloads(&[""])
+            .iter()
+            .any(|(profile, _)| profile.startup() > Some(0))
+    }
+}
