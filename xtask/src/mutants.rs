@@ -17,25 +17,44 @@ const VERSION: &str = "27.1.0";
 /// Exit codes of cargo-mutants after it has tested every mutant: all were caught, some were missed,
 /// or some made the tests hang. <https://mutants.rs/exit-codes.html>
 const COMPLETE: [i32; 3] = [0, 2, 3];
-/// Number of scenarios that the model runs for a mutant, unless one of them fails first.
-const SCENARIOS: &str = "200";
-/// The arguments of cargo-mutants for each pass. A pass gets only the mutants that have survived
-/// so far, so the cheap one comes first.
-const PASSES: [(&str, &[&str]); 2] = [
-    (
-        "the unit tests",
-        &["--cargo-arg=--lib", "--", "--", "--skip=fault_injection::"],
-    ),
-    (
-        "the model",
-        // `--test-package` would not apply to the run without a mutant. A simulation that always
-        // fails would then seem to catch everything.
-        &[
-            "--cargo-arg=--package=cluster-model",
-            "--cargo-arg=--test=guarantees",
-        ],
-    ),
-];
+
+/// The code that is mutated, and the tests that must notice.
+struct Suite {
+    /// The configuration of cargo-mutants, which names the files.
+    config: &'static str,
+    /// A pass gets only the mutants that have survived so far, so the cheap one comes first.
+    passes: &'static [Pass],
+    /// The variable that selects the scenarios of the model, and its value.
+    scenarios: (&'static str, &'static str),
+}
+
+/// The name of some tests, and the arguments with which cargo-mutants runs them.
+type Pass = (&'static str, &'static [&'static str]);
+
+const UNIT_TESTS: Pass = (
+    "the unit tests",
+    &["--cargo-arg=--lib", "--", "--", "--skip=fault_injection::"],
+);
+const MODEL: Pass = (
+    "the model",
+    // `--test-package` would not apply to the run without a mutant. A model that always fails would
+    // then seem to catch everything.
+    &[
+        "--cargo-arg=--package=cluster-model",
+        "--cargo-arg=--test=guarantees",
+    ],
+);
+
+const ALL_TESTS: Suite = Suite {
+    config: ".cargo/mutants.toml",
+    passes: &[UNIT_TESTS, MODEL],
+    scenarios: ("MODEL_LIMIT", "200"),
+};
+const MODEL_ONLY: Suite = Suite {
+    config: ".cargo/mutants-model.toml",
+    passes: &[MODEL],
+    scenarios: ("MODEL_CASE", "Upgrade/|Reboot/,!+"),
+};
 
 /// Check that tests notice bugs in the precondition check, node selection, cordons and timeouts.
 ///
@@ -51,6 +70,10 @@ pub(crate) struct Arguments {
     /// Number of shards.
     #[arg(long, default_value_t = 8, requires = "shard")]
     shards: u32,
+    /// Judge the model instead: mutate the files that .cargo/mutants-model.toml names, and run no
+    /// unit tests.
+    #[arg(long)]
+    model_only: bool,
     /// Only list the mutants.
     #[arg(long)]
     list: bool,
@@ -58,9 +81,19 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let binary = install(workspace)?;
-    let all = list(workspace, &binary, "0/1")?;
+    let suite = if arguments.model_only {
+        MODEL_ONLY
+    } else {
+        ALL_TESTS
+    };
+    let all = list(workspace, &binary, &suite, "0/1")?;
     let mutants = match arguments.shard {
-        Some(shard) => list(workspace, &binary, &format!("{shard}/{}", arguments.shards))?,
+        Some(shard) => list(
+            workspace,
+            &binary,
+            &suite,
+            &format!("{shard}/{}", arguments.shards),
+        )?,
         None => all.clone(),
     };
     ensure!(!mutants.is_empty(), "there are no mutants to test");
@@ -75,20 +108,21 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let output = directory.join("results").join(fingerprint(&source, &all)?);
     fs::create_dir_all(&output)?;
     let mut missed = mutants.clone();
-    for (tests, pass_arguments) in PASSES {
+    for (tests, pass_arguments) in suite.passes {
         println!("running {tests} for up to {} mutants", missed.len());
         let status = Command::new(&binary)
             .current_dir(&source)
-            .args(["mutants", "--in-place", "--iterate", "--output"])
+            .args(["mutants", "--config", suite.config])
+            .args(["--in-place", "--iterate", "--output"])
             .arg(&output)
             // `--shard` would divide what `--iterate` has left, which changes when a run resumes.
             .args(missed.iter().map(|name| format!("--re={}", exactly(name))))
-            .args(pass_arguments)
+            .args(*pass_arguments)
             .env("CARGO_TARGET_DIR", directory.join("build"))
             .envs([
                 ("RUST_BACKTRACE", "0"),
                 ("MODEL_FAIL_FAST", "1"),
-                ("MODEL_LIMIT", SCENARIOS),
+                suite.scenarios,
             ])
             .status()
             .with_context(|| format!("failed to start {}", binary.display()))?;
@@ -115,16 +149,25 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     if missed.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    println!("for each of these, add a test, or exclude it with a reason in .cargo/mutants.toml:");
+    println!(
+        "for each of these, add a test, or exclude it with a reason in {}:",
+        suite.config
+    );
     println!("{}", missed.join("\n"));
     Ok(ExitCode::FAILURE)
 }
 
 /// Returns the mutants of a shard such as `0/8`, each as `path:line:column: change`.
-fn list(workspace: &Workspace, binary: &Path, shard: &str) -> anyhow::Result<Vec<String>> {
+fn list(
+    workspace: &Workspace,
+    binary: &Path,
+    suite: &Suite,
+    shard: &str,
+) -> anyhow::Result<Vec<String>> {
     let output = Command::new(binary)
         .current_dir(&workspace.root)
-        .args(["mutants", "--list", "--colors=never", "--shard", shard])
+        .args(["mutants", "--config", suite.config])
+        .args(["--list", "--colors=never", "--shard", shard])
         .stderr(Stdio::inherit())
         .output()
         .with_context(|| format!("failed to start {}", binary.display()))?;
