@@ -84,6 +84,8 @@ pub enum NodeReason {
     RebootRequestFailed,
     /// Warning: the host was reset without an orderly shutdown.
     RebootForced,
+    /// Warning: the command succeeded, and wrote a warning to its termination message.
+    CommandWarning,
 
     /// A reason from a newer version of this operator.
     #[serde(other)]

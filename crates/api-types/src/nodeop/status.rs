@@ -262,7 +262,7 @@ pub struct NodeStatus {
 /// A problem that did not fail the node.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeWarning {
-    /// PodsKept, Rebooted, RebootRequestFailed or RebootForced.
+    /// PodsKept, CommandWarning, Rebooted, RebootRequestFailed or RebootForced.
     // The schema need not list all reasons a second time.
     #[schemars(with = "String")]
     pub reason: NodeReason,
@@ -355,9 +355,21 @@ impl NodeStatus {
     /// cordon of an earlier failure is then removed.
     pub const UP_TO_DATE: &str = "UpToDate";
 
+    /// Starts a line in the termination message of a command that becomes a warning of its node.
+    pub const WARNING_PREFIX: &str = "warning: ";
+
+    /// Returns the first warning in a termination message, without [`Self::WARNING_PREFIX`].
+    pub fn warning_in(termination_message: &str) -> Option<&str> {
+        termination_message
+            .lines()
+            .find_map(|line| line.strip_prefix(Self::WARNING_PREFIX))
+    }
+
     /// Returns the value of the field `report` for this termination message.
     pub fn report_in(termination_message: &str) -> Option<String> {
-        let report = termination_message.split(';').next()?.trim();
+        let warning = format!("\n{}", Self::WARNING_PREFIX);
+        let result = termination_message.split(&warning).next()?;
+        let report = result.split(';').next()?.trim();
         let is_report = report.len() <= MAX_REPORT_BYTES
             && report.starts_with(char::is_uppercase)
             && report.split(' ').count() <= 2

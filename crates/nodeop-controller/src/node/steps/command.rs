@@ -181,10 +181,10 @@ async fn succeeded(
 ) -> Result<StepOutcome> {
     let spec = &pass.node_op.spec;
     let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
-    entry.report = pods
-        .iter()
-        .find(has_succeeded)
-        .and_then(|pod| pods::report(pod));
+    let pod = pods.iter().find(has_succeeded);
+    entry.report = pod.and_then(|pod| pods::report(pod));
+    let warning = pod.and_then(|pod| pods::warning(pod));
+    set_warning(entry, NodeReason::CommandWarning, warning);
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.

@@ -160,6 +160,12 @@ fn unwrapped(message: &str) -> String {
     parts.join("\"")
 }
 
+/// Returns the warning in the termination message of the Pod's command.
+pub(super) fn warning(pod: &Pod) -> Option<&str> {
+    let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
+    NodeStatus::warning_in(terminated.message.as_deref()?)
+}
+
 /// Returns the report at the start of the termination message of the Pod's command.
 pub(super) fn report(pod: &Pod) -> Option<String> {
     let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;

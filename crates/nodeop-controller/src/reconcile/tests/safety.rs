@@ -231,6 +231,41 @@ async fn a_node_is_not_released_while_its_reboot_pod_may_reboot_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_warning_of_the_command_outlasts_the_reboot_and_is_an_event() {
+    let mut world = World::new(&reboot(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    let job = world.get(&world.paths("/jobs/")[0]);
+    let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "controller": true,
+        "name": job["metadata"]["name"], "uid": job["metadata"]["uid"]});
+    let mut pod = job["spec"]["template"].clone();
+    pod["metadata"]["name"] = json!("a-command");
+    pod["metadata"]["namespace"] = job["metadata"]["namespace"].clone();
+    pod["metadata"]["ownerReferences"] = json!([owner]);
+    let namespace = job["metadata"]["namespace"].as_str().unwrap();
+    world.put(
+        &format!("/api/v1/namespaces/{namespace}/pods/a-command"),
+        pod,
+    );
+    world.end_pods(
+        "-command",
+        0,
+        "WatchdogArmed\nwarning: no debugfs; install it",
+    );
+    world.reach("a", NodeStep::Rebooting).await;
+    assert_eq!(world.entry("a").report.as_deref(), Some("WatchdogArmed"));
+    world.reach("a", NodeStep::Verifying).await;
+    world.end_pods("-verify", 0, "Upgraded");
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    let found = warning(&world, "a", "CommandWarning");
+    assert_eq!(found.as_deref(), Some("no debugfs; install it"));
+    assert_eq!(
+        event_type(&world, "CommandWarning").as_deref(),
+        Some("Warning")
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failed_reboot_request_and_a_forced_reboot_are_warnings() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
