@@ -69,6 +69,16 @@ if [ "$system" = active ]; then
     copy_digest "$HOST_DIR" passive
     rm -f "$state/active.broken"
     [ -z "$broken" ] || : > "$state/active.broken"
+    # The real one keeps the running system if the kernel command line says that it is the passive
+    # one. The node agent says so after an earlier upgrade in this boot.
+    if ! grep -q COS_PASSIVE "$HOST_DIR/proc/cmdline" && [ ! -e /run/stand-in-upgraded ]; then
+        mv "$state/cOS/active.img" "$state/cOS/passive.img"
+    fi
+    : > /run/stand-in-upgraded
+    # The ID of a system is where an ext2 file system has its UUID.
+    printf '%1128s%s' '' "$(cat /proc/sys/kernel/random/uuid)" > "$state/cOS/active.img"
+    : > "$state/grub_boot_assessment"
+    echo enable_boot_assessment=yes > "$state/boot_assessment"
 fi
 cp /etc/kairos-release "$state/$system.transition"
 copy_digest '' "$system"

@@ -175,7 +175,7 @@ pub enum UpgradeCode {
 
     /// Rejected: the node uses Trusted Boot, and the image has no signed files.
     NoSignedFiles,
-    /// Rejected: the signed files have another version than the image around them.
+    /// Rejected: the signed files are from another build than the image around them.
     StaleSignedFiles,
     /// Rejected: the firmware would not start a UKI or the boot loader of the image.
     BadSignature,
@@ -193,6 +193,10 @@ pub enum UpgradeCode {
     LiveMedia,
     /// Rejected: the recovery system is to be upgraded, and the node has none.
     NoRecoveryPartition,
+    /// Rejected: the node boots like Kairos, and has no release file.
+    NoReleaseFile,
+    /// Rejected: a cloud config of the node makes kairos-agent write the recovery system.
+    Redirected,
     /// Rejected: the image has no kairos-agent.
     NoAgent,
     /// Rejected: no cloud config of the node has an admin user.
@@ -204,6 +208,8 @@ pub enum UpgradeCode {
 
     /// Applied, and the rollback watchdog is armed.
     WatchdogArmed,
+    /// Not applied: after the installation, the disk of the node is not as it should be.
+    NotInstalled,
 
     /// Verified: the node runs the new system.
     Upgraded,
@@ -248,9 +254,11 @@ pub enum OverridableCheck {
     OtherModel,
     /// The image has no FIPS support, and the node has it.
     NoFips,
-    /// The image was built with an older kairos-init than the node, and its kairos-agent rejects
-    /// this.
+    /// The image was built with an older kairos-init than the node, or one of both versions is
+    /// unknown, and the kairos-agent of the image rejects this.
     OlderImage,
+    /// With Trusted Boot, the signed files of the image lack kernel arguments that the node has.
+    LostKernelArguments,
 }
 
 /// Why an upgrade was applied without the rollback watchdog.

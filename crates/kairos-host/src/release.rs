@@ -113,6 +113,15 @@ impl Release {
         })
     }
 
+    /// Returns the first key whose value differs between two release files, with its prefix.
+    pub fn first_difference(&self, other: &Self) -> Option<String> {
+        self.values
+            .keys()
+            .chain(other.values.keys())
+            .find(|key| self.values.get(*key) != other.values.get(*key))
+            .map(|key| format!("{KEY_PREFIX}{key}"))
+    }
+
     /// Reports whether replacing this system with `other` would downgrade Kairos or Kubernetes.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         let kairos = self.version().zip(other.version());

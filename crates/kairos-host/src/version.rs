@@ -38,6 +38,15 @@ impl Version<'_> {
         )
     }
 
+    /// Reports whether kairos-agent can compare this version. It needs one to three numbers.
+    pub fn is_comparable(self) -> bool {
+        let version = self.0.strip_prefix('v').unwrap_or(self.0);
+        let numbers = version.split(['-', '+']).next().unwrap_or_default();
+        numbers
+            .splitn(3, '.')
+            .all(|number| number.parse::<u64>().is_ok())
+    }
+
     /// Returns the tag, and the number of commits after it.
     fn described(self) -> Option<(semver::Version, u32)> {
         let clean = self.0.strip_suffix("-dirty").unwrap_or(self.0);

@@ -4,7 +4,7 @@
 //! | step | container | module |
 //! | --- | --- | --- |
 //! | preflight | sees the node read-only, before the cordon | `preflight`, `checks`, `probes` |
-//! | apply | privileged, after the drain | `apply`, `kairos_agent`, [`watchdog`] |
+//! | apply | privileged, after the drain | `apply`, `kairos_agent`, `installed`, [`watchdog`] |
 //! | verify | sees the node read-only, after the reboot | `verify` |
 //!
 //! On a node with Trusted Boot, `signed_files` has further checks, and replaces `kairos_agent`.
@@ -14,7 +14,9 @@
 mod apply;
 mod args;
 mod checks;
+mod cloud_config;
 mod files;
+mod installed;
 mod kairos_agent;
 mod preflight;
 mod probes;

@@ -37,6 +37,10 @@ mount -t tmpfs tmpfs "$root/tmp"
 # boots a system from there.
 mkdir -p "$node/state" "$root/run/initramfs/cos-state"
 [ -d "$node/disk" ] || mount --bind "$node/state" "$root/run/initramfs/cos-state"
+if [ ! -d "$node/state/cOS" ]; then
+    mkdir "$node/state/cOS"
+    printf '%1128s%s' '' "$(cat "$node/boot-id")" > "$node/state/cOS/active.img"
+fi
 if [ -e "$node/state/active" ]; then
     system=active label=COS_ACTIVE
     if [ -e "$node/state/active.broken" ]; then

@@ -11,6 +11,15 @@ pub(crate) const SYSTEM_INIT: &str = "#!/bin/sh\nexec sh /usr/local/lib/node/ini
 /// The stand-in for `kairos-agent`. docs/decisions/test-clusters.md describes its files.
 const AGENT: &str = include_str!("../../assets/kairos-agent.sh");
 
+/// The stand-in for `debugfs -R 'cat FILE' STATE/cOS/active.img`. It reads the files that the
+/// stand-in for `kairos-agent` keeps beside the system.
+const DEBUGFS: &str = r#"#!/bin/sh
+case "$2 $3" in
+"cat /etc/kairos-release "*/cOS/active.img) cat "${3%/cOS/*}/active" ;;
+"cat /etc/kairos-image-digest "*/cOS/active.img) cat "${3%/cOS/*}/active.digest" ;;
+esac
+"#;
+
 /// The result of an upgrade to an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Upgrade {
@@ -52,6 +61,7 @@ pub fn kairos(busybox: Image, release: &str, upgrade: Upgrade) -> anyhow::Result
         .directory("run", 0o755)?
         .file("etc/kairos-release", 0o644, release.as_bytes())?
         .file("etc/stand-in", 0o644, upgrade.text().as_bytes())?
+        .file("bin/debugfs", 0o755, DEBUGFS.as_bytes())?
         .file("bin/kairos-agent", 0o755, AGENT.as_bytes())
 }
 

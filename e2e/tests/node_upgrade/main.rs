@@ -143,6 +143,11 @@ async fn the_plugin_upgrades_node_by_node(fixture: &Fixture) {
             Some("Upgraded v3.6.0-k3sv1.34.1+k3s1"),
             "{node}"
         );
+        assert_eq!(
+            entry.warnings,
+            [],
+            "every check after the installation passed"
+        );
         assert_eq!(fixture.release(node), release("v3.6.0"), "{node}");
         let state = |file| fixture.node(node).state_file(file).unwrap_or_default();
         assert_eq!(state("passive"), release("v3.5.0"), "{node} can fall back");

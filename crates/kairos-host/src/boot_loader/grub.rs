@@ -30,6 +30,8 @@ const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 const ASSESSMENT_CONFIG: &str = "run/initramfs/cos-state/grub_boot_assessment";
 /// With both variables set to `yes`, GRUB boots the passive image.
 const ASSESSMENT_VARIABLES: [&str; 2] = ["enable_boot_assessment", "boot_assessment_tentative"];
+/// With one of these variables set to `yes`, GRUB records each boot until it has succeeded.
+const ASSESSMENT_SWITCHES: [&str; 2] = ["enable_boot_assessment", "enable_boot_assessment_always"];
 /// Offset of the UUID in an ext2, ext3 or ext4 file system.
 const UUID_OFFSET: u64 = 1128;
 
@@ -108,6 +110,14 @@ impl BootLoader for Grub<'_> {
 
     fn can_fall_back(&self) -> bool {
         self.host.exists(ASSESSMENT_CONFIG)
+    }
+
+    fn is_fallback_armed(&self) -> anyhow::Result<bool> {
+        // GRUB loads the assessment last, so its variables take precedence.
+        let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
+        let variables = format!("{assessment}\n{}", self.environment()?);
+        let is_set = |name| variable(&variables, name) == Some("yes");
+        Ok(self.can_fall_back() && ASSESSMENT_SWITCHES.into_iter().any(is_set))
     }
 
     fn has_fallen_back(&self) -> anyhow::Result<bool> {

@@ -18,7 +18,7 @@ pub enum Slot {
 
 /// Identifies what a slot contains. Every upgrade writes an image with a new ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ImageId(pub(super) Vec<u8>);
+pub struct ImageId(pub Vec<u8>);
 
 /// What upgrades and rollbacks need from a boot loader.
 pub trait BootLoader {
@@ -30,6 +30,10 @@ pub trait BootLoader {
 
     /// Reports whether [`Self::fall_back`] has an effect on this host.
     fn can_fall_back(&self) -> bool;
+
+    /// Reports whether the host would boot its passive image by itself if the active one failed to
+    /// boot, as it must after an upgrade.
+    fn is_fallback_armed(&self) -> anyhow::Result<bool>;
 
     /// Reports whether the active image is marked as failed, after a fallback or a rollback.
     fn has_fallen_back(&self) -> anyhow::Result<bool>;

@@ -115,6 +115,17 @@ impl BootLoader for SystemdBoot<'_> {
         })
     }
 
+    fn is_fallback_armed(&self) -> anyhow::Result<bool> {
+        let layout = self.layout()?;
+        let is_counted = layout
+            .main_entry(Slot::Active.as_ref())
+            .is_some_and(|entry| entry.tries_left.is_some());
+        // systemd-boot starts a default entry even after it has failed.
+        let has_default =
+            layout.default.is_some() || entry::value(&layout.config, "default").is_some();
+        Ok(self.can_fall_back() && is_counted && !has_default)
+    }
+
     fn has_fallen_back(&self) -> anyhow::Result<bool> {
         Ok(self.layout()?.default_boot() == Slot::Passive)
     }

@@ -8,17 +8,19 @@ use std::process::ExitStatus;
 
 use anyhow::{Context as _, anyhow};
 use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker};
+use api_types::nodeop::NodeStatus;
 use kairos_host::boot::BootState;
 use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
 
 use super::checks::CheckResult;
 use super::files::write_atomically;
+use super::installed::{self, Before, Outcome, Written};
 use super::kairos_agent::{self, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
-use super::signed_files::SignedFiles;
+use super::signed_files::{self, SignedFiles};
 use super::target::{Target, WRITTEN_RECORD};
-use super::{probes, space, watchdog};
+use super::{cloud_config, probes, space, watchdog};
 use crate::container::Exit;
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
@@ -56,27 +58,44 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
 
     let installer = prepare_container(target)?;
-    let status = if options.stage.writes_active() {
+    let outcome = if options.stage.writes_active() {
         // The watchdog of an earlier upgrade must not act from now on.
         watchdog::disarm(target);
         upgrade_active(target, &installer)?
     } else {
-        installer.upgrade(Slot::Recovery)?
+        upgrade_recovery(target, &installer)?
     };
-    if !status.success() {
-        return Ok(agent_failure(status));
-    }
-    let mut exit = Exit::SILENT;
-    if options.stage.writes_active()
-        && let Some(seconds) = options.fallback_after_seconds
-    {
-        exit = Exit::success(match watchdog::arm(target, seconds)? {
-            None => UpgradeCode::WatchdogArmed.to_string(),
-            Some(blocker) => format!("{blocker}; {}", blocker.explanation()),
-        });
-    }
+    let warnings = match outcome {
+        Outcome::Installed { warnings } => warnings,
+        Outcome::Failed(exit) => return Ok(exit),
+    };
+    let report = match options.fallback_after_seconds {
+        Some(seconds) if options.stage.writes_active() => {
+            Some(watchdog_report(watchdog::arm(target, seconds)?))
+        }
+        _ => None,
+    };
     target.container.kernel.sync();
-    Ok(exit)
+    Ok(success(report, &warnings))
+}
+
+fn watchdog_report(blocker: Option<WatchdogBlocker>) -> String {
+    match blocker {
+        None => UpgradeCode::WatchdogArmed.to_string(),
+        Some(blocker) => format!("{blocker}; {}", blocker.explanation()),
+    }
+}
+
+/// The warnings share a line of their own, from which the nodeop-controller takes them.
+fn success(report: Option<String>, warnings: &[String]) -> Exit {
+    let warning = (!warnings.is_empty())
+        .then(|| format!("{}{}", NodeStatus::WARNING_PREFIX, warnings.join("; ")));
+    let lines: Vec<String> = report.into_iter().chain(warning).collect();
+    if lines.is_empty() {
+        Exit::SILENT
+    } else {
+        Exit::success(lines.join("\n"))
+    }
 }
 
 /// Checks the signed files again, because the node may have changed since the preflight.
@@ -93,21 +112,27 @@ fn install_signed_files(target: &Target<'_>) -> anyhow::Result<Exit> {
             return failure.context("the signed files were rejected");
         }
     };
-    files.install(target).map_err(|error| {
+    let arguments = signed_files::kernel_arguments(target);
+    if let Some(failure) = failure(target, "kernel arguments", arguments) {
+        return Ok(failure);
+    }
+    let outcome = files.install(target).map_err(|error| {
         anyhow!("{error:#}; the running system is kept; check the disk of the node, and retry")
     })?;
     target.container.kernel.sync();
     // Reported even if no watchdog was requested, because it selects the advice after a timeout.
-    let blocker = WatchdogBlocker::TrustedBoot;
-    Ok(Exit::success(format!(
-        "{blocker}; {}",
-        blocker.explanation()
-    )))
+    let report = watchdog_report(Some(WatchdogBlocker::TrustedBoot));
+    Ok(match outcome {
+        Outcome::Installed { warnings } => success(Some(report), &warnings),
+        Outcome::Failed(exit) => exit,
+    })
 }
 
 fn prerequisites(target: &Target<'_>) -> CheckResult {
     probes::agent(target)?;
-    if !target.options.stage.writes_active() {
+    if target.options.stage.writes_active() {
+        cloud_config::writes_active(target)?;
+    } else {
         // The preflight cannot always read this partition.
         space::mounted_recovery_partition(target)?;
     }
@@ -177,18 +202,54 @@ fn uncover_image_file(target: &Target<'_>, mounts: &str, path: &str) -> bool {
     file.metadata().is_ok_and(|file| file.len() > 0)
 }
 
+fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
+    let before = Before::read_grub(target);
+    let status = installer.upgrade(Slot::Recovery)?;
+    if !status.success() {
+        return Ok(Outcome::Failed(agent_failure(status)));
+    }
+    let findings = installed::recovery_system(target, &before);
+    Ok(installed::conclude(target, &before, findings))
+}
+
 /// Upgrades the active system, at most once per boot and image. On a second run, kairos-agent would
 /// keep the new image, which has never booted, as the passive one and delete the running one.
-fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<ExitStatus> {
+fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
     let commands = target.commands;
+    let before = Before::read_grub(target);
     let record = target.image_identity()? + &installer.exclusions.join(" ");
-    if target.written_record().as_deref() == Some(record.trim_end_matches('\n')) {
-        commands.log("the active system is upgraded already; the node has to boot it");
-        return Ok(ExitStatus::default());
-    }
     let record_path = target.node_root.join(WRITTEN_RECORD);
-    remove_file(&record_path)?;
+    let written = if target.written_record().as_deref() == Some(record.trim_end_matches('\n')) {
+        commands.log("the active system is upgraded already; the node has to boot it");
+        Written::Earlier
+    } else {
+        remove_file(&record_path)?;
+        let status = write_active(target, installer, &before)?;
+        if !status.success() {
+            return Ok(Outcome::Failed(agent_failure(status)));
+        }
+        Written::Now
+    };
+    let findings = installed::active_system(target, &before, written);
+    let outcome = installed::conclude(target, &before, findings);
+    if let Outcome::Failed(_) = outcome {
+        // A retry runs kairos-agent again.
+        remove_file(&record_path)?;
+    } else if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
+        commands.log(&format!(
+            "failed to record the upgrade in /{WRITTEN_RECORD}: {error}"
+        ));
+    }
+    Ok(outcome)
+}
 
+/// Runs kairos-agent for the active system, and returns its exit status.
+fn write_active(
+    target: &Target<'_>,
+    installer: &Installer,
+    before: &Before,
+) -> anyhow::Result<ExitStatus> {
+    let commands = target.commands;
     // Expose only this file of /oem, because kairos-agent would otherwise run the node's hooks and
     // copy them into the new system. It writes the next boot entry to the file and keeps the other
     // lines.
@@ -212,9 +273,6 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     }
 
     let rollback_advice = target.rollback_advice();
-    let loader = target.boot_loader();
-    let active_id = || loader.image_id(Slot::Active);
-    let id_before = active_id();
     let status = installer.upgrade(Slot::Active)?;
     if !status.success() {
         // The log tail becomes the node's status message. kairos-agent may reject an older image.
@@ -222,7 +280,8 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
             commands.log(&advice);
         }
         // An earlier Pod of the Job may have got further than this one.
-        let is_replaced = has_replaced_active(target) || active_id() != id_before;
+        let is_replaced = has_replaced_active(target)
+            || target.boot_loader().image_id(Slot::Active) != before.active;
         let active = if is_replaced {
             ActiveImage::Replaced
         } else {
@@ -237,11 +296,6 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         commands.log(&format!(
             "failed to write the next boot entry to the node's /oem/grubenv: {error}; the node \
              boots its usual entry"
-        ));
-    }
-    if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
-        commands.log(&format!(
-            "failed to record the upgrade in /{WRITTEN_RECORD}: {error}"
         ));
     }
     Ok(status)

@@ -17,6 +17,16 @@ pub(super) const HAS_LEFT_IMAGE: &str = "the node no longer runs this image or d
     next, so its recovery system is left as it is";
 
 pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+    if has_lost_release_file(target) {
+        let problem = "the node boots like Kairos, but has no /etc/kairos-release, so the image \
+                       cannot be compared with it";
+        if target.options.skip != SkipPolicy::Never {
+            let code = UpgradeCode::NoReleaseFile;
+            let remedy = "to upgrade it anyway, set force: true";
+            return Ok(Exit::failure(format!("{code}; {problem}; {remedy}")));
+        }
+        target.commands.log(problem);
+    }
     if let Some(message) = skip_message(target)? {
         return Ok(Exit::success(message));
     }
@@ -45,6 +55,12 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         return Ok(Exit::success(preview_message(target)?));
     }
     Ok(Exit::SILENT)
+}
+
+/// Live media do not count, because other distributions boot them with the same kernel arguments.
+fn has_lost_release_file(target: &Target<'_>) -> bool {
+    let is_installed = !matches!(target.boot.state, BootState::LiveCd | BootState::Unknown);
+    is_installed && !target.node.is_kairos()
 }
 
 /// Returns the reason to skip the node, if there is one.

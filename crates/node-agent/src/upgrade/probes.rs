@@ -4,11 +4,13 @@
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::names::ENV_NODE_NAME;
 use kairos_host::boot::Boot;
+use kairos_host::release::Release;
+use kairos_host::version::Version;
 
 use super::checks::{Check, CheckResult, Scope, fatal, overridable};
-use super::signed_files::SignedFiles;
+use super::signed_files::{SignedFiles, kernel_arguments};
 use super::target::Target;
-use super::{kairos_agent, space};
+use super::{cloud_config, kairos_agent, space};
 
 type Function = fn(&Target<'_>) -> CheckResult;
 
@@ -23,6 +25,7 @@ pub(super) fn of(boot: &Boot) -> &'static [Check<Function>] {
 
 const TRUSTED_BOOT: &[Check<Function>] = &[
     ("signed files", Scope::Always, signed_files),
+    ("kernel arguments", Scope::Always, kernel_arguments),
     // Other images lack the release file and the commands that the upgrade needs.
     ("kairos-agent", Scope::Always, agent),
     ("admin user", Scope::Always, admin_user),
@@ -33,6 +36,7 @@ const GRUB: &[Check<Function>] = &[
     ("kairos-agent", Scope::Always, agent),
     ("kairos-init version", Scope::Always, init_version),
     ("admin user", Scope::Always, admin_user),
+    ("cloud configs", Scope::Active, cloud_config::writes_active),
     ("excluded paths", Scope::Always, excluded_paths),
     ("image disk", Scope::Always, space::image_disk),
     (
@@ -64,21 +68,35 @@ pub(super) fn agent(target: &Target<'_>) -> CheckResult {
 /// The agent would unpack the image after the drain, and only then reject it. Overridable, because
 /// the first agents with this rule do not apply it in a Pod (kairos#6033).
 fn init_version(target: &Target<'_>) -> CheckResult {
-    let Some((image, node)) = target.image.init_version().zip(target.node.init_version()) else {
-        return Ok(());
-    };
-    if !node.is_newer_commit_than(image) || !kairos_agent::rejects_older_images(target.commands) {
-        return Ok(());
+    fn valid(release: &Release) -> Option<Version<'_>> {
+        release
+            .init_version()
+            .filter(|version| version.is_comparable())
     }
     let name = target.commands.variable(ENV_NODE_NAME).unwrap_or("NODE");
-    overridable(
-        OverridableCheck::OlderImage,
-        format!(
+    let explanation = match (valid(&target.image), valid(&target.node)) {
+        (Some(image), Some(node)) if !node.is_newer_commit_than(image) => return Ok(()),
+        (Some(image), Some(node)) => format!(
             "kairos-agent rejects an image built with kairos-init {image} on a node built with \
              {node}; run kubectl kairos rollback {name} for the previous image, or rebuild the \
              image"
         ),
-    )
+        (None, _) => {
+            "the image has no valid KAIROS_INIT_VERSION, so its kairos-agent would reject \
+                      it; rebuild it with a released kairos-init"
+                .to_owned()
+        }
+        // Kairos has had the key since v3.5.0, and v4.1.2 does not need it yet.
+        (Some(_), None) => {
+            "the node has no valid KAIROS_INIT_VERSION, so the kairos-agent of this \
+                            image would reject it; upgrade it to Kairos v4.1.2 first"
+                .to_owned()
+        }
+    };
+    if !kairos_agent::rejects_older_images(target.commands) {
+        return Ok(());
+    }
+    overridable(OverridableCheck::OlderImage, explanation)
 }
 
 fn admin_user(target: &Target<'_>) -> CheckResult {

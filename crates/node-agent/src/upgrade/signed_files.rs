@@ -4,17 +4,19 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use api_types::agent::UpgradeCode;
+use api_types::agent::{OverridableCheck, UpgradeCode};
+use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::systemd_boot::{self, Layout, NewSystem, SystemdBoot, UNASSIGNED};
 use kairos_host::digest;
 use kairos_host::release::Release;
 use ring::digest::SHA256;
 
-use super::checks::{CheckResult, Rejection, fatal};
+use super::checks::{CheckResult, Rejection, fatal, overridable};
 use super::files::write_atomically;
+use super::installed::{self, Before, Finding, Outcome};
 use super::target::Target;
 use crate::pe::PeFile;
-use crate::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem};
+use crate::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem, running_uki};
 
 /// The directory of an image with the output of `auroraboot build-uki`.
 const DIRECTORY: &str = "trusted-boot";
@@ -22,6 +24,8 @@ const DIRECTORY: &str = "trusted-boot";
 const DIGEST_CONFIG: &str = "oem/94_image_digest.yaml";
 /// The section in which systemd-boot and systemd-stub state their name.
 const LOADER_INFO: &str = ".sdmagic";
+/// The section of a UKI with its kernel command line.
+const COMMAND_LINE: &str = ".cmdline";
 
 /// Signed files that have passed all checks.
 pub(super) struct SignedFiles {
@@ -29,6 +33,8 @@ pub(super) struct SignedFiles {
     new: NewSystem,
     /// The PCR policy of the new system.
     policy: String,
+    /// Whether the new system has the release file of the image.
+    release: Finding,
 }
 
 impl SignedFiles {
@@ -66,25 +72,68 @@ impl SignedFiles {
         for other in files.ukis(UNASSIGNED).filter(|uki| *uki != main) {
             check(&other.path)?;
         }
-        has_version_of_image(&uki, &target.image)?;
+        let release = has_release_of_image(&uki, &target.image)?;
+        let policy = uki.text(POLICY).unwrap_or_default();
+        is_new_build(target, &policy, &running)?;
         let new = choose_loader(&running, files)?;
         has_space(target, &running, &new)?;
         Ok(Self {
             running,
             new,
-            policy: uki.text(POLICY).unwrap_or_default(),
+            policy,
+            release,
         })
     }
 
-    /// Installs the files. This is safe to repeat, and to interrupt at any point.
-    pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<()> {
+    /// Installs the files, and checks the result. This is safe to repeat, and to interrupt at any
+    /// point.
+    pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<Outcome> {
+        let before = Before::read(target, self.running.slot);
         let config = digest_config([
             (&self.policy, target.image_digest),
             (&self.running.policy, target.node_digest.as_deref()),
         ]);
         write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
             .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
-        SystemdBoot::new(&target.node_root).upgrade(target.commands, self.running.slot, &self.new)
+        let loader = SystemdBoot::new(&target.node_root);
+        loader.upgrade(target.commands, self.running.slot, &self.new)?;
+
+        let policy = loader
+            .layout()?
+            .main_uki(Slot::Active.as_ref())
+            .and_then(|uki| PeFile::open(&uki.path).ok()?.text(POLICY));
+        let is_installed = policy.as_ref() == Some(&self.policy);
+        let findings = vec![
+            (
+                "active slot",
+                Finding::require(is_installed, "active.efi does not hold the image"),
+            ),
+            ("content", self.release.clone()),
+            installed::passive_slot(target, &before),
+            installed::next_boot(target),
+            ("boot fallback", installed::fallback(target)),
+            ("other entries", self.other_entries()),
+        ];
+        Ok(installed::conclude(target, &before, findings))
+    }
+
+    /// The UKIs of `--single-efi-cmdline` belong to no slot, so they could not fall back.
+    fn other_entries(&self) -> Finding {
+        let names: Vec<&str> = self
+            .new
+            .files
+            .ukis("")
+            .map(|uki| uki.name.as_str())
+            .filter(|name| !name.starts_with(UNASSIGNED))
+            .collect();
+        if names.is_empty() {
+            return Finding::Passed;
+        }
+        Finding::Unchecked(format!(
+            "{:.100} was not installed, because it belongs to no slot; the boot entry of that name \
+             keeps its old system",
+            names.join(", ")
+        ))
     }
 }
 
@@ -102,18 +151,79 @@ fn rejection(path: &Path, defect: &Defect) -> Rejection {
 }
 
 /// All other checks read the release file of the image, and the node gets the one in the UKI.
-fn has_version_of_image(uki: &PeFile, image: &Release) -> CheckResult {
-    let signed = uki.release().and_then(|release| release.full_version());
-    match signed.zip(image.full_version()) {
-        Some((signed, image)) if signed != image => fatal(
-            UpgradeCode::StaleSignedFiles,
-            format!(
-                "the image is {image} and its signed files are {signed}; build the signed files \
-                 from this image"
-            ),
-        ),
+fn has_release_of_image(uki: &PeFile, image: &Release) -> Result<Finding, Rejection> {
+    let Some(signed) = uki.release() else {
+        return Ok(Finding::Unchecked(
+            "the release file in norole.efi cannot be read, so it was not compared with the image"
+                .to_owned(),
+        ));
+    };
+    let Some(key) = signed.first_difference(image) else {
+        return Ok(Finding::Passed);
+    };
+    let difference = match signed.full_version().zip(image.full_version()) {
+        Some((signed, image)) if signed != image => {
+            format!("the image is {image} and its signed files are {signed}")
+        }
+        _ => format!("the image and its signed files differ in {key}"),
+    };
+    stale(&difference)
+}
+
+/// A rebuilt image can have the release file of the earlier build. With the signed files of that
+/// build, both slots would hold the running system, under the digest of the new image.
+fn is_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> CheckResult {
+    match target.image_digest.zip(target.node_digest.as_deref()) {
+        Some((image, node)) if image != node && policy == running.policy => {
+            stale("the signed files are those that the node runs already, from another image")
+        }
         _ => Ok(()),
     }
+}
+
+fn stale<T>(cause: &str) -> Result<T, Rejection> {
+    fatal(
+        UpgradeCode::StaleSignedFiles,
+        format!("{cause}; build the signed files from this image"),
+    )
+}
+
+/// Checks that the new UKI has every kernel argument of the running one. Without one, the node may
+/// boot with no network, and no watchdog would bring it back. Call this after
+/// [`SignedFiles::check`], which rejects an image or a node without such a UKI.
+pub(super) fn kernel_arguments(target: &Target<'_>) -> CheckResult {
+    let of_image = || {
+        let files = Layout::read(&target.image_root.join(DIRECTORY)).ok()?;
+        let uki = PeFile::open(&files.main_uki(UNASSIGNED)?.path).ok()?;
+        uki.text(COMMAND_LINE)
+    };
+    // Not /proc/cmdline, which also has the arguments of add-ons. Those outlast an upgrade.
+    let of_node = || {
+        let layout = SystemdBoot::new(&target.node_root).layout().ok()?;
+        [Slot::Active, Slot::Passive]
+            .into_iter()
+            .find_map(|slot| running_uki(&target.node_root, &layout, slot))?
+            .text(COMMAND_LINE)
+    };
+    let new = of_image().unwrap_or_default();
+    let old = of_node().unwrap_or_default();
+    // Only the names are shown, because a value can be a secret.
+    let lost: Vec<&str> = old
+        .split_whitespace()
+        .filter(|argument| !new.split_whitespace().any(|kept| kept == *argument))
+        .filter_map(|argument| argument.split('=').next())
+        .collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    overridable(
+        OverridableCheck::LostKernelArguments,
+        format!(
+            "the signed files lack or change these kernel arguments of the node: {:.120}; sign the \
+             image with auroraboot build-uki --extend-cmdline",
+            lost.join(", ")
+        ),
+    )
 }
 
 /// Verifies the boot loader of the image, and decides whether it replaces the node's. A boot loader

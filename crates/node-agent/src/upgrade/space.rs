@@ -71,18 +71,30 @@ pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
 
 /// Checks the recovery partition by mounting it read-write, as kairos-agent will.
 pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
-    recovery_partition(target, |device| {
-        let partition = target.image_root.join("tmp/recovery");
-        fs::create_dir_all(&partition).ok()?;
-        target.commands.run("mount", &[&device, &partition]).ok()?;
-        // If the system there is compressed, the new one is too, and its size is unknown.
-        let systems = partition.join("cOS");
-        let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
-        let free = is_plain.then(|| free_space(target, &partition));
-        // If this fails, the mount disappears with the container.
-        drop(target.commands.probe("umount", &[&partition]));
-        free?
+    recovery_partition(target, |_| {
+        with_recovery_mounted(target, |partition| {
+            // If the system there is compressed, the new one is too, and its size is unknown.
+            let systems = partition.join("cOS");
+            let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
+            is_plain.then(|| free_space(target, partition))?
+        })?
     })
+}
+
+/// Calls `read` with the directory of the recovery partition. Returns `None` if there is no such
+/// partition, or if it cannot be mounted.
+pub(super) fn with_recovery_mounted<T>(
+    target: &Target<'_>,
+    read: impl FnOnce(&Path) -> T,
+) -> Option<T> {
+    let device = Some(target.node_root.join(RECOVERY_DEVICE)).filter(|device| device.exists())?;
+    let partition = target.image_root.join("tmp/recovery");
+    fs::create_dir_all(&partition).ok()?;
+    target.commands.run("mount", &[&device, &partition]).ok()?;
+    let result = read(&partition);
+    // If this fails, the mount disappears with the container.
+    drop(target.commands.probe("umount", &[&partition]));
+    Some(result)
 }
 
 fn recovery_partition(target: &Target<'_>, free: impl Fn(&Path) -> Option<u64>) -> CheckResult {

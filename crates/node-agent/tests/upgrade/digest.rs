@@ -1,7 +1,7 @@
 //! Tests that the digest is a node's identity, and what follows for new nodes and for the recovery
 //! system.
 
-use crate::test_node::{TestNode, read};
+use crate::test_node::{INSTALLS, TestNode, read};
 
 const OF_NODE: &str = "host/etc/kairos-image-digest";
 const OF_IMAGE: &str = "image/etc/kairos-image-digest";
@@ -57,10 +57,8 @@ fn a_node_without_a_digest_is_compared_by_the_release_of_its_base_system_too() {
 #[test]
 fn the_new_system_records_the_digest_of_its_image_and_no_other() {
     let mut node = same_version(Some("sha256:old"));
-    node.fake_command(
-        "kairos-agent",
-        "#!/bin/sh\ncat $IMAGE_ROOT/etc/kairos-image-digest > $FAKE/installed || true\n",
-    );
+    let agent = "#!/bin/sh\ncat $IMAGE_ROOT/etc/kairos-image-digest > $FAKE/installed\n";
+    node.fake_command("kairos-agent", &format!("{agent}{INSTALLS}"));
     node.write(OF_IMAGE, "sha256:base");
     assert_eq!(node.run(&["run", "recheck", "--"]).status, 0);
     assert_eq!(read(&node.path("fake/installed")), "sha256:new\n");

@@ -8,6 +8,7 @@
 
 mod cluster;
 mod digest;
+mod installed;
 mod preflight;
 mod rollback;
 mod space;
@@ -18,7 +19,7 @@ mod versions;
 mod watchdog;
 
 use api_types::agent::Step;
-use test_node::{TestNode, read};
+use test_node::{INSTALLS, TestNode, read};
 
 const HEAD: &str = "image: v2; node: ";
 
@@ -43,6 +44,7 @@ const ALWAYS: [&str; 6] = [
 #[test]
 fn each_choice_makes_its_calls_of_the_agent_in_order() {
     let node = TestNode::new();
+    node.add_recovery();
     let active = call(&[&["upgrade", "--source", "dir:/"][..], &ALWAYS].concat());
     let recovery = call(&[&["upgrade", "--recovery", "--source", "dir:/"][..], &ALWAYS].concat());
     let debug = call(&[&["--debug", "upgrade", "--source", "dir:/"][..], &ALWAYS].concat());
@@ -114,7 +116,7 @@ fn after_a_fallback_the_next_boot_tries_the_new_system() {
     ] {
         let node = TestNode::new();
         node.boots(command_line);
-        node.fake_command("kairos-agent", "#!/bin/sh\n");
+        node.fake_command("kairos-agent", &format!("#!/bin/sh\n{INSTALLS}"));
         node.fake_command("grub2-editenv", "#!/bin/sh\necho \"$3\" >> \"$1\"\n");
         let outcome = node.run(&["run", "active", "--"]);
         assert_eq!(outcome.status, 0, "{}", outcome.output);
@@ -219,7 +221,7 @@ fn the_copy_of_the_image_has_the_directory_mnt_hard_links_and_capabilities() {
 case $* in *--help*) exit ;; esac
 rsync --archive --exclude=/opt/* --exclude=/mnt --exclude=/run / /target/
 ";
-        node.fake_command("kairos-agent", agent);
+        node.fake_command("kairos-agent", &format!("{agent}{INSTALLS}"));
         let outcome = node.run(&["run", "active", "--"]);
         assert_eq!(outcome.status, 0, "{}", outcome.output);
         assert_eq!(
@@ -339,7 +341,7 @@ fn the_agent_cannot_reboot_the_node() {
 case $* in *--help*) exit ;; esac
 for binary in reboot shutdown poweroff; do dash -c \"$binary\"; done
 ";
-    node.fake_command("kairos-agent", agent);
+    node.fake_command("kairos-agent", &format!("{agent}{INSTALLS}"));
     let outcome = node.run(&["run", "before-recovery", "--"]);
     assert_eq!(outcome.status, 0, "{}", outcome.output);
     assert_eq!(read(&node.path("fake/ended")), "");

@@ -325,3 +325,49 @@ fn an_older_image_fails_the_node_only_if_its_agent_would_reject_it() {
     node.write("image/etc/kairos-release", "KAIROS_INIT_VERSION=v4.8.0\n");
     passes(&node, &["preflight", "active"]);
 }
+
+/// Kairos has written this key since version 3.5.
+#[test]
+fn an_agent_that_compares_kairos_init_versions_needs_both() {
+    let from_old_node = "OlderImage; the node has no valid KAIROS_INIT_VERSION, so the \
+        kairos-agent of this image would reject it; upgrade it to Kairos v4.1.2 first, or permit \
+        this with allow: [OlderImage]";
+    let to_odd_image = "OlderImage; the image has no valid KAIROS_INIT_VERSION, so its \
+        kairos-agent would reject it; rebuild it with a released kairos-init, or permit this with \
+        allow: [OlderImage]";
+    for (of_node, of_image, expected) in [
+        ("", "v4.7.0", Some(from_old_node)),
+        ("main", "v4.7.0", Some(from_old_node)),
+        ("v4.4.0", "", Some(to_odd_image)),
+        // kairos-agent accepts an incomplete version.
+        ("v0.5", "v4.7.0-2-gabc", None),
+    ] {
+        let node = TestNode::new();
+        for (root, version) in [("host", of_node), ("image", of_image)] {
+            let release = format!("KAIROS_VERSION={root}\nKAIROS_INIT_VERSION={version}\n");
+            node.write(&format!("{root}/etc/kairos-release"), &release);
+        }
+        passes(&node, &["preflight", "active"]);
+        node.agent_help("--context-file value");
+        match expected {
+            Some(message) => fails(&node, &["preflight", "active"], message),
+            None => passes(&node, &["preflight", "active"]),
+        }
+    }
+}
+
+#[test]
+fn a_node_that_boots_like_kairos_and_has_no_release_file_is_not_skipped() {
+    let node = TestNode::new();
+    node.remove("host/etc/kairos-release");
+    fails(
+        &node,
+        &["preflight", "active"],
+        "NoReleaseFile; the node boots like Kairos, but has no /etc/kairos-release, so the image \
+         cannot be compared with it; to upgrade it anyway, set force: true",
+    );
+    // Other distributions boot from the network with these arguments too.
+    node.boots("netboot=nfs");
+    let outcome = node.run(&["preflight", "active"]);
+    assert!(outcome.termination.starts_with("NotKairos; "));
+}

@@ -38,7 +38,6 @@ fn full_node() -> TestNode {
     let node = TestNode::new();
     node.fake_command("du", DU);
     node.fake_command("df", DF);
-    node.write("host/run/initramfs/cos-state/cOS/active.img", "");
     node
 }
 
@@ -100,17 +99,11 @@ fn an_image_that_only_has_to_be_booted_needs_no_space() {
     assert_eq!(message(&node, &["preflight", "active"]), TOO_LARGE);
 }
 
-/// Adds a recovery partition, which is not mounted.
-fn add_recovery(node: &TestNode) {
-    node.write("host/dev/vda3", "");
-    node.link("host/dev/disk/by-label/COS_RECOVERY", "../../vda3");
-}
-
 /// Otherwise the node would be drained unnecessarily.
 #[test]
 fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
     let node = full_node();
-    add_recovery(&node);
+    node.add_recovery();
     node.fake_command("debugfs", DEBUGFS);
     for (systems, features, expected) in [
         ("recovery.img", "", TOO_LARGE_FOR_RECOVERY),
@@ -134,8 +127,12 @@ fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
 fn a_recovery_system_larger_than_the_free_space_is_not_written() {
     let node = full_node();
     let upgrade = ["run", "recovery", "--"];
-    assert_eq!(message(&node, &upgrade), "", "without a recovery partition");
-    add_recovery(&node);
+    let is_written = || {
+        let outcome = node.run(&upgrade);
+        outcome.status == 0 && outcome.agent.len() == 1
+    };
+    assert!(is_written(), "without a recovery partition");
+    node.add_recovery();
     node.fake_command(
         "mount",
         "#!/bin/sh\n[ \"$1\" = -o ] || mkdir -p \"$2/cOS\"\n",
@@ -144,5 +141,5 @@ fn a_recovery_system_larger_than_the_free_space_is_not_written() {
     assert_eq!(message(&node, &["run", "active", "--"]), "");
     // The compressed size of the image is unknown.
     node.write("image/tmp/recovery/cOS/recovery.squashfs", "");
-    assert_eq!(message(&node, &upgrade), "");
+    assert!(is_written());
 }

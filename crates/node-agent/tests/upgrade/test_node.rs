@@ -24,7 +24,41 @@ for argument in "$@"; do printf '%s:%s,' "${#argument}" "$argument"; done >> "$F
 printf '\n' >> "$FAKE/agent"
 [ ! -e "$FAKE/fails" ] || { echo "no space left on device" >&2; exit 7; }
 [ ! -d "$IMAGE_ROOT/oem" ] || echo next_entry=cos >> "$IMAGE_ROOT/oem/grubenv"
+exec sh "$FAKE/install" "$@"
 "#;
+/// What kairos-agent and the stage `after-upgrade` do to the disk. A word in the file `fault` makes
+/// it go wrong, and still succeed.
+const INSTALL: &str = r#"set -e
+case $* in *help* | *dir:/dev/null/none*) exit ;; esac
+state=$HOST_DIR/run/initramfs/cos-state
+fault=$(cat "$FAKE/fault")
+write_system() {
+    rm -rf "$FAKE/system" "$1"
+    mkdir "$FAKE/system"
+    [ "$fault" = empty ] || cp -R "$IMAGE_ROOT/etc" "$FAKE/system"
+    "$MKE2FS" -q -t ext2 -d "$FAKE/system" "$1" 256k > /dev/null
+}
+[ -d "$state/cOS" ] && [ "$fault" != nothing ] || exit 0
+case $* in *"upgrade --recovery"*)
+    mkdir -p "$IMAGE_ROOT/tmp/recovery/cOS"
+    write_system "$IMAGE_ROOT/tmp/recovery/cOS/recovery.img"
+    [ "$fault" = both ] || exit 0
+esac
+if [ "$fault" = no-backup ]; then
+    :
+elif ! grep -qs COS_PASSIVE "$HOST_DIR/proc/cmdline" "$IMAGE_ROOT/tmp/cmdline"; then
+    mv "$state/cOS/active.img" "$state/cOS/passive.img"
+    mkdir -p "$IMAGE_ROOT/sys/block/loop9/loop"
+    echo "$state/cOS/passive.img" > "$IMAGE_ROOT/sys/block/loop9/loop/backing_file"
+fi
+write_system "$state/cOS/active.img"
+[ "$fault" = old-kairos ] || : > "$state/grub_boot_assessment"
+[ "$fault" = unarmed ] || echo enable_boot_assessment=yes > "$state/boot_assessment"
+"#;
+/// Ends a fake agent that is to install the image.
+pub(crate) const INSTALLS: &str = "exec sh \"$FAKE/install\" \"$@\"\n";
+/// The state partition of the node.
+pub(crate) const STATE: &str = "host/run/initramfs/cos-state";
 const MOUNT: &str = "#!/bin/sh\necho \"$@\" >> \"$FAKE/mounts\"\n";
 
 /// Must be held to write a script or to start a process. A process that another test starts would
@@ -32,6 +66,15 @@ const MOUNT: &str = "#!/bin/sh\necho \"$@\" >> \"$FAKE/mounts\"\n";
 pub(crate) fn exclusive() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Finds a command of e2fsprogs, which is not in the `PATH` of every user.
+fn e2fsprogs(name: &str) -> PathBuf {
+    ["/usr/sbin", "/sbin", "/usr/bin"]
+        .map(|directory| Path::new(directory).join(name))
+        .into_iter()
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| panic!("{name} is missing; install e2fsprogs"))
 }
 
 /// Returns the container command for a shorthand: the step (`preflight`, `run` or `verify`),
@@ -109,6 +152,15 @@ impl TestNode {
         }
         node.fake_command("kairos-agent", AGENT);
         node.fake_command("mount", MOUNT);
+        let debugfs = format!(
+            "#!/bin/sh\nexec {} \"$@\"\n",
+            e2fsprogs("debugfs").display()
+        );
+        node.fake_command("debugfs", &debugfs);
+        node.write("fake/install", INSTALL);
+        node.write("fake/fault", "");
+        node.write(&format!("{STATE}/cOS/active.img"), &"a".repeat(2048));
+        node.write(&format!("{STATE}/cOS/passive.img"), &"p".repeat(2048));
         node.agent_help("--source value  --recovery  --exclude-path value");
         node.agent_rejects("stat /dev/null/none: not a directory");
         node.write("image/etc/kairos-release", "KAIROS_VERSION=v2\n");
@@ -155,6 +207,25 @@ impl TestNode {
         fs::set_permissions(self.path(path), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
+    /// Adds a recovery partition, which is not mounted.
+    pub(crate) fn add_recovery(&self) {
+        self.write("host/dev/vda3", "");
+        self.link("host/dev/disk/by-label/COS_RECOVERY", "../../vda3");
+    }
+
+    /// Leaves only the fakes and these commands of the machine in the `PATH` of a step.
+    pub(crate) fn restrict_path(&mut self, commands: &[&str]) {
+        let machine = std::env::var_os("PATH").unwrap();
+        for command in commands {
+            let found = std::env::split_paths(&machine)
+                .map(|directory| directory.join(command))
+                .find(|path| path.is_file());
+            symlink(found.unwrap(), self.path("bin").join(command)).unwrap();
+        }
+        let path = self.path("bin").display().to_string();
+        self.variables.push(("PATH", path));
+    }
+
     /// Sets the error that the agent prints when its source does not exist.
     pub(crate) fn agent_rejects(&self, text: &str) {
         self.write("fake/rejection", text);
@@ -170,7 +241,14 @@ impl TestNode {
 
     /// Runs an upgrade step in a new boot of the node. See [`command`] for the shorthand.
     pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
-        fs::remove_file(self.path("host/run/kairos-upgrade-written")).ok();
+        for file in [
+            "host/run/kairos-upgrade-written",
+            "host/run/kairos-upgrade-running",
+            "image/sys/block/loop9/loop/backing_file",
+            "image/tmp/cmdline",
+        ] {
+            fs::remove_file(self.path(file)).ok();
+        }
         self.run_again(arguments)
     }
 
@@ -246,6 +324,7 @@ impl TestNode {
             .chain(own)
             .map(|(name, value)| (name.into(), value.into()))
             .chain(paths.map(|(name, path)| (name.into(), self.path(path).into())))
+            .chain([("MKE2FS".into(), e2fsprogs("mke2fs").into())])
             .collect()
     }
 

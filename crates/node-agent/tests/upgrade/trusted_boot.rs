@@ -500,3 +500,91 @@ fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
     assert_eq!(node.roll_back("apply").status, 1);
     assert_eq!(node.entries(), "active+3 passive+0-3 recovery+3");
 }
+
+/// The image was rebuilt with the same version, and got the signed files of an earlier build.
+#[test]
+fn signed_files_of_another_build_with_the_same_version_are_rejected() {
+    let mut node = Node::new();
+    let rebuilt = format!("{}KAIROS_FLAVOR_RELEASE=v0.6.4\n", release("v2"));
+    node.0.write("image/etc/kairos-release", &rebuilt);
+    node.rejects(
+        "StaleSignedFiles; the image and its signed files differ in KAIROS_FLAVOR_RELEASE",
+    );
+
+    // Even the release files are equal.
+    node.offer("v1");
+    node.0.write("host/etc/kairos-image-digest", "sha256:old");
+    node.0.variables = vec![("IMAGE_DIGEST", "sha256:new".to_owned())];
+    node.rejects("StaleSignedFiles; the signed files are those that the node runs already");
+    node.0.variables = vec![("IMAGE_DIGEST", "sha256:old".to_owned())];
+    assert_eq!(node.0.run(&["run"]).status, 0);
+}
+
+#[test]
+fn lost_kernel_arguments_are_rejected_unless_that_is_allowed() {
+    let node = Node::new();
+    node.put(NEW, "v2-arguments");
+    assert_eq!(node.0.run(PREFLIGHT).status, 0, "new ones are accepted");
+    node.put(ACTIVE, "v1-arguments");
+    assert_eq!(node.0.run(PREFLIGHT).status, 0);
+    node.put(NEW, "v2");
+    // Without their values, which may be secret.
+    node.rejects(
+        "LostKernelArguments; the signed files lack or change these kernel arguments of the node: \
+         ip, intel_iommu;",
+    );
+    for step in ["preflight", "run"] {
+        assert_eq!(node.0.run(&[step, "LostKernelArguments"]).status, 0);
+    }
+}
+
+#[test]
+fn files_that_are_not_installed_or_not_checked_are_a_warning() {
+    let node = Node::new();
+    node.put("image/trusted-boot/EFI/kairos/debug.efi", "v2");
+    let message = node.upgrade().termination;
+    assert!(
+        message.contains("\nwarning: debug.efi was not installed"),
+        "{message}"
+    );
+
+    let node = Node::new();
+    node.put(NEW, "v2-no-release");
+    let message = node.upgrade().termination;
+    assert!(
+        message.contains("\nwarning: the release file in norole.efi"),
+        "{message}"
+    );
+}
+
+/// The fake `mount` changes the partition after the last write.
+#[test]
+fn the_partition_is_checked_after_it_was_written() {
+    for (change, problem) in [
+        (
+            "cp EFI/kairos/recovery.efi EFI/kairos/active.efi",
+            "active.efi does not hold the image",
+        ),
+        (
+            "cp EFI/kairos/active.efi EFI/kairos/passive.efi",
+            "does not hold the running system",
+        ),
+        (
+            "mv loader/entries/active+3.conf loader/entries/active.conf",
+            "fallback is not armed",
+        ),
+        (
+            "echo default active.conf > loader/loader.conf",
+            "fallback is not armed",
+        ),
+    ] {
+        let node = Node::new();
+        let mount = format!("#!/bin/sh\n[ $2 = remount,ro ] || exit 0\ncd $3 && {change}\n");
+        node.0.fake_command("mount", &mount);
+        let outcome = node.0.run(APPLY);
+        assert_eq!(outcome.status, 1, "{change}");
+        let message = outcome.termination;
+        assert!(message.starts_with("NotInstalled; "), "{message}");
+        assert!(message.contains(problem), "{message}");
+    }
+}

@@ -38,6 +38,9 @@ fn every_release_file_of_the_table_is_read_as_it_says() {
     for case in cases {
         let node = TestNode::new();
         node.remove("host/etc/kairos-release");
+        if case.skip.as_deref() == Some("NotKairos") {
+            node.boots("root=UUID=1");
+        }
         if let Some(text) = &case.text {
             // The comments move the text beyond the part of the file that is read.
             let before = "#".repeat(case.repeat.unwrap_or(0));

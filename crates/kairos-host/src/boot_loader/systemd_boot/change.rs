@@ -80,8 +80,15 @@ fn replace(path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Resu
         drop(fs::remove_file(&temporary));
         return Err(error);
     }
-    fs::rename(&temporary, path)?;
-    sync(path)
+    rename_over(&temporary, path, sync)
+}
+
+/// Keeps the replaced file open until the rename is on the disk. FAT would otherwise free its
+/// clusters at once, and a power failure could leave the only boot loader pointing at them.
+fn rename_over(from: &Path, to: &Path, sync: fn(&Path) -> io::Result<()>) -> io::Result<()> {
+    let _replaced = File::open(to);
+    fs::rename(from, to)?;
+    sync(to)
 }
 
 /// Copies a file, and compares what the disk then returns. A copy can become the only good system.
@@ -124,4 +131,26 @@ fn sync(path: &Path) -> io::Result<()> {
     let directory = File::open(path.parent().unwrap_or(path))?;
     syncfs(&directory)?;
     directory.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_file_is_open_until_the_rename_is_synced() {
+        let directory = tempfile::tempdir().unwrap();
+        let [new, old] = ["new", "old"].map(|name| directory.path().join(name));
+        fs::write(&new, "new").unwrap();
+        fs::write(&old, "old").unwrap();
+        let synced = rename_over(&new, &old, |path| {
+            let replaced = PathBuf::from(format!("{} (deleted)", path.canonicalize()?.display()));
+            let is_open = fs::read_dir("/proc/self/fd")?
+                .flatten()
+                .any(|file| fs::read_link(file.path()).is_ok_and(|target| target == replaced));
+            assert!(is_open);
+            Ok(())
+        });
+        synced.unwrap();
+    }
 }

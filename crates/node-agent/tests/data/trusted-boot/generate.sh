@@ -32,14 +32,17 @@ loader() { # NAME MAJOR_VERSION
 .ascii "#### LoaderInfo: $1 $2 ####"
 EOF
 }
-uki() { # VERSION KUBERNETES_MINOR PCR_KEY [POLICY_SECTION]
+uki() { # VERSION KUBERNETES_MINOR PCR_KEY [POLICY_SECTION [KERNEL_ARGUMENTS]]
     mkdir -p root/bin root/etc
     echo 'an earlier file' > root/bin/sh
     printf 'KAIROS_VERSION=%s\nKAIROS_SOFTWARE_VERSION=v1.%s.0\n' "$1" "$2" > root/etc/kairos-release
+    [ "$2" != none ] || rm root/etc/kairos-release
     (cd root && find . | sort | cpio --quiet --create --format newc) | zstd -q -f -o initrd
     link 0 << EOF
 .section .initrd, "a"
 .incbin "initrd"
+.section .cmdline, "a"
+.ascii "rd.immucore.uki ${5:-}"
 .section .pcrpkey, "a"
 .ascii "$3\n"
 .section ${4:-.pcrsig}, "a"
@@ -52,6 +55,9 @@ uki v2 36 'PCR key' && sign v2 db && sign v2-two-keys db other
 sign v2-other-key other && sign v2-unsigned
 uki v2 36 'another PCR key' && sign v2-other-pcr-key db
 uki v2 36 'PCR key' .other && sign v2-no-policy db
+uki v2 none 'PCR key' && sign v2-no-release db
+uki v1 35 'PCR key' .pcrsig 'ip=10.0.0.2 intel_iommu=off' && sign v1-arguments db
+uki v2 36 'PCR key' .pcrsig 'intel_iommu=off quiet ip=10.0.0.2' && sign v2-arguments db
 uki v3 36 'PCR key' && sign v3 db
 loader systemd-stub 259 && sign stub-259 db
 for version in 256 257 259; do

@@ -1,0 +1,82 @@
+//! Reads the settings in the node's cloud configs that change what `kairos-agent upgrade` does.
+
+use std::fs;
+use std::path::Path;
+
+use api_types::agent::UpgradeCode;
+use serde::Deserialize;
+use walkdir::WalkDir;
+
+use super::checks::{CheckResult, fatal};
+use super::target::Target;
+
+/// The directories that kairos-agent reads on an installed node. A later file overrides an earlier
+/// one. This and the next constants follow `sdk/collector` of kairos-io/kairos.
+const DIRECTORIES: [&str; 3] = ["etc/kairos", "usr/local/cloud-config", "oem"];
+/// One of these must be among the first [`HEADER_LINES`] lines of a file.
+const HEADERS: [&str; 3] = ["#cloud-config", "#kairos-config", "#node-config"];
+const HEADER_LINES: usize = 10;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+struct CloudConfig {
+    upgrade: Settings,
+}
+
+#[derive(Deserialize)]
+struct Settings {
+    recovery: Option<bool>,
+    /// The slot to write. It takes precedence over `recovery`.
+    entry: Option<String>,
+}
+
+/// Checks that kairos-agent would write the active system. Otherwise an image that has never booted
+/// would replace the recovery system. Settings from a `config_url` are not seen.
+pub(super) fn writes_active(target: &Target<'_>) -> CheckResult {
+    let root = target.node_root.join("");
+    let files = DIRECTORIES
+        .iter()
+        .flat_map(|directory| WalkDir::new(root.join(directory)).sort_by_file_name())
+        .flatten();
+    // For each setting, the last file that has it, and whether it selects the recovery system.
+    let mut by_flag = None;
+    let mut by_entry = None;
+    for file in files {
+        let Some(settings) = read(file.path()) else {
+            continue;
+        };
+        if let Some(recovery) = settings.recovery {
+            by_flag = Some((file.path().to_owned(), recovery));
+        }
+        if let Some(entry) = settings.entry {
+            by_entry = Some((file.into_path(), entry == "recovery"));
+        }
+    }
+    let Some((path, true)) = by_entry.or(by_flag) else {
+        return Ok(());
+    };
+    fatal(
+        UpgradeCode::Redirected,
+        format!(
+            "/{} of the node makes kairos-agent write the recovery system instead of the active \
+             one; remove upgrade.recovery and upgrade.entry from it, and retry",
+            path.strip_prefix(&root).unwrap_or(&path).display()
+        ),
+    )
+}
+
+/// Returns `None` for a file without these settings, and for one that kairos-agent ignores. Errors
+/// are not logged, because they quote the file, which has passwords.
+fn read(path: &Path) -> Option<Settings> {
+    let is_yaml = matches!(path.extension()?.to_str()?, "yaml" | "yml");
+    let file = path.metadata().ok()?;
+    if !is_yaml || !file.is_file() || file.len() > MAX_FILE_BYTES {
+        return None;
+    }
+    let text = fs::read_to_string(path).ok()?;
+    text.lines()
+        .take(HEADER_LINES)
+        .find(|line| HEADERS.contains(&line.trim_end()))?;
+    let config: CloudConfig = serde_saphyr::from_str(&text).ok()?;
+    Some(config.upgrade)
+}

@@ -1,0 +1,272 @@
+//! Checks what an installation has really left on the disk, while the node still runs its old
+//! system. kairos-agent exits with 0 if a hook fails, if files do not fit, and if a cloud config
+//! has selected another slot.
+
+use std::fs;
+use std::path::Path;
+
+use api_types::agent::UpgradeCode;
+use kairos_host::boot::BootState;
+use kairos_host::boot_loader::{ImageId, Slot, grub};
+use kairos_host::digest;
+use kairos_host::release::{KAIROS_RELEASE, Release};
+
+use super::space;
+use super::target::Target;
+use crate::container::Exit;
+
+/// Records the ID of the running system before the first upgrade of a boot can move or delete it.
+const RUNNING_RECORD: &str = "run/kairos-upgrade-running";
+
+/// The result of one check. Each text is a clause for a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    Passed,
+    /// The check cannot be made on this node or with this image. It becomes a warning.
+    Unchecked(String),
+    /// The node must not be rebooted.
+    Failed(String),
+}
+
+impl Finding {
+    pub(super) fn require(condition: bool, problem: &str) -> Self {
+        if condition {
+            Self::Passed
+        } else {
+            Self::Failed(problem.to_owned())
+        }
+    }
+
+    fn unchecked(warning: &str) -> Self {
+        Self::Unchecked(warning.to_owned())
+    }
+}
+
+/// The name of each check for the log, and its result.
+pub(super) type Findings = Vec<(&'static str, Finding)>;
+
+/// The result of an installation.
+pub(super) enum Outcome {
+    Installed { warnings: Vec<String> },
+    Failed(Exit),
+}
+
+/// What the slots held before an installation. `None` if a slot was empty or could not be read.
+pub(super) struct Before {
+    pub(super) active: Option<ImageId>,
+    passive: Option<ImageId>,
+    running: Option<ImageId>,
+}
+
+impl Before {
+    /// Reads the slots of a node whose running system is in the slot `running`.
+    pub(super) fn read(target: &Target<'_>, running: Slot) -> Self {
+        let loader = target.boot_loader();
+        Self {
+            active: loader.image_id(Slot::Active),
+            passive: loader.image_id(Slot::Passive),
+            running: loader.image_id(running),
+        }
+    }
+
+    /// Reads the slots of a node that boots by GRUB. An earlier Pod of the Job may have deleted the
+    /// running system, so its ID is that which the first Pod of this boot has found.
+    pub(super) fn read_grub(target: &Target<'_>) -> Self {
+        let is_passive = target.boot.state == BootState::Passive || target.was_moved_to_passive();
+        let slot = if is_passive {
+            Slot::Passive
+        } else {
+            Slot::Active
+        };
+        let mut before = Self::read(target, slot);
+        let record = target.node_root.join(RUNNING_RECORD);
+        match (fs::read(&record), &before.running) {
+            (Ok(id), _) if !id.is_empty() => before.running = Some(ImageId(id)),
+            // Without the record, only a retry is checked less strictly.
+            (_, Some(id)) => drop(fs::write(&record, &id.0)),
+            (_, None) => {}
+        }
+        before
+    }
+
+    /// Says what is on the disk now.
+    fn describe(&self, target: &Target<'_>) -> String {
+        let loader = target.boot_loader();
+        let content = |slot, before: &Option<ImageId>| match loader.image_id(slot) {
+            None => "unreadable",
+            id if id == self.running => "the running system",
+            id if id == *before => "unchanged",
+            id if id == self.active => "the former active system",
+            Some(_) => "a new system",
+        };
+        let next_boot = loader.next_boot();
+        format!(
+            "active slot: {}, passive slot: {}, next boot: {}",
+            content(Slot::Active, &self.active),
+            content(Slot::Passive, &self.passive),
+            next_boot.as_ref().map_or("unknown", AsRef::as_ref)
+        )
+    }
+}
+
+/// Logs the findings. The first failed check fails the installation.
+pub(super) fn conclude(target: &Target<'_>, before: &Before, findings: Findings) -> Outcome {
+    let mut warnings = Vec::new();
+    for (name, finding) in findings {
+        let log = |outcome: &str| target.commands.log(&format!("check {name}: {outcome}"));
+        match finding {
+            Finding::Passed => log("passed"),
+            Finding::Unchecked(warning) => {
+                log("not checked");
+                warnings.push(warning);
+            }
+            Finding::Failed(problem) => {
+                log("failed");
+                return Outcome::Failed(Exit::failure(format!(
+                    "{}; {problem}; {}; read about this code in docs/reasons.md before you reboot \
+                     the node",
+                    UpgradeCode::NotInstalled,
+                    before.describe(target)
+                )));
+            }
+        }
+    }
+    Outcome::Installed { warnings }
+}
+
+/// Whether kairos-agent has run in this Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Written {
+    Now,
+    /// An earlier Pod has written and checked this image in this boot.
+    Earlier,
+}
+
+/// Checks an upgrade of the active system of a node that boots by GRUB.
+pub(super) fn active_system(target: &Target<'_>, before: &Before, written: Written) -> Findings {
+    let active = target.boot_loader().image_id(Slot::Active);
+    if active.is_none() && before.active.is_none() && before.passive.is_none() {
+        let warning =
+            "the installation was not checked, because the state partition is not mounted";
+        return vec![("slots", Finding::unchecked(warning)), next_boot(target)];
+    }
+    let is_new = active.is_some() && (written == Written::Earlier || active != before.active);
+    let file = target.node_root.join(&grub::image_path(Slot::Active));
+    vec![
+        (
+            "active slot",
+            Finding::require(is_new, "the active slot was not written"),
+        ),
+        ("content", holds_image(target, &file)),
+        passive_slot(target, before),
+        next_boot(target),
+        ("boot fallback", grub_fallback(target)),
+    ]
+}
+
+/// Checks an upgrade of the recovery system of a node that boots by GRUB.
+pub(super) fn recovery_system(target: &Target<'_>, before: &Before) -> Findings {
+    let content = space::with_recovery_mounted(target, |partition| {
+        if partition.join("cOS/recovery.squashfs").exists() {
+            Finding::unchecked("the new recovery system was not checked, because it is compressed")
+        } else {
+            holds_image(target, &partition.join("cOS/recovery.img"))
+        }
+    });
+    let unmounted = "the new recovery system was not checked, because its partition cannot be \
+                     mounted";
+    let loader = target.boot_loader();
+    let is_unchanged = loader.image_id(Slot::Active) == before.active
+        && loader.image_id(Slot::Passive) == before.passive;
+    vec![
+        (
+            "other slots",
+            Finding::require(is_unchanged, "the active or the passive slot has changed"),
+        ),
+        (
+            "content",
+            content.unwrap_or_else(|| Finding::unchecked(unmounted)),
+        ),
+    ]
+}
+
+/// Checks that a fallback would return to the running system.
+pub(super) fn passive_slot(target: &Target<'_>, before: &Before) -> (&'static str, Finding) {
+    let finding = match &before.running {
+        Some(running) => Finding::require(
+            target.boot_loader().image_id(Slot::Passive).as_ref() == Some(running),
+            "the passive slot does not hold the running system",
+        ),
+        None => Finding::unchecked(
+            "the passive slot was not checked, because the running system was in no slot",
+        ),
+    };
+    ("passive slot", finding)
+}
+
+pub(super) fn next_boot(target: &Target<'_>) -> (&'static str, Finding) {
+    let finding = match target.boot_loader().next_boot() {
+        Ok(slot) => Finding::require(
+            slot == Slot::Active,
+            "the node would not boot its active system",
+        ),
+        Err(error) => Finding::Failed(format!("{error:#}")),
+    };
+    ("next boot", finding)
+}
+
+pub(super) fn fallback(target: &Target<'_>) -> Finding {
+    match target.boot_loader().is_fallback_armed() {
+        Ok(is_armed) => Finding::require(is_armed, "the boot fallback is not armed"),
+        Err(error) => Finding::Failed(format!("{error:#}")),
+    }
+}
+
+/// The stage `after-upgrade` of the image arms the fallback. This binary does not do it instead: if
+/// that stage does not work, neither may the one that disarms it after a good boot, and the node
+/// would later fall back from a working system.
+fn grub_fallback(target: &Target<'_>) -> Finding {
+    let unarmed = |cause: &str| {
+        Finding::Unchecked(format!(
+            "the node does not fall back from a system that fails to boot, because {cause}"
+        ))
+    };
+    match fallback(target) {
+        Finding::Failed(_) if !target.boot_loader().can_fall_back() => {
+            unarmed("its GRUB has no boot assessment")
+        }
+        Finding::Failed(_) if target.commands.find("grub2-editenv").is_none() => {
+            unarmed("the image has no grub2-editenv")
+        }
+        finding => finding,
+    }
+}
+
+/// Reads the digest back from the file system in `file`, or the version if there is no digest.
+fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
+    let name = file.file_name().unwrap_or_default().display();
+    let unchecked = |cause: &str| {
+        Finding::Unchecked(format!(
+            "the content of {name} was not checked, because {cause}"
+        ))
+    };
+    let commands = target.commands;
+    if commands.find("debugfs").is_none() {
+        return unchecked("the image has no debugfs");
+    }
+    let read = |path: &str| {
+        let request = format!("cat /{path}");
+        commands.probe("debugfs", &[&"-R", &request, &file]).stdout
+    };
+    // debugfs does not follow a symlink.
+    let has_release_file = fs::symlink_metadata(target.image_root.join(KAIROS_RELEASE))
+        .is_ok_and(|release| release.is_file());
+    let is_same = match (target.image_digest, target.image.full_version()) {
+        (Some(digest), _) => read(digest::FILE).trim() == digest,
+        (None, Some(version)) if has_release_file => {
+            Release::parse(&read(KAIROS_RELEASE)).full_version() == Some(version)
+        }
+        (None, _) => return unchecked("the image has no digest, and no version in its own file"),
+    };
+    Finding::require(is_same, &format!("{name} does not hold the image"))
+}
