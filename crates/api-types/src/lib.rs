@@ -33,6 +33,7 @@ pub mod agent;
 mod concurrency;
 pub mod conditions;
 pub mod crds;
+pub mod detection;
 pub mod finished;
 pub mod names;
 pub mod next_boot;

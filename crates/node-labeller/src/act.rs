@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::decide::Action;
 use crate::detections::{Detected, Detection, NodeId};
-use crate::node::{self, DetectionResult};
+use crate::node;
 use crate::pod::{self, Mounts};
 
 /// The outcome of an action.
@@ -115,7 +115,7 @@ async fn delete_pod(context: &Context, node: &NodeId) -> Result<()> {
 /// as an Event.
 async fn finish(context: &Context, node: &Node, detected: Detected) {
     if let Err(cause) = &detected {
-        let message = format!("failed to detect the system of this node: {cause}");
+        let message = node::failure_message(node, cause, std::env::consts::ARCH);
         let report: Report = Report {
             key: message.clone(),
             ..Report::warning("DetectionFailed", message)
@@ -145,7 +145,7 @@ async fn label(context: &Context, node: &Node, detected: &Detected) -> Result<Ou
         return Ok(Outcome::Conflict);
     }
     context.detections.remove(&id);
-    let result: &str = DetectionResult::of(detected).into();
+    let result: &str = node::result_of(detected).into();
     tracing::info!(result, "finished the detection");
     let detections = &context.metrics.detections;
     detections.get_or_create(&[("result", result)]).inc();

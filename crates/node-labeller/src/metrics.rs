@@ -5,7 +5,7 @@ use operator_runtime::metrics::{Counters, ReconcileMetrics, counters};
 use prometheus_client::registry::Registry;
 use strum::VariantNames as _;
 
-use crate::node::DetectionResult;
+use api_types::detection::DetectionResult;
 
 /// The metrics of this controller.
 #[derive(Clone, Debug)]

@@ -3,18 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api_types::detection::{ANNOTATION_DETECTED, DetectionResult};
 use api_types::names::{LABEL_MANAGED, VALUE_FALSE, VALUE_TRUE};
 use k8s_openapi::api::core::v1::{Node, NodeSystemInfo};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use strum::{IntoStaticStr, VariantNames};
 
 use crate::values::{ANNOTATIONS, BOOT_STATE, IMAGE_DIGEST, RELEASE_LABELS, Values};
-
-/// The annotation with the [`Record`] of the last detection.
-const ANNOTATION_DETECTED: &str = "operator.kairos.io/detected";
 
 /// Maximum length of a label value in Kubernetes.
 const MAX_LABEL_VALUE_LENGTH: usize = 63;
@@ -27,23 +24,12 @@ const RELABEL_AFTER: SignedDuration = SignedDuration::from_mins(1);
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 const MAX_DOUBLINGS: u32 = 6;
 
-/// The result of a detection, in the record and in metrics.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames,
-)]
-pub(crate) enum DetectionResult {
-    Kairos,
-    NotKairos,
-    Failed,
-}
-
-impl DetectionResult {
-    pub(crate) fn of<E>(detected: &Result<Values, E>) -> Self {
-        match detected {
-            Ok(values) if values.is_empty() => Self::NotKairos,
-            Ok(_) => Self::Kairos,
-            Err(_) => Self::Failed,
-        }
+/// Returns the result of a detection, for the record and for metrics.
+pub(crate) fn result_of<E>(detected: &Result<Values, E>) -> DetectionResult {
+    match detected {
+        Ok(values) if values.is_empty() => DetectionResult::NotKairos,
+        Ok(_) => DetectionResult::Kairos,
+        Err(_) => DetectionResult::Failed,
     }
 }
 
@@ -132,6 +118,24 @@ pub(crate) fn boot_id(node: &Node) -> &str {
     system(node).map_or("", |system| &system.boot_id)
 }
 
+/// Returns the message about a failed detection. `own_architecture` is that of this controller, as
+/// Rust names it. Its image is only known to run there.
+pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) -> String {
+    let own = match own_architecture {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let architecture = system(node).map_or("", |system| &system.architecture);
+    // The hint comes first, because a long cause is cut.
+    let hint = if architecture.is_empty() || architecture == own {
+        String::new()
+    } else {
+        format!(" (check that the operator's images are built for linux/{architecture} too)")
+    };
+    format!("failed to detect the system of this node{hint}: {cause}")
+}
+
 /// Returns the merge patch for a Node after a detection: the record, and exactly the labels and
 /// annotations with a value. After a failure, they stay as they are.
 pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Value {
@@ -139,7 +143,7 @@ pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp
     let record = Record {
         at: Timestamp::from_second(now.as_second()).unwrap_or(now),
         boot: boot_id(node).to_owned(),
-        result: DetectionResult::of(detected),
+        result: result_of(detected),
         failures: if detected.is_err() {
             failures.saturating_add(1)
         } else {
@@ -267,6 +271,28 @@ mod tests {
         let system = other.status.as_mut().unwrap().node_info.as_mut().unwrap();
         "windows".clone_into(&mut system.operating_system);
         assert_eq!(due(&other), Due::Never);
+    }
+
+    #[test]
+    fn a_failure_on_a_node_of_another_architecture_names_the_platform() {
+        let mut node = node("first", &json!({}));
+        let system = node.status.as_mut().unwrap().node_info.as_mut().unwrap();
+        "arm64".clone_into(&mut system.architecture);
+        assert_eq!(
+            failure_message(&node, "exec format error", "x86_64"),
+            "failed to detect the system of this node (check that the operator's images are built \
+             for linux/arm64 too): exec format error"
+        );
+        assert!(!failure_message(&node, "evicted", "aarch64").contains("linux/"));
+    }
+
+    #[test]
+    fn other_controllers_can_read_the_result() {
+        let new = node("first", &json!({}));
+        assert_eq!(DetectionResult::recorded_on(&new), None);
+        let (_, failed) = delay(&new, &Err(()), &json!("true"));
+        let result = DetectionResult::recorded_on(&failed);
+        assert_eq!(result, Some(DetectionResult::Failed));
     }
 
     #[test]
