@@ -12,7 +12,7 @@ updates:
       patterns: ["*"]
       update-types: [minor, patch]
 - package-ecosystem: github-actions
-  directory: /
+  directories: [/, /.github/actions/setup]
   schedule: {interval: weekly}
   cooldown: {default-days: 7}
   groups:

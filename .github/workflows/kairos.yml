@@ -1,6 +1,6 @@
 # Builds images with the official images of the Kairos tools, and upgrades a virtual machine that
-# boots Kairos, at night and before a release. Start it with other names before you make these the
-# defaults of the artifact-controller.
+# boots Kairos, at night. Start it with other names before you make these the defaults of the
+# artifact-controller. A release does not wait for it, because it has not passed yet.
 name: kairos
 on:
   schedule:
@@ -9,7 +9,6 @@ on:
     inputs:
       images:
         description: Names of the images, separated by commas
-  workflow_call:
 permissions: {}
 env:
   IMAGES: ${{ inputs.images || 'quay.io/kairos/auroraboot:v4.7.0,quay.io/containers/buildah:v1.43.1,quay.io/kairos/kairos-init:v4.4.0' }}
@@ -23,9 +22,13 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
+      with:
+        # The files that root builds could not be saved.
+        cache: false
     # The build needs 14 GiB on its node, which is all that a runner has.
     - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-    - run: sudo --preserve-env=HOME,PATH env cargo xtask test nodes --only kairos_build --kairos-tools "$IMAGES"
+    - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask test nodes --only kairos_build --kairos-tools "$IMAGES"
   machine:
     strategy:
       fail-fast: false
@@ -44,6 +47,10 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
+      with:
+        # The files that root builds could not be saved.
+        cache: false
     - name: download k3s
       if: matrix.kubernetes == 'k3s'
       run: |
@@ -57,7 +64,7 @@ jobs:
         # Must match the entry for k3s in sha256sum-amd64.txt of the release.
         K3S_SHA256: e406ca6e47673d747ab4665c90a9285615fe082e2593343725ed043ae163abbf
     - run: |
-        sudo --preserve-env=HOME,PATH env KAIROS_E2E_FIRMWARE="$FIRMWARE" \
+        sudo --preserve-env=HOME env PATH="$PATH" KAIROS_E2E_FIRMWARE="$FIRMWARE" \
           cargo xtask test vm --only "$TEST" --kairos-tools "$IMAGES" ${K3S:+--k3s "$K3S"}
       env:
         TEST: ${{ matrix.test }}

@@ -21,8 +21,7 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
-    # Some tools are taken from Debian packages, whose signatures Ubuntu cannot check without this.
-    - run: sudo apt-get install --yes debian-archive-keyring
+    - uses: ./.github/actions/setup
     - run: cargo xtask test api --only api_server --only cluster --kubernetes "$VERSION"
       env:
         VERSION: ${{ matrix.version }}
@@ -35,11 +34,23 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
-    - run: sudo apt-get install --yes debian-archive-keyring
+    - uses: ./.github/actions/setup
     # New images of Kairos have such versions of Kubernetes and containerd.
     - run: >-
-        sudo --preserve-env=HOME,PATH env
+        sudo --preserve-env=HOME env PATH="$PATH"
         cargo xtask test nodes --only node_agent --kubernetes v1.36.3
+  demo:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - uses: ./.github/actions/setup
+    - run: cargo xtask demo --without-root
+    - run: cargo xtask demo
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -49,6 +60,7 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
     - run: cargo xtask deny --advisories
   faults:
     runs-on: ubuntu-24.04
@@ -59,6 +71,7 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
     # The same tests for each change always have the same random input.
     - run: cargo xtask test unit model
       env:
@@ -74,7 +87,8 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
-    - run: cargo test -p cluster-model --test guarantees
+    - uses: ./.github/actions/setup
+    - run: cargo test --locked -p cluster-model --test guarantees
       env:
         MODEL_TABLE: full
   mutants:
@@ -90,6 +104,7 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
     - run: cargo xtask mutants --shards 8 --shard "$SHARD"
       env:
         SHARD: ${{ matrix.shard }}

@@ -1,5 +1,6 @@
 # Makes a release for each tag with `cargo xtask release`, which makes the same files on any machine
-# for its own architecture. Adds arm64, the kubectl plugin for macOS, and provenance.
+# for its own architecture. Adds arm64, the kubectl plugin for macOS, and provenance. No job uses a
+# build cache.
 name: release
 on:
   push:
@@ -27,6 +28,9 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
+      with:
+        cache: false
     - run: cargo xtask image --output images
     - name: start each program once
       run: |
@@ -62,18 +66,20 @@ jobs:
         name: plugin
         path: plugin
         if-no-files-found: error
-  kairos:
-    uses: ./.github/workflows/kairos.yml
+  test:
+    uses: ./.github/workflows/test.yml
+    with:
+      release: true
     permissions:
       contents: read
   release:
-    needs: [images, macos, kairos]
+    needs: [images, macos, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
       # Creates the release.
       contents: write
-      # Pushes the images.
+      # Pushes the images and the chart.
       packages: write
       # The next two sign the provenance.
       id-token: write
@@ -82,23 +88,23 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
+    - uses: ./.github/actions/setup
+      with:
+        cache: false
     - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
       with:
         path: images
+    - name: log in to the registry
+      run: |
+        skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+        helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+      env:
+        TOKEN: ${{ github.token }}
     - run: |
-        cargo xtask release --tag "$GITHUB_REF_NAME" --output release \
+        cargo xtask release --tag "$GITHUB_REF_NAME" --output release --push \
           --images images/images-amd64 --images images/images-arm64 \
           --plugin images/plugin/kubectl-kairos-darwin-arm64.tar.gz \
           --plugin images/plugin/kubectl-kairos-darwin-amd64.tar.gz
-    - name: push the images
-      run: |
-        skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
-        while read -r _ image; do
-          archive="release/$(basename "$image").oci.tar"
-          skopeo copy --all --preserve-digests "oci-archive:$archive" "docker://$image:${GITHUB_REF_NAME#v}"
-        done < release/IMAGES
-      env:
-        TOKEN: ${{ github.token }}
     - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3
       with:
         subject-checksums: release/SHA256SUMS

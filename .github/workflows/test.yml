@@ -1,14 +1,21 @@
-# Runs all tests as root, because real nodes need namespaces and mounts of their own.
+# Tests each change, and each release.
 name: test
 on:
   pull_request:
   push:
     branches: [main]
+  workflow_call:
+    inputs:
+      release:
+        description: Use no build cache.
+        type: boolean
+        default: false
 permissions: {}
 concurrency:
   group: test-${{ github.ref }}
   cancel-in-progress: true
 jobs:
+  # Runs as root, because real nodes need namespaces and mounts of their own.
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -18,9 +25,46 @@ jobs:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
-    # Programs of conda-forge are not built again.
-    - run: echo "$CONDA/bin" >> "$GITHUB_PATH"
-    - run: sudo --preserve-env=HOME,PATH .ci/run
-    - run: sudo --preserve-env=HOME,PATH env cargo xtask demo
-    # As root owns the built files, this runs as root too. Users need no root for it.
-    - run: sudo --preserve-env=HOME,PATH env cargo xtask demo --without-root
+    - uses: ./.github/actions/setup
+      with:
+        cache: ${{ !inputs.release }}
+    # sudo would replace PATH.
+    - run: sudo --preserve-env=HOME env PATH="$PATH" .ci/run
+    - name: let the cache read the built files
+      if: always()
+      run: sudo chown --recursive "$USER" target ~/.cargo
+  # Builds the images, which fails if one is larger than 10 MB, and installs them as a user does.
+  kind:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - uses: ./.github/actions/setup
+      with:
+        cache: ${{ !inputs.release }}
+    - run: cargo xtask image --tag ci
+    - uses: helm/kind-action@a1b0e391336a6ee6713a0583f8c6240d70863de3 # v1.12.0
+      with:
+        cluster_name: kind
+    - name: install the chart
+      run: |
+        for archive in target/images/*.tar; do
+          kind load image-archive "$archive"
+        done
+        helm install kairos-operator charts/kairos-operator --namespace kairos-operator --create-namespace \
+          --set image.registry=localhost --set image.tag=ci --wait
+    - name: run a NodeOp
+      run: |
+        kubectl apply --filename - << 'END'
+        apiVersion: operator.kairos.io/v1alpha1
+        kind: NodeOp
+        metadata: {name: hello}
+        spec: {command: [uname, -a]}
+        END
+        kubectl wait nodeop/hello --for=condition=Complete --timeout=5m
+    - if: failure()
+      run: kubectl describe nodeops,pods --all-namespaces

@@ -1,0 +1,21 @@
+# Runs on an arm64 machine, every night: the tests that need no cluster, and each controller against
+# a real API server. `cargo xtask arm64` runs a part of them on amd64, in an emulator.
+name: arm64
+on:
+  schedule:
+  - cron: "29 1 * * *"
+  workflow_dispatch:
+permissions: {}
+jobs:
+  test:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - uses: ./.github/actions/setup
+    - run: cargo xtask test unit
+    - run: cargo xtask test kwok
