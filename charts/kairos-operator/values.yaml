@@ -8,6 +8,8 @@ crds:
 image:
   # Registry of the controllers' images, such as registry.example.com/kairos.
   registry: ""
+  # Tag of the controllers' images, which `cargo xtask image` prints. If empty, the chart's appVersion.
+  tag: ""
   # Pull policy of the controllers' images: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
@@ -119,7 +121,7 @@ nodeop:
   image:
     # Image repository, without the registry.
     repository: nodeop-controller
-    # Image tag. Defaults to the chart's appVersion.
+    # Image tag. Defaults to image.tag.
     tag: ""
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
@@ -143,7 +145,7 @@ upgrade:
   image:
     # Image repository, without the registry.
     repository: upgrade-controller
-    # Image tag. Defaults to the chart's appVersion.
+    # Image tag. Defaults to image.tag.
     tag: ""
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
@@ -155,7 +157,7 @@ artifact:
   image:
     # Image repository, without the registry.
     repository: artifact-controller
-    # Image tag. Defaults to the chart's appVersion.
+    # Image tag. Defaults to image.tag.
     tag: ""
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
@@ -195,7 +197,7 @@ labeller:
   image:
     # Image repository, without the registry.
     repository: node-labeller
-    # Image tag. Defaults to the chart's appVersion.
+    # Image tag. Defaults to image.tag.
     tag: ""
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""

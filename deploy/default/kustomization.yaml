@@ -9,12 +9,12 @@ components:
 - ../artifact-controller
 - ../upgrade-controller
 - ../node-labeller
-# Your registry. Without it, only nodes that already have the images can run them.
+# Your registry, and the tag that `cargo xtask image` has printed.
 # images:
-# - {name: nodeop-controller, newName: registry.example.com/kairos/nodeop-controller}
-# - {name: upgrade-controller, newName: registry.example.com/kairos/upgrade-controller}
-# - {name: artifact-controller, newName: registry.example.com/kairos/artifact-controller}
-# - {name: node-labeller, newName: registry.example.com/kairos/node-labeller}
+# - {name: nodeop-controller, newName: registry.example.com/kairos/nodeop-controller, newTag: TAG}
+# - {name: upgrade-controller, newName: registry.example.com/kairos/upgrade-controller, newTag: TAG}
+# - {name: artifact-controller, newName: registry.example.com/kairos/artifact-controller, newTag: TAG}
+# - {name: node-labeller, newName: registry.example.com/kairos/node-labeller, newTag: TAG}
 
 # Pods that these controllers create run an image of the operator. Remove an entry together with
 # its component. If you set images in your own overlay, set these variables there too.

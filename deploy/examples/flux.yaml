@@ -1,4 +1,4 @@
-# Configures Flux to install the operator and apply upgrades from this cluster's Git branch.
+# Configures Flux to install a release of the operator, and apply upgrades from this cluster's Git branch.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: GitRepository
 metadata: {name: ring, namespace: flux-system}
@@ -8,6 +8,14 @@ spec:
   ref: {branch: ring-2}  # the ring of this cluster
   secretRef: {name: flux-system}
 ---
+apiVersion: source.toolkit.fluxcd.io/v1
+kind: OCIRepository
+metadata: {name: kairos-operator, namespace: flux-system}
+spec:
+  interval: 1h
+  url: oci://registry.example.com/kairos/charts/kairos-operator
+  ref: {tag: 0.1.0}
+---
 apiVersion: helm.toolkit.fluxcd.io/v2
 kind: HelmRelease
 metadata: {name: kairos-operator, namespace: flux-system}
@@ -16,11 +24,7 @@ spec:
   releaseName: kairos-operator
   targetNamespace: kairos-operator
   install: {createNamespace: true}
-  chart:
-    spec:
-      chart: ./kairos-operator
-      reconcileStrategy: Revision  # the version in Chart.yaml stays the same
-      sourceRef: {kind: GitRepository, name: ring}
+  chartRef: {kind: OCIRepository, name: kairos-operator}
 ---
 apiVersion: kustomize.toolkit.fluxcd.io/v1
 kind: Kustomization

@@ -2,6 +2,7 @@
 //! directory. The other modules are shared by several commands.
 
 mod agent;
+mod arm64;
 mod bench;
 mod demo;
 mod deny;
@@ -44,6 +45,7 @@ enum Command {
     Deny(deny::Arguments),
     Image(image::Arguments),
     Release(release::Arguments),
+    Arm64(arm64::Arguments),
     /// Build the node agent as a static binary, which tests with real nodes put into an image.
     Agent,
     Bench(bench::Arguments),
@@ -79,6 +81,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Deny(arguments) => deny::run(&workspace()?, arguments),
         Command::Image(arguments) => image::run(&workspace()?, arguments),
         Command::Release(arguments) => release::run(&workspace()?, arguments),
+        Command::Arm64(arguments) => arm64::run(&workspace()?, arguments),
         Command::Agent => agent::run(&workspace()?),
         Command::Bench(arguments) => bench::run(&workspace()?, arguments),
         Command::Mutants(arguments) => mutants::run(&workspace()?, arguments),

@@ -68,20 +68,9 @@ impl Archive {
     }
 }
 
-/// Reads the archive that [`pack`] has written into a directory of images, all for one
-/// architecture.
-pub(crate) fn archive(directory: &Path) -> anyhow::Result<Archive> {
-    let failed = || format!("failed to read {}", directory.display());
-    for entry in fs::read_dir(directory).with_context(failed)? {
-        let path = entry.with_context(failed)?.path();
-        if path.extension().is_some_and(|extension| extension == "gz") {
-            return read(&path);
-        }
-    }
-    bail!(
-        "{} has no archive of {PLUGIN}; run `cargo xtask image` first",
-        directory.display()
-    )
+/// Reads the archive that [`pack`] has written into a directory of images.
+pub(crate) fn archive(directory: &Path, architecture: &str) -> anyhow::Result<Archive> {
+    read(&directory.join(archive_name(architecture)))
 }
 
 /// Reads an archive. Its name identifies its platform.
@@ -150,7 +139,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let binary = workspace.root.join("LICENSE");
         pack(&workspace, &binary, "amd64", directory.path()).unwrap();
-        let linux = archive(directory.path()).unwrap();
+        let linux = archive(directory.path(), "amd64").unwrap();
         let path = directory.path().join("kubectl-kairos-darwin-arm64.tar.gz");
         fs::write(&path, "binary").unwrap();
         let archives = [linux, read(&path).unwrap()];

@@ -1,6 +1,7 @@
 //! `cargo xtask release`: writes the files of a release into one directory.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -11,7 +12,8 @@ use oci_image::{archive, hex_digest, tar_gzip};
 use serde_json::json;
 
 use crate::{
-    image, plugin,
+    image::{self, Names, push},
+    plugin,
     workspace::{PLUGIN, Workspace},
 };
 
@@ -19,15 +21,15 @@ use crate::{
 const CRDS: (&str, &str) = ("deploy/crds/", "kustomization.yaml");
 const CHARTS: &str = "charts/";
 
-/// Write the files of a release into one directory: images, kubectl plugin, chart, CRDs, the
-/// installation for k3s, bills of materials, notes, checksums.
+/// Write the files of a release into one directory: images, kubectl plugin, chart, install.yaml,
+/// CRDs, the installation for k3s, bills of materials, notes, checksums.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The tag of the release: v and the version of the workspace.
     #[arg(long, default_value = concat!("v", env!("CARGO_PKG_VERSION")))]
     tag: String,
-    /// A directory that `cargo xtask image` has filled. Repeat it for each architecture. Without
-    /// it, the images are made now, for the architecture of this machine.
+    /// A directory that `cargo xtask image` has filled. Repeat it for images from several machines.
+    /// Without it, the images are made now, for the architecture of this machine.
     #[arg(long, value_name = "DIRECTORY")]
     images: Vec<PathBuf>,
     /// An archive of the kubectl plugin for another system, such as
@@ -43,6 +45,11 @@ pub(crate) struct Arguments {
         value_parser = image::registry
     )]
     registry: String,
+    /// Push the images to --registry with skopeo, and the chart to REGISTRY/charts with helm.
+    #[arg(long)]
+    push: bool,
+    #[command(flatten)]
+    connection: push::Connection,
     /// Prefix of docs/… in this release, for links in the notes and in the chart's alerts.
     #[arg(long, value_name = "URL", env = "RUNBOOKS_PREFIX", default_value = "")]
     runbooks: String,
@@ -64,6 +71,14 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             arguments.tag
         );
     }
+    if arguments.push {
+        push::check_skopeo()?;
+        push::check_helm()?;
+    }
+    let names = Names {
+        registry: arguments.registry.clone(),
+        tag: arguments.tag.trim_start_matches('v').to_owned(),
+    };
     let mut complete = arguments.clone();
     if complete.images.is_empty() {
         let directory = image::for_release(workspace, &arguments.registry)?;
@@ -74,8 +89,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     fs::create_dir_all(output).with_context(|| format!("failed to create {}", output.display()))?;
     remove_previous_release(output)?;
     let mut digests = Vec::new();
-    for (name, version) in &images {
-        let digest = join(name, version, arguments)?;
+    let mut sources = BTreeSet::new();
+    for (name, _) in &images {
+        let digest = join(name, &names, arguments, &mut sources)?;
         let hex = digest.trim_start_matches("sha256:");
         // In the format of SHA256SUMS, from which the provenance of images is made.
         digests.push(format!("{hex}  {}/{name}\n", arguments.registry));
@@ -85,15 +101,17 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         let path = output.join(format!("{name}.oci.tar"));
         (&**name, path)
     });
-    image::write_k3s_bundle(workspace, joined, &arguments.registry, output)?;
-    add_plugin(workspace, arguments)?;
+    image::write_k3s_bundle(workspace, joined.clone(), &names, output)?;
+    let manifest = image::manifest(workspace, &names)?;
+    write(output, "install.yaml", manifest.as_bytes())?;
+    add_plugin(workspace, arguments, &sources)?;
     let files = workspace.files()?;
     write(output, "crds.yaml", crds(workspace, &files)?.as_bytes())?;
+    let chart_file = |chart| format!("{chart}-{}.tgz", names.tag);
     for chart in charts(&files) {
-        let name = format!("{chart}-{}.tgz", arguments.tag.trim_start_matches('v'));
         write(
             output,
-            &name,
+            &chart_file(chart),
             &package(workspace, chart, &files, arguments)?,
         )?;
     }
@@ -104,6 +122,22 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let sums = checksums(output)?;
     write(output, "SHA256SUMS", sums.as_bytes())?;
     print!("{sums}");
+    if arguments.push {
+        // The chart goes last, so that it never names an image that is missing.
+        let connection = arguments.connection;
+        for (name, archive) in joined {
+            connection.push_image(&archive, &names.of(name))?;
+        }
+        let repository = format!("{}/charts", names.registry);
+        for chart in charts(&files) {
+            connection.push_chart(&output.join(chart_file(chart)), &repository)?;
+            println!(
+                "pushed; to install it, run:\n\nhelm install {chart} oci://{repository}/{chart} \
+                 --version {} --namespace kairos-operator --create-namespace",
+                names.tag
+            );
+        }
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -123,12 +157,15 @@ fn remove_previous_release(directory: &Path) -> anyhow::Result<()> {
 
 /// Copies the kubectl plugin for all systems and architectures, and writes a bill of materials for
 /// each, and the manifest for krew.
-fn add_plugin(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<()> {
+fn add_plugin(
+    workspace: &Workspace,
+    arguments: &Arguments,
+    sources: &BTreeSet<(String, PathBuf)>,
+) -> anyhow::Result<()> {
     let mut archives = Vec::new();
-    for directory in &arguments.images {
-        let archive = plugin::archive(directory)?;
-        copy_bill(PLUGIN, directory, &archive.bill(), &arguments.output)?;
-        archives.push(archive);
+    for (architecture, directory) in sources {
+        copy_bill(PLUGIN, architecture, directory, &arguments.output)?;
+        archives.push(plugin::archive(directory, architecture)?);
     }
     for path in &arguments.plugin {
         let archive = plugin::read(path)?;
@@ -143,29 +180,33 @@ fn add_plugin(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<()
     write(&arguments.output, name, text.as_bytes())
 }
 
-/// Copies the bill of materials of a package from a directory of images, under another name.
-fn copy_bill(package: &str, from: &Path, name: &str, to: &Path) -> anyhow::Result<()> {
-    let from = from.join(format!("{package}.cdx.json"));
+/// Copies the bill of materials of a package from a directory of images.
+fn copy_bill(package: &str, architecture: &str, from: &Path, to: &Path) -> anyhow::Result<()> {
+    let name = image::bill_name(package, architecture);
+    let from = from.join(&name);
     let bill = fs::read(&from).with_context(|| format!("failed to read {}", from.display()))?;
-    write(to, name, &bill)
+    write(to, &name, &bill)
 }
 
-/// Combines a controller's images for all architectures into an index, and copies their SBOMs.
-/// Returns the digest of the index.
-fn join(name: &str, version: &str, arguments: &Arguments) -> anyhow::Result<String> {
-    let blobs = arguments
-        .images
-        .iter()
-        .map(|directory| directory.join(format!("{name}.tar")))
-        .map(|path| archive::read(&path))
-        .collect::<anyhow::Result<Vec<_>>>()?;
-    for (directory, blobs) in arguments.images.iter().zip(&blobs) {
-        let bill = format!("{name}.{}.cdx.json", blobs.architecture()?);
-        copy_bill(name, directory, &bill, &arguments.output)?;
+/// Combines a controller's images for all architectures into an index, and copies their SBOMs. Adds
+/// each architecture with its directory to `sources`, and returns the digest of the index.
+fn join(
+    name: &str,
+    names: &Names,
+    arguments: &Arguments,
+    sources: &mut BTreeSet<(String, PathBuf)>,
+) -> anyhow::Result<String> {
+    let mut images = Vec::new();
+    for directory in &arguments.images {
+        for image in archive::read(&directory.join(format!("{name}.tar")))? {
+            let architecture = image.architecture()?;
+            copy_bill(name, &architecture, directory, &arguments.output)?;
+            sources.insert((architecture, directory.clone()));
+            images.push(image);
+        }
     }
     let path = arguments.output.join(format!("{name}.oci.tar"));
-    let full_name = format!("{}/{name}:{version}", arguments.registry);
-    archive::write_for_all(&blobs, &full_name, &path)
+    archive::write_for_all(&images, &names.of(name), &path)
 }
 
 /// Returns the newest section of the changelog, without its heading. Links to documents are
@@ -298,14 +339,26 @@ mod tests {
     fn images(workspace: &Workspace) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         for (name, _) in image::names(workspace) {
-            let image = Image::new(ImageConfig::default()).file(&name, 0o755, name.as_bytes());
+            let config = ImageConfig {
+                architecture: Some("amd64"),
+                ..ImageConfig::default()
+            };
+            let image = Image::new(config).file(&name, 0o755, name.as_bytes());
             let path = directory.path().join(format!("{name}.tar"));
             archive::write(&image.unwrap().finish().unwrap(), "localhost/x:1", &path).unwrap();
-            fs::write(directory.path().join(format!("{name}.cdx.json")), "{}").unwrap();
+            fs::write(
+                directory.path().join(image::bill_name(&name, "amd64")),
+                "{}",
+            )
+            .unwrap();
         }
         let binary = workspace.root.join("LICENSE");
         plugin::pack(workspace, &binary, "amd64", directory.path()).unwrap();
-        fs::write(directory.path().join(format!("{PLUGIN}.cdx.json")), "{}").unwrap();
+        fs::write(
+            directory.path().join(image::bill_name(PLUGIN, "amd64")),
+            "{}",
+        )
+        .unwrap();
         directory
     }
 
@@ -315,6 +368,8 @@ mod tests {
             images: vec![images.to_owned()],
             plugin: Vec::new(),
             registry: "registry.example.com/team".into(),
+            push: false,
+            connection: push::Connection::default(),
             runbooks: "https://example.com/v1/".into(),
             downloads: "https://example.com/downloads/".into(),
             output: output.to_owned(),
@@ -345,6 +400,8 @@ mod tests {
                 digests.contains(&format!("  registry.example.com/team/{name}\n")),
                 "{digests}"
             );
+            let image = format!("image: registry.example.com/team/{name}:{}\n", &tag[1..]);
+            assert!(read("install.yaml").contains(&image), "{image}");
             skopeo_reads(&output.path().join(format!("{name}.oci.tar")));
         }
         assert!(sums.contains("  kairos-operator-k3s.tar\n"), "{sums}");

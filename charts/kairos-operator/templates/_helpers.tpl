@@ -56,11 +56,11 @@ that can run a replacement Pod may be cordoned.
 {{- merge (deepCopy .settings.affinity) (dict "podAntiAffinity" $spread) | toYaml }}
 {{- end }}
 
-{{/* Full name of the image .image, with its digest, its tag or the version of the chart. */}}
+{{/* Full name of the image .image, with its digest, its own tag, the common tag or the version of the chart. */}}
 {{- define "kairos-operator.image" -}}
 {{- with .root.Values.image.registry }}{{ . | trimSuffix "/" }}/{{ end }}{{ .image.repository }}
 {{- if .image.digest }}@{{ .image.digest }}
-{{- else }}:{{ .image.tag | default .root.Chart.AppVersion }}
+{{- else }}:{{ .image.tag | default .root.Values.image.tag | default .root.Chart.AppVersion }}
 {{- end }}
 {{- end }}
 

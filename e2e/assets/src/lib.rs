@@ -138,7 +138,7 @@ pub fn get_node_binaries() -> anyhow::Result<()> {
 /// Builds the root file systems and installs the packages that tests with real nodes use. Needs
 /// root.
 pub fn get_root_file_systems() -> anyhow::Result<()> {
-    apt_install(&["strace"])?;
+    apt_install(&["skopeo", "strace"])?;
     let cache = cache_directory()?;
     root_file_system::directory(&cache)?;
     for packages in [root_file_system::BUILD_TOOLS, root_file_system::WEB_TOOLS] {

@@ -31,19 +31,10 @@ spec:
               releaseName: {type: string}
               targetNamespace: {type: string}
               install: {type: object, properties: {createNamespace: {type: boolean}}}
-              chart:
+              chartRef:
                 type: object
-                properties:
-                  spec:
-                    type: object
-                    required: [chart, sourceRef]
-                    properties:
-                      chart: {type: string}
-                      reconcileStrategy: {type: string}
-                      sourceRef:
-                        type: object
-                        required: [name]
-                        properties: {kind: {type: string}, name: {type: string}}
+                required: [kind, name]
+                properties: {kind: {type: string}, name: {type: string}}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -114,6 +105,7 @@ spec:
                             repoURL: {type: string}
                             targetRevision: {type: string}
                             path: {type: string}
+                            chart: {type: string}
                             helm:
                               type: object
                               properties:
@@ -145,7 +137,7 @@ spec:
               chart: {type: string}
               createNamespace: {type: boolean}
               targetNamespace: {type: string}
-              valuesContent: {type: string}
+              version: {type: string}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -170,6 +162,29 @@ spec:
               url: {type: string}
               ref: {type: object, properties: {branch: {type: string}}}
               secretRef: {type: object, required: [name], properties: {name: {type: string}}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ocirepositories.source.toolkit.fluxcd.io}
+spec:
+  group: source.toolkit.fluxcd.io
+  names: {kind: OCIRepository, listKind: OCIRepositoryList, plural: ocirepositories, singular: ocirepository}
+  scope: Namespaced
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            required: [interval, url]
+            properties:
+              interval: {type: string}
+              url: {type: string, pattern: "^oci://.*$"}
+              ref: {type: object, properties: {tag: {type: string}}}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -74,7 +74,15 @@ const OTHER_PAGES: &[&str] = &[
     "docs/reference/osartifact.md",
 ];
 /// Commands that would break later commands: the prefix of each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 4] = [
+const ELSEWHERE: [(&str, &str); 6] = [
+    (
+        "helm install kairos-operator oci://",
+        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+    ),
+    (
+        "kubectl apply -f install.yaml",
+        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+    ),
     (
         "kubectl apply -k deploy/default",
         "plain_apply_works_twice_and_delete_leaves_nothing",
@@ -368,7 +376,7 @@ fn no_page_is_left_out() {
 
 #[test]
 fn each_command_that_another_test_runs_names_an_existing_test() {
-    let mut sources = String::new();
+    let mut sources = include_str!("../node_release.rs").to_owned();
     for directory in ["chart_cluster", "kwok_nodeop"] {
         for entry in std::fs::read_dir(chart::root().join("e2e/tests").join(directory)).unwrap() {
             let path = entry.unwrap().path();

@@ -71,8 +71,14 @@ test "$1 $2" = "genkey --output" && mkdir "$3" && cd "$3" || exit 1
 for key in PK KEK db; do touch $key.auth $key.der $key.esl $key.key $key.pem; done
 touch tpm2-pcr-private.pem
 "#;
-/// Stands in for docker, because there is no engine: checks that there is a Dockerfile.
-const DOCKER: &str = "#!/bin/sh\ngrep -q '^FROM ' Dockerfile\n";
+/// Stands in for docker, because there is no engine: checks that there is a Dockerfile, or that the
+/// Containerfile has the target.
+const DOCKER: &str = r#"#!/bin/sh
+case "$*" in
+"buildx build --file Containerfile --target "*) grep -q " AS $6\$" "$ROOT/Containerfile" ;;
+*) grep -q '^FROM ' Dockerfile ;;
+esac
+"#;
 
 /// Commands that would modify the machine that runs the test.
 const FORBIDDEN: [&str; 9] = [

@@ -83,3 +83,24 @@ fn flags(container: &Value) -> Vec<String> {
         })
         .collect()
 }
+
+#[test]
+fn one_value_sets_the_tag_of_every_image_of_the_operator() {
+    let rendered = render(&[
+        &format!("--set=image.registry={REGISTRY}"),
+        "--set=image.tag=build-2",
+        "--set=artifact.image.tag=own",
+    ]);
+    let tags: BTreeSet<&str> = rendered
+        .split(&format!("{REGISTRY}/"))
+        .skip(1)
+        .filter_map(|rest| rest.split(['\n', '"']).next())
+        .collect();
+    let expected = [
+        "artifact-controller:own",
+        "node-labeller:build-2",
+        "nodeop-controller:build-2",
+        "upgrade-controller:build-2",
+    ];
+    assert_eq!(tags, expected.into());
+}

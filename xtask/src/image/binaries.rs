@@ -1,24 +1,22 @@
 //! Builds statically linked binaries, which run in images without libraries.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context, ensure};
 
-use crate::workspace::{Workspace, cargo_home};
+use super::Platform;
+use crate::workspace::{Workspace, cargo_home, compile};
 
 /// Links the C library statically. Its static part is in Debian's package libc6-dev.
 const STATIC: [&str; 2] = ["-C", "target-feature=+crt-static"];
+/// CPU time of the first release build for one platform, in minutes.
+pub(super) const RELEASE_CPU_MINUTES: u64 = 20;
 /// Separator of the flags in the variable that cargo reads.
 const SEPARATOR: &str = "\u{1f}";
-
-/// Returns the target of this machine, the only target whose standard library is always installed.
-pub(crate) fn target() -> String {
-    format!("{}-unknown-linux-gnu", env::consts::ARCH)
-}
 
 /// Builds a binary of a package quickly, into the directory of static binaries. It shares all
 /// compiled dependencies with the other binaries, because only linking differs.
@@ -47,9 +45,10 @@ pub(crate) fn debug(workspace: &Workspace, package: &str, binary: &str) -> anyho
 /// which cargo selects them.
 pub(crate) fn release<'a>(
     workspace: &Workspace,
+    platform: Platform,
     selection: impl IntoIterator<Item = &'a str>,
 ) -> anyhow::Result<PathBuf> {
-    let target = target();
+    let target = platform.target();
     // With an explicit target, the flags apply only to our binaries. Derive macros are libraries
     // that the compiler loads, so they cannot be static.
     let directory = workspace.target_directory.join("static");
@@ -58,13 +57,24 @@ pub(crate) fn release<'a>(
         .args(["--target", &target, "--target-dir"])
         .arg(&directory)
         .args(selection)
+        .env(platform.cargo_variable("LINKER"), platform.linker())
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
             flags(&workspace.root, &cargo_home()?)?.join(SEPARATOR),
         );
-    println!("building the binaries; the first time, this takes about 20 minutes of CPU time");
-    run(build)?;
+    let what = format!("compiling for linux/{}", platform.architecture());
+    ensure!(
+        compile(&what, release_seconds(), build)?,
+        "failed to build the binaries; see the compiler errors above"
+    );
     Ok(directory.join(target).join("release"))
+}
+
+/// Estimates how long the first release build for one platform takes on this machine.
+pub(super) fn release_seconds() -> u64 {
+    // Link-time optimization uses one core for each binary, so further cores help little.
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(6));
+    RELEASE_CPU_MINUTES * 60 / cores as u64
 }
 
 fn run(mut build: Command) -> anyhow::Result<()> {

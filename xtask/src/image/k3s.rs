@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, ensure};
 use tar::{Builder, Header};
 
-use super::contents;
+use super::{Names, contents};
 use crate::workspace::Workspace;
 
 pub(super) const FILE: &str = "kairos-operator-k3s.tar";
@@ -21,12 +21,11 @@ const MANIFEST: &str = "server/manifests/kairos-operator.yaml";
 /// The kustomize sources from which the manifest is built.
 const COMPONENTS: &str = "deploy";
 
-/// Writes the archive into a directory. `archives` are the images by controller name, and
-/// `registry` is the prefix of the image names.
+/// Writes the archive into a directory. `archives` are the images by controller name.
 pub(crate) fn write(
     workspace: &Workspace,
     archives: impl IntoIterator<Item = (impl AsRef<str>, PathBuf)>,
-    registry: &str,
+    names: &Names,
     directory: &Path,
 ) -> anyhow::Result<()> {
     let mut files = Vec::new();
@@ -35,7 +34,7 @@ pub(crate) fn write(
             fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         files.push((format!("{IMAGES}/{}.tar", name.as_ref()), content));
     }
-    let manifest = manifest(workspace, registry)?;
+    let manifest = manifest(workspace, names)?;
     files.push((MANIFEST.to_owned(), manifest.into_bytes()));
     let path = directory.join(FILE);
     pack(&files, &path).with_context(|| format!("failed to write {}", path.display()))
@@ -56,8 +55,8 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
     Ok(archive.finish()?)
 }
 
-/// Returns the same objects as `kubectl apply -k deploy/default`, with images of this registry.
-fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
+/// Returns the same objects as `kubectl apply -k deploy/default`, with these images.
+pub(crate) fn manifest(workspace: &Workspace, names: &Names) -> anyhow::Result<String> {
     let images = contents::names(workspace);
     let controllers = images.iter().map(|(name, _)| &**name);
     let directories: Vec<String> = ["default", "crds"]
@@ -86,7 +85,7 @@ fn manifest(workspace: &Workspace, registry: &str) -> anyhow::Result<String> {
             manifest.contains(&bare),
             "no file in {COMPONENTS} has the image {name}:{version}; run `cargo xtask generate`"
         );
-        manifest = manifest.replace(&bare, &format!(": {registry}/{name}:{version}\n"));
+        manifest = manifest.replace(&bare, &format!(": {}\n", names.of(name)));
     }
     Ok(manifest)
 }
@@ -100,7 +99,11 @@ mod tests {
     #[test]
     fn the_manifest_has_every_controller_with_an_image_of_the_registry() {
         let workspace = Workspace::load().unwrap();
-        let text = manifest(&workspace, "localhost").unwrap();
+        let names = Names {
+            registry: "localhost".into(),
+            tag: "build-2".into(),
+        };
+        let text = manifest(&workspace, &names).unwrap();
         let objects: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
         let of_kind = |kind: &str| -> Vec<&Value> {
             objects
@@ -116,6 +119,7 @@ mod tests {
             let container = &deployment["spec"]["template"]["spec"]["containers"][0];
             let image = container["image"].as_str().unwrap();
             assert!(image.starts_with("localhost/"), "{image}");
+            assert!(image.ends_with(":build-2"), "{image}");
         }
         for variable in ["AGENT_IMAGE", "DETECT_IMAGE", "WORKER_IMAGE"] {
             let (_, value) = text.split_once(&format!("- name: {variable}\n")).unwrap();

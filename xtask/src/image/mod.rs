@@ -4,10 +4,13 @@
 mod binaries;
 mod contents;
 mod k3s;
-mod push;
+pub(crate) mod platform;
+pub(crate) mod push;
 mod sbom;
+mod tag;
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -24,7 +27,8 @@ use crate::{
 pub(crate) use binaries::{debug as static_binary, release as released_binaries};
 use contents::Contents;
 pub(crate) use contents::names;
-pub(crate) use k3s::write as write_k3s_bundle;
+pub(crate) use k3s::{manifest, write as write_k3s_bundle};
+pub(crate) use platform::Platform;
 
 /// Maximum size of a compressed image in bytes, because a node must pull the image before a
 /// controller can start there.
@@ -33,11 +37,17 @@ const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 /// Build the images of the controllers as OCI archives, and the kubectl plugin, each with a bill of
 /// materials (CycloneDX).
 ///
-/// They are for the architecture of this machine. `docker load`, `podman load`,
-/// `ctr images import`, `kind load image-archive` and `skopeo copy oci-archive:FILE …` read them.
+/// `docker load`, `podman load`, `ctr images import`, `kind load image-archive` and
+/// `skopeo copy oci-archive:FILE …` read the archives. For several platforms, each holds an index.
 /// The command fails if an image is larger than 10 MB.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Arguments {
+    /// The platforms of the nodes, separated by commas (default: that of this machine).
+    #[arg(long, value_delimiter = ',')]
+    platform: Vec<Platform>,
+    /// The tag of the images (default: the version, the commit, and a hash of uncommitted changes).
+    #[arg(long, value_parser = tag::parse)]
+    tag: Option<String>,
     /// The directory for the archives (default: target/images).
     #[arg(long, value_name = "DIRECTORY")]
     output: Option<PathBuf>,
@@ -53,6 +63,8 @@ pub(crate) struct Arguments {
     /// Name the images with this prefix instead of --registry, and push them there with skopeo.
     #[arg(long, value_name = "REGISTRY", value_parser = registry)]
     push: Option<String>,
+    #[command(flatten)]
+    connection: push::Connection,
     /// Also write kairos-operator-k3s.tar, which installs the operator on a machine with k3s.
     #[arg(long)]
     k3s: bool,
@@ -66,6 +78,15 @@ impl Arguments {
     fn prefix(&self) -> &str {
         self.push.as_deref().unwrap_or(&self.registry)
     }
+
+    /// Returns each platform once, in a fixed order, so that the digest of an index is the same.
+    fn platforms(&self) -> anyhow::Result<Vec<Platform>> {
+        if self.platform.is_empty() {
+            return Ok(vec![Platform::of_machine()?]);
+        }
+        let distinct: BTreeSet<Platform> = self.platform.iter().copied().collect();
+        Ok(distinct.into_iter().collect())
+    }
 }
 
 /// Parses the prefix of image names and lowercases it, because registries reject uppercase letters
@@ -78,12 +99,29 @@ pub(crate) fn registry(text: &str) -> anyhow::Result<String> {
     Ok(text.trim_end_matches('/').to_lowercase())
 }
 
+/// What the names of all images have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Names {
+    pub(crate) registry: String,
+    pub(crate) tag: String,
+}
+
+impl Names {
+    /// Returns the full reference of a controller's image, `REGISTRY/NAME:TAG`.
+    pub(crate) fn of(&self, controller: &str) -> String {
+        format!("{}/{controller}:{}", self.registry, self.tag)
+    }
+}
+
 /// A finished image.
 struct BuiltImage {
-    /// The full reference, `REGISTRY/NAME:TAG`.
+    /// The full reference.
     name: String,
     archive: PathBuf,
-    blobs: Blobs,
+    /// The digest of the index, or of the manifest if there is only one platform.
+    digest: String,
+    /// The compressed size on the platform on which it is largest.
+    bytes: usize,
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
@@ -91,13 +129,24 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         .output
         .clone()
         .unwrap_or_else(|| workspace.target_directory.join("images"));
+    let platforms = arguments.platforms()?;
+    platform::check_requirements(&platforms)?;
     if arguments.push.is_some() {
-        push::check_requirements()?;
+        push::check_skopeo()?;
     }
-    let built = build(workspace, &directory, arguments)?;
+    let names = Names {
+        registry: arguments.prefix().to_owned(),
+        tag: match &arguments.tag {
+            Some(tag) => tag.clone(),
+            None => tag::of_checkout(&workspace.root, env!("CARGO_PKG_VERSION"))?,
+        },
+    };
+    let binaries = compile(workspace, &platforms)?;
+    let source = arguments.source.as_deref();
+    let built = pack(workspace, &binaries, &names, source, &directory)?;
     if arguments.k3s {
         let archives = archives(workspace, &directory);
-        k3s::write(workspace, archives, arguments.prefix(), &directory)?;
+        k3s::write(workspace, archives, &names, &directory)?;
     }
     println!("{}", table(&built));
     println!("in {}", directory.display());
@@ -110,13 +159,30 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         );
         return Ok(ExitCode::FAILURE);
     }
-    if let Some(registry) = &arguments.push {
+    if arguments.push.is_some() {
         for image in &built {
-            push::push(&image.archive, &image.name)?;
+            println!("pushing {}", image.name);
+            arguments
+                .connection
+                .push_image(&image.archive, &image.name)?;
         }
-        println!("pushed; install the chart with --set image.registry={registry}");
+        println!("pushed; to install or upgrade the operator, run:\n");
+    } else {
+        println!("when the nodes have these images, this installs or upgrades the operator:\n");
     }
+    println!("{}", helm_command(&names));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the command that installs these images, and keeps the other values of an installation.
+/// With `--set`, Helm would take a tag of digits for a number.
+fn helm_command(names: &Names) -> String {
+    format!(
+        "helm upgrade --install kairos-operator charts/kairos-operator --namespace kairos-operator \
+         --create-namespace \\\n  --reset-then-reuse-values --set image.registry={} --set-string \
+         image.tag={}",
+        names.registry, names.tag
+    )
 }
 
 /// Builds the images for a release on this machine, and returns their directory.
@@ -125,9 +191,8 @@ pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Resu
     let arguments = Arguments {
         output: Some(directory.clone()),
         registry: registry.to_owned(),
-        push: None,
-        k3s: false,
-        source: None,
+        tag: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        ..Arguments::default()
     };
     let code = run(workspace, &arguments)?;
     ensure!(
@@ -139,14 +204,13 @@ pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Resu
 
 /// Builds the images and the bundle that installs them on k3s, and returns the bundle's path.
 pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
-    let registry = "localhost";
-    let directory = for_release(workspace, registry)?;
-    write_k3s_bundle(
-        workspace,
-        archives(workspace, &directory),
-        registry,
-        &directory,
-    )?;
+    let names = Names {
+        registry: "localhost".to_owned(),
+        tag: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let directory = for_release(workspace, &names.registry)?;
+    let archives = archives(workspace, &directory);
+    write_k3s_bundle(workspace, archives, &names, &directory)?;
     Ok(directory.join(k3s::FILE))
 }
 
@@ -163,56 +227,92 @@ pub(crate) fn archives(workspace: &Workspace, directory: &Path) -> Vec<(String, 
         .collect()
 }
 
-fn build(
+/// Builds the binaries of the images and the plugin, and returns their directory for each platform.
+fn compile(
     workspace: &Workspace,
-    directory: &Path,
-    arguments: &Arguments,
-) -> anyhow::Result<Vec<BuiltImage>> {
+    platforms: &[Platform],
+) -> anyhow::Result<Vec<(Platform, PathBuf)>> {
     let images = contents::of(workspace);
-    let packages = images
+    let selection: Vec<&str> = images
         .iter()
         .map(|image| &*image.name)
         .chain([PLUGIN])
-        .flat_map(|package| ["--package", package]);
-    let binaries = binaries::release(workspace, ["--bins"].into_iter().chain(packages))?;
-    fs::create_dir_all(directory)
-        .with_context(|| format!("failed to create {}", directory.display()))?;
-    let bills = sbom::Bills::load(workspace, &binaries::target())?;
-    let revision = workspace.revision()?;
-    let mut all = Vec::new();
-    for contents in images {
-        let config = ImageConfig {
-            labels: contents.labels(&revision, arguments.source.as_deref()),
-            compression: Compression::Gzip,
-            ..ImageConfig::default()
-        };
-        let blobs = image(&contents, config, &binaries)?;
-        let name = format!(
-            "{}/{}:{}",
-            arguments.prefix(),
-            contents.name,
-            contents.version
-        );
-        let path = directory.join(format!("{}.tar", contents.name));
-        archive::write(&blobs, &name, &path)?;
-        write_bill(&bills, &contents.name, directory)?;
-        all.push(BuiltImage {
-            name,
-            archive: path,
-            blobs,
-        });
-    }
-    if let Some(image) = all.first() {
-        let architecture = image.blobs.architecture()?;
-        plugin::pack(workspace, &binaries.join(PLUGIN), &architecture, directory)?;
-        write_bill(&bills, PLUGIN, directory)?;
-    }
-    Ok(all)
+        .flat_map(|package| ["--package", package])
+        .chain(["--bins"])
+        .collect();
+    println!(
+        "the first build takes about {} minutes of CPU time for each platform, so about {} minutes \
+         on this machine",
+        binaries::RELEASE_CPU_MINUTES,
+        (binaries::release_seconds() * platforms.len() as u64).div_ceil(60)
+    );
+    platforms
+        .iter()
+        .map(|&platform| {
+            let directory = binaries::release(workspace, platform, selection.iter().copied())?;
+            Ok((platform, directory))
+        })
+        .collect()
 }
 
-fn write_bill(bills: &sbom::Bills, name: &str, directory: &Path) -> anyhow::Result<()> {
-    let path = directory.join(format!("{name}.cdx.json"));
-    fs::write(&path, bills.of(name)?).with_context(|| format!("failed to write {}", path.display()))
+/// Writes the archive of each image into `directory`, and for each platform the plugin and the
+/// bills of materials. `binaries` has the directory of each platform's binaries.
+fn pack(
+    workspace: &Workspace,
+    binaries: &[(Platform, PathBuf)],
+    names: &Names,
+    source: Option<&str>,
+    directory: &Path,
+) -> anyhow::Result<Vec<BuiltImage>> {
+    fs::create_dir_all(directory)
+        .with_context(|| format!("failed to create {}", directory.display()))?;
+    let images = contents::of(workspace);
+    for (platform, binaries) in binaries {
+        let architecture = platform.architecture();
+        plugin::pack(workspace, &binaries.join(PLUGIN), architecture, directory)?;
+        let bills = sbom::Bills::load(workspace, &platform.target())?;
+        for package in images.iter().map(|image| &*image.name).chain([PLUGIN]) {
+            let path = directory.join(bill_name(package, architecture));
+            fs::write(&path, bills.of(package)?)
+                .with_context(|| format!("failed to write {}", path.display()))?;
+        }
+    }
+    let revision = workspace.revision()?;
+    let mut built = Vec::new();
+    for contents in images {
+        let mut by_platform = Vec::new();
+        for (platform, binaries) in binaries {
+            let config = ImageConfig {
+                architecture: Some(platform.architecture()),
+                labels: contents.labels(&revision, source),
+                compression: Compression::Gzip,
+                ..ImageConfig::default()
+            };
+            by_platform.push(image(&contents, config, binaries)?);
+        }
+        let name = names.of(&contents.name);
+        let path = directory.join(format!("{}.tar", contents.name));
+        // Docker's classic image store cannot load an index.
+        let digest = if let [only] = &*by_platform {
+            archive::write(only, &name, &path)?;
+            digest(&only.manifest)
+        } else {
+            archive::write_for_all(&by_platform, &name, &path)?
+        };
+        let largest = by_platform.iter().map(|image| image.layer.len()).max();
+        built.push(BuiltImage {
+            name,
+            archive: path,
+            digest,
+            bytes: largest.unwrap_or(0),
+        });
+    }
+    Ok(built)
+}
+
+/// Returns the file name of the bill of materials of a package's Linux binaries.
+pub(crate) fn bill_name(package: &str, architecture: &str) -> String {
+    format!("{package}-linux-{architecture}.cdx.json")
 }
 
 /// Returns the image with these contents. `directory` has the binaries.
@@ -230,7 +330,7 @@ fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::
 fn too_large(built: &[BuiltImage]) -> Vec<&str> {
     built
         .iter()
-        .filter(|image| image.blobs.layer.len() > MAX_IMAGE_BYTES)
+        .filter(|image| image.bytes > MAX_IMAGE_BYTES)
         .map(|image| &*image.name)
         .collect()
 }
@@ -242,12 +342,12 @@ fn table(built: &[BuiltImage]) -> String {
         .max()
         .unwrap_or(0);
     let mut rows = vec![format!("{:width$}  {:>8}  DIGEST", "IMAGE", "SIZE")];
-    for BuiltImage { name, blobs, .. } in built {
-        let tenths = blobs.layer.len() / 100_000;
+    for image in built {
+        let tenths = image.bytes / 100_000;
         let size = format!("{}.{} MB", tenths / 10, tenths % 10);
         rows.push(format!(
-            "{name:width$}  {size:>8}  {}",
-            digest(&blobs.manifest)
+            "{:width$}  {size:>8}  {}",
+            image.name, image.digest
         ));
     }
     rows.join("\n")
@@ -296,16 +396,11 @@ mod tests {
 
     #[test]
     fn an_image_is_too_large_from_the_first_byte_over_the_limit() {
-        let directory = directory();
-        let built = [0, 1].map(|more| {
-            let mut blobs = image(&contents(), ImageConfig::default(), directory.path()).unwrap();
-            blobs.layer.resize(MAX_IMAGE_BYTES + more, 0);
-            let name = format!("{more} over");
-            BuiltImage {
-                name,
-                archive: PathBuf::new(),
-                blobs,
-            }
+        let built = [0, 1].map(|more| BuiltImage {
+            name: format!("{more} over"),
+            archive: PathBuf::new(),
+            digest: String::new(),
+            bytes: MAX_IMAGE_BYTES + more,
         });
         assert_eq!(too_large(&built), ["1 over"]);
     }
@@ -324,18 +419,76 @@ mod tests {
 
     #[test]
     fn the_table_has_sizes_and_digests() {
-        let directory = directory();
-        let blobs = image(&contents(), ImageConfig::default(), directory.path()).unwrap();
-        let digest = digest(&blobs.manifest);
         let built = [BuiltImage {
             name: "localhost/carrot:1.2.3".into(),
             archive: PathBuf::new(),
-            blobs,
+            digest: "sha256:abc".into(),
+            bytes: 4_250_000,
         }];
         let table = table(&built);
-        assert!(
-            table.ends_with(&format!("localhost/carrot:1.2.3    0.0 MB  {digest}")),
-            "{table}"
-        );
+        let row = "localhost/carrot:1.2.3    4.2 MB  sha256:abc";
+        assert!(table.ends_with(row), "{table}");
+    }
+
+    #[test]
+    fn each_platform_of_an_index_has_its_own_binaries() {
+        use std::io::Read as _;
+
+        let workspace = Workspace::load().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let binaries = [Platform::Amd64, Platform::Arm64].map(|platform| {
+            let own = directory.path().join(platform.target());
+            fs::create_dir(&own).unwrap();
+            let of_images = contents::of(&workspace)
+                .into_iter()
+                .flat_map(|image| image.binaries);
+            for binary in of_images.chain([PLUGIN.to_owned()]) {
+                fs::write(own.join(binary), platform.target()).unwrap();
+            }
+            (platform, own)
+        });
+        let names = Names {
+            registry: "example.com".into(),
+            tag: "build-2".into(),
+        };
+        let built = pack(&workspace, &binaries, &names, None, directory.path()).unwrap();
+        assert_eq!(built[0].name, "example.com/artifact-controller:build-2");
+        for image in built {
+            let found = archive::read(&image.archive).unwrap();
+            assert_eq!(found.len(), 2);
+            for (blobs, (architecture, cpu)) in found
+                .iter()
+                .zip([("amd64", "x86_64"), ("arm64", "aarch64")])
+            {
+                assert_eq!(blobs.architecture().unwrap(), architecture);
+                let mut layer = String::new();
+                let mut decoder = flate2::read::GzDecoder::new(&*blobs.layer);
+                decoder.read_to_string(&mut layer).unwrap();
+                assert!(layer.contains(cpu), "{}", image.name);
+            }
+        }
+    }
+
+    #[test]
+    fn the_containerfile_has_the_same_images_and_the_same_compiler() {
+        let containerfile = include_str!("../../../Containerfile");
+        for image in contents::of(&Workspace::load().unwrap()) {
+            let name = &image.name;
+            let sources: Vec<String> = image
+                .binaries
+                .iter()
+                .map(|binary| format!("/out/{binary}"))
+                .collect();
+            let stage = format!(
+                "FROM empty AS {name}\nCOPY --from=build {} /\nENTRYPOINT [\"/{name}\"]\n",
+                sources.join(" ")
+            );
+            assert!(containerfile.contains(&stage), "{stage}");
+        }
+        let (_, channel) = include_str!("../../../rust-toolchain.toml")
+            .split_once("channel = \"")
+            .unwrap();
+        let version = channel.split('"').next().unwrap();
+        assert!(containerfile.contains(&format!("/rust:{version}-")));
     }
 }

@@ -1,40 +1,72 @@
-//! Pushes image archives with skopeo, which handles registry logins, CAs and proxies.
+//! Pushes image archives with skopeo and charts with helm, which handle registry logins, CAs and
+//! proxies.
 
 use std::{path::Path, process::Command};
 
 use anyhow::{Context, ensure};
 
-const SKOPEO: &str = "skopeo";
+/// How to connect to a registry.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct Connection {
+    /// Push to a registry that has no TLS.
+    #[arg(long, requires = "push")]
+    plain_http: bool,
+}
 
 /// Fails if skopeo is missing, before the release build instead of after it.
-pub(super) fn check_requirements() -> anyhow::Result<()> {
-    let version = Command::new(SKOPEO).arg("--version").output();
+pub(crate) fn check_skopeo() -> anyhow::Result<()> {
+    let version = Command::new("skopeo").arg("--version").output();
     version
         .map(drop)
         .context("--push needs skopeo; install it, for example with `sudo apt-get install skopeo`")
 }
 
-/// Pushes an OCI archive as `reference`, which is `REGISTRY/NAME:TAG`.
-pub(super) fn push(archive: &Path, reference: &str) -> anyhow::Result<()> {
-    let status = command(archive, reference)
+/// Fails if helm is missing.
+pub(crate) fn check_helm() -> anyhow::Result<()> {
+    let version = Command::new("helm").arg("version").output();
+    version
+        .map(drop)
+        .context("--push needs helm; install it from https://helm.sh/docs/intro/install/")
+}
+
+impl Connection {
+    /// Pushes an OCI archive with all its architectures as `reference`, `REGISTRY/NAME:TAG`.
+    pub(crate) fn push_image(self, archive: &Path, reference: &str) -> anyhow::Result<()> {
+        run(self.skopeo(archive, reference), reference, "skopeo login")
+    }
+
+    /// Pushes a packaged chart below `repository`, under its own name and version.
+    pub(crate) fn push_chart(self, chart: &Path, repository: &str) -> anyhow::Result<()> {
+        let mut helm = Command::new("helm");
+        helm.arg("push")
+            .arg(chart)
+            .arg(format!("oci://{repository}"))
+            .args(self.plain_http.then_some("--plain-http"));
+        run(helm, repository, "helm registry login")
+    }
+
+    fn skopeo(self, archive: &Path, reference: &str) -> Command {
+        let mut command = Command::new("skopeo");
+        // The registry must serve the digest that this command prints.
+        command
+            .args(["copy", "--all", "--preserve-digests", "--retry-times=3"])
+            .args(self.plain_http.then_some("--dest-tls-verify=false"))
+            .arg(format!("oci-archive:{}", archive.display()))
+            .arg(format!("docker://{reference}"));
+        command
+    }
+}
+
+fn run(mut command: Command, reference: &str, login: &str) -> anyhow::Result<()> {
+    let status = command
         .status()
-        .context("failed to start skopeo")?;
+        .with_context(|| format!("failed to start {}", command.get_program().display()))?;
     let host = reference.split('/').next().unwrap_or(reference);
     ensure!(
         status.success(),
-        "failed to push {reference}; if the registry requires a login, run `skopeo login {host}`"
+        "failed to push to {reference}; if the registry requires a login, run `{login} {host}`"
     );
     Ok(())
-}
-
-fn command(archive: &Path, reference: &str) -> Command {
-    let mut command = Command::new(SKOPEO);
-    // The registry must serve the digest that this command prints.
-    command
-        .args(["copy", "--preserve-digests", "--retry-times=3"])
-        .arg(format!("oci-archive:{}", archive.display()))
-        .arg(format!("docker://{reference}"));
-    command
 }
 
 #[cfg(test)]
@@ -42,13 +74,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_archive_is_copied_to_its_reference() {
-        let command = command(Path::new("images/a.tar"), "example.com:5000/team/a:1.2.3");
+    fn an_archive_is_copied_to_its_reference_with_all_architectures() {
+        let reference = "example.com:5000/team/a:1.2.3";
+        let command = Connection::default().skopeo(Path::new("images/a.tar"), reference);
         let arguments: Vec<_> = command.get_args().collect();
         let copied = [
             "oci-archive:images/a.tar",
             "docker://example.com:5000/team/a:1.2.3",
         ];
         assert_eq!(arguments[arguments.len() - 2..], copied);
+        assert!(arguments.contains(&"--all".as_ref()));
     }
 }

@@ -203,8 +203,8 @@ fn first_number(command: &mut Command) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::binaries::target;
     use super::*;
+    use crate::image::Platform;
 
     /// A binary that links a library. The library is built with a tool and tested with another.
     fn bills() -> Bills {
@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn the_sbom_of_a_controller_lists_its_dependencies() {
-        let bills = Bills::load(&Workspace::load().unwrap(), &target()).unwrap();
+        let target = Platform::of_machine().unwrap().target();
+        let bills = Bills::load(&Workspace::load().unwrap(), &target).unwrap();
         let bill: Value = serde_json::from_str(&bills.of("upgrade-controller").unwrap()).unwrap();
         let components = bill["components"].as_array().unwrap();
         let find = |name: &str| components.iter().find(|known| known["name"] == name);

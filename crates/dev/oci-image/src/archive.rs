@@ -103,25 +103,40 @@ fn write_parts(
     write().with_context(|| format!("failed to write image {name} to {}", path.display()))
 }
 
-/// Reads an archive with a single-layer image, as produced by [`write()`]. Rejects content that does
-/// not match its digest.
-pub fn read(path: &Path) -> anyhow::Result<Blobs> {
+/// Reads an archive that [`write()`] or [`write_for_all`] has produced, and returns the image of
+/// each architecture. Rejects content that does not match its digest.
+pub fn read(path: &Path) -> anyhow::Result<Vec<Blobs>> {
     parts(path)
         .map_err(anyhow::Error::from)
-        .and_then(blobs)
+        .and_then(|parts| images(&parts))
         .with_context(|| format!("failed to read the image archive {}", path.display()))
 }
 
-fn blobs(mut parts: BTreeMap<String, Vec<u8>>) -> anyhow::Result<Blobs> {
-    let content = parts.remove("index.json").context("it has no index.json")?;
+fn images(parts: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Vec<Blobs>> {
+    let content = parts.get("index.json").context("it has no index.json")?;
+    let layout: Value =
+        serde_json::from_slice(content).context("its index.json is not valid JSON")?;
+    let entry = one(&layout, "manifests")?;
+    if entry["mediaType"] != INDEX_TYPE {
+        return Ok(vec![image(parts, entry)?]);
+    }
     let index: Value =
-        serde_json::from_slice(&content).context("its index.json is not valid JSON")?;
-    let manifest = blob(&mut parts, one(&index, "manifests")?)?;
+        serde_json::from_slice(&blob(parts, entry)?).context("its index is not valid JSON")?;
+    index["manifests"]
+        .as_array()
+        .context("its index has no manifests")?
+        .iter()
+        .map(|descriptor| image(parts, descriptor))
+        .collect()
+}
+
+fn image(parts: &BTreeMap<String, Vec<u8>>, descriptor: &Value) -> anyhow::Result<Blobs> {
+    let manifest = blob(parts, descriptor)?;
     let document: Value =
         serde_json::from_slice(&manifest).context("its manifest is not valid JSON")?;
-    let config = blob(&mut parts, &document["config"])?;
+    let config = blob(parts, &document["config"])?;
     let descriptor = one(&document, "layers")?;
-    let layer = blob(&mut parts, descriptor)?;
+    let layer = blob(parts, descriptor)?;
     Ok(Blobs {
         manifest,
         config,
@@ -155,11 +170,12 @@ fn one<'a>(document: &'a Value, list: &str) -> anyhow::Result<&'a Value> {
     }
 }
 
-fn blob(parts: &mut BTreeMap<String, Vec<u8>>, descriptor: &Value) -> anyhow::Result<Vec<u8>> {
+fn blob(parts: &BTreeMap<String, Vec<u8>>, descriptor: &Value) -> anyhow::Result<Vec<u8>> {
     let expected = descriptor["digest"].as_str().unwrap_or_default();
     let hex = expected.strip_prefix("sha256:").unwrap_or_default();
     let content = parts
-        .remove(&format!("blobs/sha256/{hex}"))
+        .get(&format!("blobs/sha256/{hex}"))
+        .cloned()
         .with_context(|| format!("it has no blob {expected:?}"))?;
     ensure!(
         digest(&content) == expected,
@@ -189,7 +205,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image.tar");
         write(&example(), "example.com/tool:v1", &path).unwrap();
-        assert_eq!(read(&path).unwrap(), example());
+        assert_eq!(read(&path).unwrap(), [example()]);
         let files = parts(&path).unwrap();
         let manifest: Value = serde_json::from_slice(&files["manifest.json"]).unwrap();
         for part in [&manifest[0]["Config"], &manifest[0]["Layers"][0]] {
@@ -225,6 +241,23 @@ mod tests {
         assert_eq!(index["manifests"][1]["digest"], digest(b"other"));
         // Two images of three blobs, the index of both, and the two files of the layout.
         assert_eq!(parts.len(), 3 + 3 + 1 + 2);
+    }
+
+    #[test]
+    fn each_architecture_of_an_index_is_read_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("image.tar");
+        // They share their layer.
+        let images = ["amd64", "arm64"].map(|architecture| {
+            let config = ImageConfig {
+                architecture: Some(architecture),
+                ..ImageConfig::default()
+            };
+            Image::new(config).finish().unwrap()
+        });
+        write_for_all(&images, "example.com/tool:v1", &path).unwrap();
+        assert_eq!(read(&path).unwrap(), images);
+        assert_eq!(images[1].architecture().unwrap(), "arm64");
     }
 
     #[test]

@@ -19,6 +19,8 @@ const BLOCK: usize = 512;
 /// The defaults for containers of an image, and the labels of the image.
 #[derive(Debug, Clone, Default)]
 pub struct ImageConfig {
+    /// The CPU architecture as image platforms name it, such as `arm64`. Default: this machine's.
+    pub architecture: Option<&'static str>,
     /// The command that a container always runs.
     pub entrypoint: Vec<String>,
     /// Arguments of the entrypoint, or the command if there is no entrypoint.
@@ -192,6 +194,7 @@ impl Image {
             .context("failed to finish the layer of an image")?
             .into_inner();
         let ImageConfig {
+            architecture,
             entrypoint,
             command,
             environment,
@@ -201,7 +204,7 @@ impl Image {
         } = self.config;
         let files_digest = digest(&files);
         let config = serde_json::to_vec(&json!({
-            "architecture": go_architecture(),
+            "architecture": architecture.unwrap_or_else(go_architecture),
             "os": "linux",
             "config": {
                 "Entrypoint": entrypoint, "Cmd": command, "Env": environment,

@@ -1,0 +1,55 @@
+# Builds the images of the controllers with Docker or Podman, on any system. Each image is a target:
+#
+#   docker buildx build --file Containerfile --target nodeop-controller \
+#     --platform linux/amd64,linux/arm64 --tag REGISTRY/nodeop-controller:TAG --push .
+#
+# On Linux, `cargo xtask image` needs no container engine. See docs/install.md.
+ARG RUST_IMAGE=docker.io/library/rust:1.95.0-bookworm
+
+# Cross-compiles on the platform of the builder, because an emulated compiler would take hours.
+FROM --platform=$BUILDPLATFORM $RUST_IMAGE AS build
+ARG TARGETARCH
+WORKDIR /kairos-operator
+COPY rust-toolchain.toml .
+RUN set -eu; \
+    case "$TARGETARCH" in \
+    amd64) cpu=x86_64 ;; \
+    arm64) cpu=aarch64 ;; \
+    *) echo "there are no images for $TARGETARCH" >&2; exit 1 ;; \
+    esac; \
+    if [ "$cpu" != "$(uname -m)" ]; then \
+        apt-get update; \
+        apt-get install --yes --no-install-recommends \
+            "gcc-$(echo "$cpu" | tr _ -)-linux-gnu" "libc6-dev-$TARGETARCH-cross"; \
+    fi; \
+    rustup target add "$cpu-unknown-linux-gnu"; \
+    echo "$cpu" > /cpu
+COPY . .
+RUN set -eu; \
+    target="$(cat /cpu)-unknown-linux-gnu"; \
+    RUSTFLAGS="-C target-feature=+crt-static -C linker=$(cat /cpu)-linux-gnu-gcc" \
+        cargo build --release --locked --target "$target" --bins \
+        --package artifact-controller --package node-labeller \
+        --package nodeop-controller --package upgrade-controller; \
+    mkdir /out; \
+    find "target/$target/release" -maxdepth 1 -type f -perm -100 -exec cp {} /out \; ; \
+    rm -r target
+
+FROM scratch AS empty
+USER 65532:65532
+
+FROM empty AS artifact-controller
+COPY --from=build /out/artifact-controller /out/artifact-worker /
+ENTRYPOINT ["/artifact-controller"]
+
+FROM empty AS node-labeller
+COPY --from=build /out/node-labeller /out/node-labeller-detect /
+ENTRYPOINT ["/node-labeller"]
+
+FROM empty AS nodeop-controller
+COPY --from=build /out/nodeop-controller /out/node-agent /
+ENTRYPOINT ["/nodeop-controller"]
+
+FROM empty AS upgrade-controller
+COPY --from=build /out/upgrade-controller /
+ENTRYPOINT ["/upgrade-controller"]

@@ -1,0 +1,163 @@
+//! Publishes a release with `cargo xtask release --push`, and installs it on a real node without
+//! the clone: first its chart from the registry, then its install.yaml.
+
+#![allow(
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test ends at the first surprise"
+)]
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use api_types::nodeop::{NodeOp, Phase};
+use e2e::assets::{self, Tool};
+use e2e::cluster::Cluster;
+use e2e::nodes::NodeSpec;
+use e2e::operator::{self, CONTROLLERS, NAMESPACE};
+use e2e::port::Port;
+use e2e::supervisor::Process;
+use e2e::world::World;
+use e2e::{chart, wait};
+use oci_image::{Image, ImageConfig, archive};
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
+    let specs = [NodeSpec::new("only")];
+    let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    let registry = format!("{}/kairos", start_registry(&cluster).await);
+    release(here, &registry);
+    for name in CONTROLLERS {
+        let reference = format!("{registry}/{name}:{VERSION}");
+        assert_eq!(pushed_architectures(&reference), ARCHITECTURES);
+        // The node cannot reach that registry. Its mirror has this build under the same names.
+        let image = operator::controller_image(name).unwrap();
+        nodes.images().put(&reference, image).unwrap();
+    }
+    let world = World::<NodeOp>::new(&cluster, "release").await;
+    let with_cluster = |mut command: Command, arguments: &str| {
+        command
+            .args(arguments.split(' '))
+            .env("KUBECONFIG", cluster.kubeconfig())
+            .current_dir(here.join("files"));
+        run(&mut command);
+    };
+    let helm = |arguments: &str| {
+        let arguments = format!("{arguments} --namespace={NAMESPACE} --wait --timeout=5m");
+        with_cluster(chart::helm(here).unwrap(), &arguments);
+    };
+    let kubectl = |arguments: &str| {
+        with_cluster(
+            Command::new(assets::tool(Tool::Kubectl).unwrap()),
+            arguments,
+        );
+    };
+
+    helm(&format!(
+        "install kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
+         --plain-http --create-namespace"
+    ));
+    runs_a_node_op(&world, "by-chart").await;
+    helm("uninstall kairos-operator --cascade=foreground");
+
+    kubectl("apply --filename=install.yaml");
+    kubectl(&format!(
+        "wait deployment --all --for=condition=Available --namespace={NAMESPACE} --timeout=5m"
+    ));
+    runs_a_node_op(&world, "by-manifest").await;
+}
+
+async fn runs_a_node_op(world: &World<NodeOp>, name: &str) {
+    let node_op = json!({"metadata": {"name": name}, "spec": {"command": ["true"]}});
+    world.create::<NodeOp>(node_op).await;
+    let status = world.finished(name).await;
+    assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
+}
+
+/// Starts a registry that accepts pushes, and returns its address.
+async fn start_registry(cluster: &Cluster) -> String {
+    let port = Port::reserve().unwrap();
+    let address = port.address.to_string();
+    let crane = block_in_place(|| assets::tool(Tool::Crane)).unwrap();
+    let argv = [
+        crane.to_str().unwrap(),
+        "registry",
+        "serve",
+        "--address",
+        &address,
+    ];
+    cluster
+        .spawn(Process::new("release-registry", argv, ""))
+        .unwrap();
+    assert!(wait::until(async || TcpStream::connect(&address).is_ok()).await);
+    address
+}
+
+/// Releases empty images, because a release build takes too long. The files are in `files`.
+fn release(directory: &Path, registry: &str) {
+    let write = |name: String| fs::write(directory.join(name), "").unwrap();
+    for architecture in ARCHITECTURES {
+        write(format!("kubectl-kairos-linux-{architecture}.tar.gz"));
+        for package in CONTROLLERS.into_iter().chain(["kubectl-kairos"]) {
+            write(format!("{package}-linux-{architecture}.cdx.json"));
+        }
+    }
+    let images = ARCHITECTURES.map(|architecture| {
+        let config = ImageConfig {
+            architecture: Some(architecture),
+            ..ImageConfig::default()
+        };
+        Image::new(config).finish().unwrap()
+    });
+    for name in CONTROLLERS {
+        let path = directory.join(format!("{name}.tar"));
+        archive::write_for_all(&images, "localhost/other:tag", &path).unwrap();
+    }
+    symlink(assets::tool(Tool::Helm).unwrap(), directory.join("helm")).unwrap();
+    let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap());
+    run(Command::new(operator::binary("xtask").unwrap())
+        .args(["release", "--push", "--plain-http", "--registry", registry])
+        .arg("--images")
+        .arg(directory)
+        .arg("--output")
+        .arg(directory.join("files"))
+        .env("PATH", path)
+        // Under sudo, cargo is not in the PATH.
+        .env("CARGO", env!("CARGO"))
+        .current_dir(chart::root()));
+}
+
+fn pushed_architectures(reference: &str) -> Vec<String> {
+    let mut crane = Command::new(assets::tool(Tool::Crane).unwrap());
+    let index = run(crane.args(["manifest", "--insecure", reference]));
+    let index: Value = serde_json::from_str(&index).unwrap();
+    index["manifests"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|image| {
+            image["platform"]["architecture"]
+                .as_str()
+                .unwrap()
+                .to_owned()
+        })
+        .collect()
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+fn run(command: &mut Command) -> String {
+    let output = block_in_place(|| command.output()).unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {errors}");
+    String::from_utf8(output.stdout).unwrap()
+}

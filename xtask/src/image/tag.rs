@@ -1,0 +1,116 @@
+//! Gives each build its own tag, because nodes keep an image that they have pulled under a tag.
+
+use std::{fs, path::Path, process::Command};
+
+use anyhow::{Context, ensure};
+use oci_image::hex_digest;
+
+/// Maximum length of a tag in the OCI distribution specification.
+const MAX_LENGTH: usize = 128;
+
+/// Parses a tag, so that an invalid one fails before the build.
+pub(super) fn parse(text: &str) -> anyhow::Result<String> {
+    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
+    ensure!(
+        (1..=MAX_LENGTH).contains(&text.len())
+            && text.chars().all(is_valid)
+            && !text.starts_with(['.', '-']),
+        "expected at most {MAX_LENGTH} letters, digits, `_`, `.` and `-`, and neither `.` nor `-` \
+         first"
+    );
+    Ok(text.to_owned())
+}
+
+/// Returns `VERSION-gCOMMIT` for the checkout at `root`. If files differ from the commit, or are
+/// new, `-dirty-HASH` follows, with a hash of their names and contents.
+pub(super) fn of_checkout(root: &Path, version: &str) -> anyhow::Result<String> {
+    let commit = git(root, "rev-parse HEAD")?;
+    let tag = format!("{version}-g{commit:.12}");
+    let status = git(
+        root,
+        "status --porcelain -z --untracked-files=all --no-renames",
+    )?;
+    // Each entry is two letters, a space and the path.
+    let mut paths: Vec<&str> = status
+        .split_terminator('\0')
+        .filter_map(|entry| entry.get(3..))
+        .collect();
+    if paths.is_empty() {
+        return Ok(tag);
+    }
+    paths.sort_unstable();
+    let changes: Vec<String> = paths
+        .iter()
+        .map(|path| {
+            // A deleted file has no hash.
+            let hash = fs::read(root.join(path)).map(|content| hex_digest(&content));
+            format!("{path}\0{}\0", hash.unwrap_or_default())
+        })
+        .collect();
+    let hash = hex_digest(changes.concat().as_bytes());
+    Ok(format!("{tag}-dirty-{hash:.8}"))
+}
+
+fn git(root: &Path, arguments: &str) -> anyhow::Result<String> {
+    let output = Command::new("git")
+        .current_dir(root)
+        .args(arguments.split(' '))
+        .output()
+        .context("failed to start git: install it")?;
+    ensure!(
+        output.status.success(),
+        "`git {arguments}` failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_state_of_a_checkout_has_its_own_tag() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let write = |name: &str, text: &str| fs::write(root.join(name), text).unwrap();
+        let commit = || {
+            git(root, "add --all").unwrap();
+            let settings = "-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false";
+            git(root, &format!("{settings} commit --message=change")).unwrap();
+        };
+        let tag = || of_checkout(root, "1.2.3").unwrap();
+        git(root, "init").unwrap();
+        write("a.rs", "first");
+        commit();
+        let clean = tag();
+        let head = git(root, "rev-parse HEAD").unwrap();
+        assert_eq!(clean, format!("1.2.3-g{}", &head[..12]));
+
+        let mut tags = BTreeSet::from([clean]);
+        for (name, text) in [
+            ("a.rs", "second"),
+            ("a.rs", "third"),
+            ("b.rs", ""),
+            ("b.rs", "x"),
+        ] {
+            write(name, text);
+            assert_eq!(tag(), tag());
+            assert!(tags.insert(tag()), "{name}: {text}");
+        }
+        fs::remove_file(root.join("a.rs")).unwrap();
+        assert!(tags.insert(tag()));
+        commit();
+        assert!(tags.insert(tag()));
+        assert!(tags.iter().all(|tag| parse(tag).is_ok()), "{tags:?}");
+    }
+
+    #[test]
+    fn a_tag_that_a_registry_would_reject_is_an_error() {
+        for tag in ["", "-a", "v1+build", "a/b", &"a".repeat(129)] {
+            assert!(parse(tag).is_err(), "{tag}");
+        }
+    }
+}
