@@ -62,7 +62,7 @@ spec:
        description: The image to upgrade to, the nodes to upgrade, and the precautions to take.
        properties:
         allow:
-         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage."
+         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments."
          items:
           description: A reason to reject an image for a node before anything on the node is changed.
           enum:
@@ -75,6 +75,7 @@ spec:
            - OtherModel
            - NoFips
            - OlderImage
+           - LostKernelArguments
           type: string
          maxItems: 16
          type: array
