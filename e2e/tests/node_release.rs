@@ -53,7 +53,7 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
         run(&mut command);
     };
     let helm = |arguments: &str| {
-        let arguments = format!("{arguments} --namespace={NAMESPACE} --wait --timeout=5m");
+        let arguments = format!("{arguments} --namespace={NAMESPACE} --wait --timeout=3m");
         with_cluster(chart::helm(here).unwrap(), &arguments);
     };
     let kubectl = |arguments: &str| {
@@ -72,7 +72,7 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
 
     kubectl("apply --filename=install.yaml");
     kubectl(&format!(
-        "wait deployment --all --for=condition=Available --namespace={NAMESPACE} --timeout=5m"
+        "wait deployment --all --for=condition=Available --namespace={NAMESPACE} --timeout=3m"
     ));
     runs_a_node_op(&world, "by-manifest").await;
 }

@@ -116,7 +116,8 @@ fn answer(store: &Store, question: &Question<'_>) -> Response<Full<Bytes>> {
         let digest = if reference.starts_with("sha256:") {
             Some(reference.to_owned())
         } else {
-            store.resolve(question.host, repository, reference)
+            // In a query, the colon before a port is escaped.
+            store.resolve(&question.host.replace("%3A", ":"), repository, reference)
         };
         let Some((digest, manifest)) =
             digest.and_then(|digest| Some((digest.clone(), store.blob(&digest)?)))
