@@ -11,7 +11,7 @@ use kube::runtime::{Controller, WatchStreamExt as _, reflector, watcher};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
-use operator_runtime::watch::resilient_watch;
+use operator_runtime::watch::{cached, resilient_watch};
 use tokio::sync::Notify;
 
 use crate::args::Args;
@@ -33,9 +33,8 @@ pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     };
     let (nodes, writer) = reflector::store();
     let node_removed = Arc::new(Notify::new());
-    let node_changes = resilient_watch(Api::<Node>::all(client.clone()), selected)
-        .modify(node::trim)
-        .reflect(writer)
+    let watch = resilient_watch(Api::<Node>::all(client.clone()), selected).modify(node::trim);
+    let node_changes = cached(watch, writer)
         .inspect({
             let node_removed = Arc::clone(&node_removed);
             // A `Controller` does not reconcile an object that has left its store.

@@ -19,7 +19,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use operator_runtime::api::Requests;
 use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
-use operator_runtime::watch::resilient_watch;
+use operator_runtime::watch::{cached, resilient_watch};
 use tokio::sync::OnceCell;
 
 use crate::args::Args;
@@ -71,7 +71,7 @@ pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     // The order matters: only the leader creates Jobs and Pods, and only for a NodeOp in its cache,
     // so `in_namespaces_of` never drops one of them.
     let node_op_watch = args.namespaces.watch::<WatchedNodeOp>(&client, &all);
-    let mut node_op_events = node_op_watch.reflect(node_op_writer).boxed();
+    let mut node_op_events = cached(node_op_watch, node_op_writer);
     let of_node_ops = watcher::Config::default().labels(LABEL_NODEOP);
     let job_watch = args.namespaces.watch::<Job>(&client, &of_node_ops);
     let job_watch = in_namespaces_of(node_ops.clone(), job_watch);

@@ -13,7 +13,7 @@ use kube::{Api, Client};
 
 use crate::api::Namespaced;
 use crate::untrusted::Untrusted;
-use crate::watch::resilient_watch;
+use crate::watch::{cached, resilient_watch};
 
 /// The namespaces in which a controller works; flatten it into the controller's own arguments.
 #[derive(Debug, Clone, Default, Args)]
@@ -54,7 +54,7 @@ impl Namespaces {
     pub fn controller<K: Namespaced + Untrusted + Sync>(&self, client: &Client) -> Controller<K> {
         let (store, writer) = reflector::store::<K>();
         let changes = self.watch(client, &watcher::Config::default());
-        Controller::for_stream(changes.reflect(writer).applied_objects(), store)
+        Controller::for_stream(cached(changes, writer).applied_objects(), store)
     }
 }
 

@@ -3,13 +3,15 @@
 //! This is the list-and-watch loop of `kube::runtime::watcher` on top of [`crate::untrusted`].
 //! kube's own buffers each page of a list, which can take hundreds of megabytes.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use kube::api::{ListParams, WatchParams};
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::reflector::store::Writer;
 use kube::runtime::watcher::{self, Event};
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Resource, ResourceExt as _};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::{sleep, timeout};
 
@@ -49,6 +51,40 @@ pub fn resilient_watch<K: Untrusted>(
         Some((Ok(event), watcher))
     });
     events.boxed()
+}
+
+/// Keeps a cache up to date, and returns each event only once the cache shows it. Use it instead of
+/// `reflect`, which returns the objects of a list before it stores them: kube drops the reconcile of
+/// an object that is not in the cache, so one that was created during a relist would get none.
+pub fn cached<K>(
+    watch: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
+    writer: Writer<K>,
+) -> BoxStream<'static, watcher::Result<Event<K>>>
+where
+    K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
+{
+    let store = writer.as_reader();
+    watch
+        .reflect(writer)
+        .flat_map(move |event| match event {
+            Ok(Event::Init | Event::InitApply(_)) => stream::empty().boxed(),
+            Ok(Event::InitDone) => {
+                let mut listed = store.state();
+                listed.sort_by_cached_key(|object| (object.namespace(), object.name_any()));
+                let events = [Event::Init]
+                    .into_iter()
+                    .chain(
+                        listed
+                            .into_iter()
+                            .map(Arc::unwrap_or_clone)
+                            .map(Event::InitApply),
+                    )
+                    .chain([Event::InitDone]);
+                stream::iter(events.map(Ok)).boxed()
+            }
+            event => stream::iter([event]).boxed(),
+        })
+        .boxed()
 }
 
 struct Watcher<K> {
@@ -172,6 +208,8 @@ impl<K> Drop for Watcher<K> {
 mod tests {
     use fake_apiserver::{ApiServer, Reply};
     use k8s_openapi::api::batch::v1::Job;
+    use kube::runtime::controller::Action;
+    use kube::runtime::{Controller, reflector};
     use serde_json::json;
 
     use super::*;
@@ -243,5 +281,34 @@ mod tests {
                 .collect::<String>(),
             "-12334-"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_is_created_during_a_slow_relist_is_reconciled() {
+        let job = |name: &str| {
+            let job = json!({"metadata": {"name": name, "namespace": "shop"}});
+            Event::InitApply(serde_json::from_value::<Job>(job).unwrap())
+        };
+        let list = [Event::Init, job("old"), Event::InitDone];
+        let relist = [Event::Init, job("new"), job("old"), Event::InitDone];
+        let watch = stream::iter(list.into_iter().chain(relist))
+            .then(|event| async {
+                sleep(Duration::from_secs(1)).await;
+                Ok(event)
+            })
+            .chain(stream::pending());
+        let (store, writer) = reflector::store();
+        let reconciles = Controller::for_stream(cached(watch, writer).applied_objects(), store)
+            .run(
+                |_, _| async { Ok::<_, std::fmt::Error>(Action::await_change()) },
+                |_, _, _| Action::await_change(),
+                Arc::new(()),
+            );
+        let names: Vec<String> = reconciles
+            .filter_map(|result| async { Some(result.ok()?.0.name) })
+            .take_until(sleep(Duration::from_mins(1)))
+            .collect()
+            .await;
+        assert!(names.contains(&"new".to_owned()), "{names:?}");
     }
 }
