@@ -23,7 +23,7 @@ pub use crate::node_reason::NodeReason;
 pub use advanced::Advanced;
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
-pub use image::{ImageSource, ResolvedImage, digest_in};
+pub use image::{ImageSource, PendingLookup, ResolvedImage, digest_in};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
     CordonOwner, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning,

@@ -25,6 +25,20 @@ pub struct ResolvedImage {
     /// architecture. A node whose copy has another ID fails before it is cordoned.
     #[serde(rename = "localIDs", skip_serializing_if = "BTreeMap::is_empty")]
     pub local_ids: BTreeMap<String, String>,
+
+    /// Set while it is undecided whether the nodes use their own copies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "PendingLookup")]
+    pub pending: Option<PendingLookup>,
+}
+
+/// The next step after the registry has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum PendingLookup {
+    /// A node looks for its own copy, and pulls the image if it has none.
+    Node,
+    /// The registry is asked once more, because the node may have got the image from there.
+    Registry,
 }
 
 /// Where the digest of an image comes from.

@@ -3,9 +3,10 @@
 //! The controller has no registry client. Preflight Pods ask the registry through their kubelets,
 //! and the first digest that one of them reports is recorded in `status.image`. All later Pods name
 //! that digest. If no node reaches the registry, the nodes use their own copies, which must
-//! have the same ID.
+//! have the same ID. A kubelet does not say whether it has found a copy or pulled the image after
+//! all, so the registry is asked once more when the first node has it.
 
-use api_types::nodeop::{ImageSource, NodeOp, ResolvedImage, digest_in};
+use api_types::nodeop::{ImageSource, NodeOp, PendingLookup, ResolvedImage, digest_in};
 
 /// The `imagePullPolicy` of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
@@ -84,7 +85,8 @@ pub(crate) fn request(
     name: &str,
     agent_image: Option<&str>,
 ) -> Request {
-    let is_local = recorded.is_some() || digest_in(name).is_some() || Some(name) == agent_image;
+    let is_resolved = recorded.is_some_and(|it| it.pending != Some(PendingLookup::Registry));
+    let is_local = is_resolved || digest_in(name).is_some() || Some(name) == agent_image;
     Request {
         reference: recorded.map_or_else(|| name.to_owned(), ResolvedImage::reference),
         policy: if is_local {
@@ -138,13 +140,21 @@ pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>)
         }
         _ => Verdict::Keep,
     };
+    if let Some(record) = record
+        && let Some(verdict) = continue_lookup(record, source, pod.pull)
+    {
+        return verdict;
+    }
     match pod.pull {
         Pull::Pending => Verdict::Keep,
         Pull::Unnamed => replace_if_outdated(record),
         Pull::Failing => {
             // A node's copy may be stale, so it is the last resort.
             if source == ImageSource::Registry && !pod.waits_for_registry {
-                record.get_or_insert_with(|| new(ImageSource::Node));
+                record.get_or_insert_with(|| ResolvedImage {
+                    pending: Some(PendingLookup::Node),
+                    ..new(ImageSource::Node)
+                });
             }
             replace_if_outdated(record)
         }
@@ -159,6 +169,28 @@ pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>)
             compare(record, pod, id)
         }
     }
+}
+
+/// Advances the pending lookup by what a Pod has got from this source. Returns a verdict if the
+/// registry has to be asked first.
+fn continue_lookup(
+    record: &mut ResolvedImage,
+    source: ImageSource,
+    pull: Pull<'_>,
+) -> Option<Verdict> {
+    match (record.pending?, source, pull) {
+        // An ID without a digest cannot come from a registry.
+        (_, ImageSource::Node, Pull::Done(id)) if digest_in(id).is_some() => {
+            record.pending = Some(PendingLookup::Registry);
+            return Some(Verdict::Replace);
+        }
+        (_, _, Pull::Done(_))
+        | (PendingLookup::Registry, ImageSource::Registry, Pull::Failing | Pull::Unnamed) => {
+            record.pending = None;
+        }
+        _ => {}
+    }
+    None
 }
 
 fn compare(record: &mut ResolvedImage, pod: &Observation<'_>, id: &str) -> Verdict {

@@ -21,8 +21,17 @@ impl Record {
         observe(&mut self.0, &observation(request, pull))
     }
 
-    /// Returns the record after the registry has failed.
+    /// Returns the record after the registry has failed twice, and a node has had a copy in between.
     fn without_registry() -> Self {
+        let mut record = Self::after_outage();
+        assert_eq!(record.observe(&local(NAME), A), Verdict::Replace);
+        let again = record.next_request();
+        assert_eq!(record.observe(&again, Pull::Failing), Verdict::Replace);
+        record
+    }
+
+    /// Returns the record after the registry has failed.
+    fn after_outage() -> Self {
         let mut record = Self::default();
         let first = record.next_request();
         assert_eq!(record.observe(&first, Pull::Failing), Verdict::Replace);
@@ -122,6 +131,21 @@ fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
     assert_eq!(record.observe(&local(NAME), A), Verdict::Keep);
     assert_eq!(record.0.as_ref().unwrap().source, ImageSource::Node);
     assert_eq!(record.next_request(), local(NAME));
+}
+
+#[test]
+fn an_image_that_is_pulled_after_an_outage_of_the_registry_is_pinned() {
+    let mut record = Record::after_outage();
+    assert_eq!(record.next_request(), local(NAME));
+    assert_eq!(record.observe(&local(NAME), Pull::Failing), Verdict::Keep);
+    // This may also be a stale copy.
+    assert_eq!(record.observe(&local(NAME), B), Verdict::Replace);
+    let again = record.next_request();
+    assert_eq!(again.policy, PullPolicy::Always);
+    assert_eq!(record.observe(&again, A), Verdict::Keep);
+    assert_eq!(record.0.as_ref().unwrap().source, ImageSource::Registry);
+    assert_eq!(record.next_request(), local(PINNED));
+    assert_eq!(record.observe(&local(NAME), B), Verdict::Replace);
 }
 
 #[test]
