@@ -40,6 +40,12 @@ pub mod reasons {
     /// The Go operator started the object. Jobs that are already running finish, and nothing new is
     /// started.
     pub const ADOPTED: &str = "Adopted";
+    /// The object had finished before it was restored from a backup, and does not run again.
+    pub const RESTORED: &str = "Restored";
+    /// The upgrade is being deleted, so no further node starts.
+    pub const DELETING: &str = "Deleting";
+    /// The upgrade that created the NodeOp is being deleted, or no longer owns it.
+    pub const UPGRADE_GONE: &str = "UpgradeGone";
     /// `spec.paused` keeps further nodes from starting.
     pub const PAUSED: &str = "Paused";
 
@@ -127,6 +133,8 @@ pub mod reasons {
                 | COMPLETED
                 | PAUSED
                 | ADOPTED
+                | RESTORED
+                | DELETING
                 | WINDOW_CLOSED
                 | BEFORE_FIRST_NODE
                 | REPLACED

@@ -56,6 +56,9 @@ pub enum NodeReason {
     PodNotTerminating,
     /// Wait or result: the command has finished, but an injected sidecar keeps its Pod running.
     SidecarRunning,
+    /// Wait or result: the reboot is held back, because an earlier node has gone down after its
+    /// success or is being verified again.
+    EarlierNodeDown,
 
     /// Wait: the preflight command is running.
     Checking,

@@ -2,10 +2,11 @@
 
 use k8s_openapi::api::core::v1::LocalObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::{CustomResource, KubeSchema};
+use kube::{CustomResource, KubeSchema, Resource};
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{OverridableCheck, UpgradeStage};
+use crate::names::LABEL_NODEOPUPGRADE;
 use crate::nodeop::default_reboot_timeout_seconds;
 use crate::resources::PodResources;
 use crate::rollout::Rollout;
@@ -143,8 +144,8 @@ pub struct NodeOpUpgradeSpec {
     #[serde(default)]
     pub upgrade_recovery: bool,
 
-    /// Also upgrade nodes that already run the image, or that have got a newer version from
-    /// another upgrade. A node that joins later is not downgraded even so.
+    /// Also upgrade nodes that already run the image, or that run a newer version. A node that
+    /// joins later is not downgraded even so.
     #[serde(default)]
     pub force: bool,
 
@@ -240,6 +241,15 @@ impl NodeOpUpgradeSpec {
         let default = default_reboot_timeout_seconds().saturating_add(fallback);
         self.reboot_timeout_seconds.unwrap_or(default)
     }
+}
+
+/// Returns the name of the NodeOpUpgrade that has created this NodeOp, which may no longer own it.
+pub fn upgrade_name(node_op: &impl Resource) -> Option<&str> {
+    let metadata = node_op.meta();
+    let label = metadata.labels.as_ref()?.get(LABEL_NODEOPUPGRADE)?;
+    let annotations = metadata.annotations.as_ref();
+    let full_name = annotations.and_then(|annotations| annotations.get(LABEL_NODEOPUPGRADE));
+    Some(full_name.unwrap_or(label))
 }
 
 fn default_concurrency() -> Concurrency {

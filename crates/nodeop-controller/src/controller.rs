@@ -191,8 +191,7 @@ where
         hasher.finish()
     };
     let mut known: HashMap<ObjectRef<K>, u64> = HashMap::new();
-    watch
-        .reflect(writer)
+    cached(watch, writer)
         .filter_map(move |event| {
             future::ready(match event {
                 Ok(Event::Apply(object) | Event::InitApply(object)) => {

@@ -5,4 +5,5 @@
 
 pub(crate) mod control_plane;
 pub(crate) mod preconditions;
+pub(crate) mod recheck;
 pub(crate) mod steps;

@@ -540,7 +540,7 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
 /// and the kubelet enforce it as a duration too, in case that clock is behind.
 #[derive(Clone, Copy, Debug)]
 pub struct RebootLimit {
-    /// The time, on the controller's clock.
+    /// The time, on the node's clock if that is ahead of the controller's.
     pub not_after: Timestamp,
     /// Seconds from now until then. At least 1.
     pub seconds: i64,

@@ -25,11 +25,13 @@ use crate::cluster::claims::{self, Owner};
 use crate::cluster::cleanup::{self, FailedPods};
 use crate::cluster::context::{Context, WatchedNodeOp};
 use crate::cluster::other_operations::OtherOperations;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::owning_upgrade;
+use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::node::recheck;
 use crate::node::steps::reconcile_node;
 use crate::objects::role_of;
 use crate::rollout::selection::{self, Selection, View};
-use crate::rollout::{audit, gates, new_nodes, preview, status, validate};
+use crate::rollout::{audit, gates, new_nodes, preview, restore, status, validate};
 use crate::state::blocker::Blocker;
 use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
 use crate::state::image;
@@ -80,8 +82,10 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<Pass> {
         // The cache does not show the deletion yet.
         return Ok(CONFLICT);
     }
-    let corrected = match status::adopted(node_op, context.requests.now()) {
-        Some(adopted) => Some(adopted),
+    let now = context.requests.now();
+    let restored = restore::earlier_end(node_op).map(|end| status::restored(node_op, end, now));
+    let corrected = match restored.or_else(|| status::adopted(node_op, now)) {
+        Some(finished) => Some(finished),
         None => prune_deleted_nodes(context, node_op).await,
     };
     if let Some(corrected) = corrected {
@@ -90,6 +94,11 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<Pass> {
     }
     if status::is_terminal(node_op) && !has_new_nodes(context, node_op) {
         return clean_up(context, node_op).await;
+    }
+    if let Some(inherited) = owning_upgrade::inherited_status(context, node_op).await? {
+        // The previous NodeOp has published and counted these results.
+        let written = context.requests.write_status(node_op, &inherited).await?;
+        return Ok(written.map(Box::new).map_or(CONFLICT, Pass::Again));
     }
     let advanced = advance(context, node_op).await;
     report_rejection(context, node_op, advanced).await
@@ -106,8 +115,11 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<Pass> {
         Err(error) => return block(context, node_op, reasons::INVALID_SPEC, error).await,
     };
 
-    let pass = observe(context, node_op, &selector, &mut rollout).await?;
-    let (mut entries, errors) = reconcile_nodes(&pass, &before.node_statuses).await;
+    let mut pass = observe(context, node_op, &mut rollout).await?;
+    let entries = recheck::reopen(&before.node_statuses, &pass.nodes, &pass.owner, pass.now);
+    pass.due_nodes = selection::due_nodes(&view(&pass, &selector, &entries));
+    pass.earlier_node = earlier_node(&view(&pass, &selector, &entries));
+    let (mut entries, errors) = reconcile_nodes(&pass, &entries).await;
     let decision = decide(&pass, &selector, &entries, rollout).await?;
     let starts_disruption = node_op.spec.disrupts() && !decision.selection.start.is_empty();
     if starts_disruption && !cleanup::has_finalizer(node_op) {
@@ -184,10 +196,8 @@ async fn update_status(
 /// Returns the NodeOp for the first pass, unless this reconcile is not needed.
 async fn load(context: &Context, watched: &WatchedNodeOp) -> Result<Pass> {
     let uid = watched.uid().unwrap_or_default();
-    if context
-        .pacing
-        .is_finished(&uid, watched.metadata.generation)
-    {
+    let generation = watched.metadata.generation;
+    if context.pacing.is_finished(&uid, generation) && !restore::lacks_record(watched) {
         return Ok(Pass::Done(Outcome::Finished));
     }
     if let Some(pause) = context.pacing.remaining_pause(&uid) {
@@ -236,13 +246,12 @@ fn is_replaced(node_op: &NodeOp) -> bool {
 async fn observe<'a>(
     context: &'a Context,
     node_op: &'a NodeOp,
-    selector: &Selector,
     rollout: &mut RolloutStatus,
 ) -> Result<ReconcileContext<'a>> {
     let now = context.requests.now();
     let owner = Owner::of(node_op);
     let nodes = context.nodes();
-    let mut pass = ReconcileContext {
+    Ok(ReconcileContext {
         context,
         node_op,
         others: OtherOperations::from_cache(context, &owner, &node_op.spec, &nodes),
@@ -250,6 +259,7 @@ async fn observe<'a>(
         nodes,
         closed_gates: gates::closed_gates(context, node_op, rollout, now).await?,
         due_nodes: BTreeSet::new(),
+        earlier_node: None,
         is_replaced: is_replaced(node_op),
         observed: Observed {
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
@@ -259,11 +269,18 @@ async fn observe<'a>(
         budgets: Mutex::default(),
         volumes: OnceCell::new(),
         now,
-    };
-    if let Some(status) = &node_op.status {
-        pass.due_nodes = selection::due_nodes(&view(&pass, selector, &status.node_statuses));
+    })
+}
+
+/// Returns the node whose recheck holds back all commands and reboots. A failure that the limits
+/// allow holds back nothing.
+fn earlier_node(view: &View<'_>) -> Option<EarlierNode> {
+    if let Some(name) = recheck::in_progress(view.entries) {
+        return Some(EarlierNode::Unverified(name.clone()));
     }
-    Ok(pass)
+    let name = recheck::failed(view.entries)?;
+    let has_stopped = selection::select(view).stop.is_some();
+    has_stopped.then(|| EarlierNode::Failed(name.clone()))
 }
 
 fn view<'a>(
@@ -473,6 +490,7 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Pass> {
     {
         return Ok(CONFLICT);
     }
+    restore::record_end(context, node_op).await?;
     if node_op.spec.rollout.include_new_nodes {
         context.pacing.pause(&uid, status.node_statuses.len());
         return Ok(Pass::Done(Outcome::Idle));

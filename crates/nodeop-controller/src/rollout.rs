@@ -7,6 +7,7 @@ pub(crate) mod audit;
 pub(crate) mod gates;
 pub(crate) mod new_nodes;
 pub(crate) mod preview;
+pub(crate) mod restore;
 pub(crate) mod selection;
 pub(crate) mod status;
 pub(crate) mod validate;

@@ -25,6 +25,7 @@ use crate::events::{Delivery, EventRecorder};
 use crate::lease::Leadership;
 use crate::merge_patch::difference;
 use crate::metrics::Counters;
+use crate::report::Report;
 use crate::untrusted::{self, Untrusted};
 
 /// Result of a request.
@@ -344,6 +345,25 @@ impl Requests {
         let request = untrusted::send(&self.clients.api, resource.delete(name, params));
         // After a conflict, the object that the preconditions describe no longer exists.
         unless_changed(self.write(&action, request).await).map(|_| ())
+    }
+
+    /// Merges the patch that records in its annotations that an object has finished. A rejection, as
+    /// by an admission policy that is newer than the object, is only published as an Event.
+    pub async fn record_end<K: Namespaced>(&self, object: &K, patch: &Value) -> Result<()> {
+        let action = format!("annotate {}", describe(object));
+        let namespace = object.namespace();
+        let name = object.name_any();
+        let request = self.patch_metadata::<K>(namespace.as_deref(), &name, &action, patch);
+        match unless_changed(request.await) {
+            Err(error) if matches!(error.rejection(), Some((400 | 403 | 422, _))) => {
+                let note = format!("{error}; after a restore from a backup, it would run again");
+                let report = Report::<()>::warning("AnnotationRejected", note);
+                self.publish(object.object_ref(&()), "Annotate", report)
+                    .await;
+                Ok(())
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Merges `patch` into an object if this replica leads. `action` completes "failed to …" in the

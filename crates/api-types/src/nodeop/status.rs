@@ -245,6 +245,20 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
 
+    /// The ID of the boot in which the node was verified after its reboot. In any other boot, it is
+    /// verified again.
+    #[serde(rename = "verifiedBootID", skip_serializing_if = "Option::is_none")]
+    pub verified_boot_id: Option<String>,
+
+    /// Time until which the node is in progress again if it goes down or reboots after its success.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watched_until: Option<Time>,
+
+    /// Why the node is verified without running the command. Other nodes wait for its result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Recheck")]
+    pub recheck: Option<Recheck>,
+
     /// The UID of the Node when it started, used to detect that another machine has taken its name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
@@ -257,6 +271,15 @@ pub struct NodeStatus {
     /// with a different boot ID.
     #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
+}
+
+/// Why a node is verified without running the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Recheck {
+    /// The node is up to date, but an earlier attempt has failed or was stopped there.
+    AfterFailure,
+    /// The node has gone down or rebooted soon after its success.
+    AfterOutage,
 }
 
 /// A problem that did not fail the node.
@@ -351,8 +374,8 @@ pub struct Soak {
 }
 
 impl NodeStatus {
-    /// The first word of a preflight's report if the node is already in the desired state. The
-    /// cordon of an earlier failure is then removed.
+    /// The first word of a preflight's report if the node is already in the desired state. If an
+    /// earlier operation has failed there, the node is then verified instead of being skipped.
     pub const UP_TO_DATE: &str = "UpToDate";
 
     /// Starts a line in the termination message of a command that becomes a warning of its node.
@@ -363,6 +386,19 @@ impl NodeStatus {
         termination_message
             .lines()
             .find_map(|line| line.strip_prefix(Self::WARNING_PREFIX))
+    }
+
+    /// Reports whether the next NodeOp of an upgrade starts with this entry of the upgrade's status:
+    /// a failure after the command has started, or a success that is still watched.
+    pub fn is_inherited(&self) -> bool {
+        match self.phase {
+            NodePhase::Failed => {
+                self.reason != Some(NodeReason::Replaced)
+                    && self.state.is_some_and(NodeState::is_changed)
+            }
+            NodePhase::Completed => self.watched_until.is_some(),
+            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => false,
+        }
     }
 
     /// Returns the value of the field `report` for this termination message.
@@ -396,7 +432,7 @@ pub enum NodePhase {
 }
 
 impl NodePhase {
-    /// Reports whether the node has a result and never starts again.
+    /// Reports whether the node has a result. Its command never runs again.
     pub fn is_terminal(self) -> bool {
         matches!(self, Self::Completed | Self::Failed)
     }

@@ -16,6 +16,15 @@ use crate::cluster::other_operations::OtherOperations;
 use crate::state::blocker::Blocker;
 use crate::state::timeouts::{Observed, Position, Timeouts};
 
+/// A rechecked node that holds back the commands and reboots of the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum EarlierNode {
+    /// It has no result yet.
+    Unverified(String),
+    /// It has failed, and the operation has stopped.
+    Failed(String),
+}
+
 /// What one pass over an operation has observed. All of its nodes share it.
 pub(crate) struct ReconcileContext<'a> {
     /// What all reconciles share.
@@ -33,6 +42,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub closed_gates: Vec<Blocker>,
     /// The nodes that only their own preflight keeps from starting.
     pub due_nodes: BTreeSet<String>,
+    /// The node whose recheck holds back all commands and reboots.
+    pub earlier_node: Option<EarlierNode>,
     /// True if a new NodeOp takes the place of this one.
     pub is_replaced: bool,
     /// The time that counts against timeouts.

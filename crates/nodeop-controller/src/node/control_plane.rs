@@ -189,6 +189,15 @@ async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
     Ok(has_changed || age.unsigned_abs() <= max_age)
 }
 
+/// Returns by how much the clock of a node is at least ahead of the controller's. Its kubelet has
+/// written that clock into its Lease, a few seconds ago.
+pub(crate) async fn clock_lead(context: &Context, node: &str) -> Result<SignedDuration> {
+    let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
+    let renewed = lease.and_then(|lease| lease.spec?.renew_time);
+    let lead = renewed.map(|renewed| renewed.0.duration_since(context.requests.now()));
+    Ok(lead.unwrap_or_default().max(SignedDuration::ZERO))
+}
+
 /// Returns the other operation that holds the lock, as `namespace/name`.
 pub(crate) async fn other_lock_holder(
     context: &Context,

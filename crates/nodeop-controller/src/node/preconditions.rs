@@ -14,7 +14,8 @@ use operator_runtime::api::Result;
 use tokio::time::Instant;
 
 use crate::cluster::claims::{self, claimed_by};
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::owning_upgrade::{self, Hold};
+use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::cluster::{admission, other_operations};
 use crate::drain::{self, DrainPlan};
 use crate::node::control_plane;
@@ -64,6 +65,10 @@ pub(crate) enum Unmet {
     OtherOperation(String),
     /// The node is not Ready, for this cause.
     NodeNotReady(String),
+    /// Another node of the operation has gone down after its success, or is verified again.
+    EarlierNode(EarlierNode),
+    /// The upgrade that owns the operation is paused or gone.
+    Upgrade(Hold),
     /// The node has rebooted since its preflight, or another operation has worked on it.
     PreflightExpired,
     /// The control plane cannot spare this node.
@@ -128,6 +133,16 @@ async fn check_cluster(
     };
     if let Some(unmet) = check_node(pass, &node, entry, action) {
         return failed(unmet);
+    }
+
+    if let Some(earlier) = &pass.earlier_node {
+        return failed(Unmet::EarlierNode(earlier.clone()));
+    }
+    match owning_upgrade::hold(pass.context, pass.node_op).await? {
+        None => {}
+        // Like that of the NodeOp, this pause lets a claimed node run its command.
+        Some(Hold::Paused) if action == Action::Command && entry.claim_time.is_some() => {}
+        Some(hold) => return failed(Unmet::Upgrade(hold)),
     }
 
     let jobs = other_operations::read_jobs(pass.context, &pass.owner, name).await?;

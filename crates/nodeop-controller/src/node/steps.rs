@@ -14,14 +14,16 @@ mod verify;
 
 use std::sync::Arc;
 
-use api_types::nodeop::{NodeStatus, NodeStep};
+use api_types::nodeop::{NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
 
 use crate::cluster::admission::explain_error;
 use crate::cluster::claims;
+use crate::cluster::cleanup::{self, FailedPods};
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::node::control_plane::{self, IF_GONE};
+use crate::node::recheck;
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
 use crate::state::reason::{FailureReason, WaitReason};
@@ -39,6 +41,9 @@ pub(crate) async fn reconcile_node(
     let mut entry = entry.clone();
     let node = find_node(pass, name, &entry).await?;
     entry.role = Some(role(&entry, node.as_deref()));
+    if recheck::is_abandoned(node.as_deref(), &entry, &pass.owner) {
+        return abandon_recheck(pass, name, entry).await;
+    }
     let outcome = match &node {
         Some(node) if is_down_while_none_may_start(pass, node, &entry) => return Ok(None),
         Some(node) => {
@@ -59,6 +64,25 @@ pub(crate) async fn reconcile_node(
         tracing::warn!(%error, "failed to cordon a node again; retrying");
     }
     timeouts.record(&mut entry, outcome, pass.now);
+    Ok(Some(entry))
+}
+
+/// Returns a rechecked node to where it was: with its success, or not started.
+async fn abandon_recheck(
+    pass: &ReconcileContext<'_>,
+    name: &str,
+    mut entry: NodeStatus,
+) -> Result<Option<NodeStatus>> {
+    cleanup::delete_node_pods(pass.context, pass.node_op, name, FailedPods::Delete).await?;
+    if entry.recheck.take() == Some(Recheck::AfterFailure) {
+        return Ok(None);
+    }
+    entry.watched_until = None;
+    let message = "the node went down after its success, and was then deleted or taken over by \
+                   another operation";
+    let outcome = StepOutcome::Completed(message.to_owned());
+    pass.timeouts(name, None)
+        .record(&mut entry, outcome, pass.now);
     Ok(Some(entry))
 }
 
@@ -87,7 +111,7 @@ async fn run_step(
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    match entry.step {
+    let outcome = match entry.step {
         None | Some(NodeStep::Preflight) => preflight::preflight(pass, node, entry).await,
         Some(NodeStep::Waiting) => Ok(preflight::waiting(pass, node, entry)),
         Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await,
@@ -96,7 +120,15 @@ async fn run_step(
         Some(NodeStep::AwaitingReboot) => reboot::awaiting_reboot(pass, node, entry).await,
         Some(NodeStep::Rebooting) => reboot::rebooting(pass, node, entry).await,
         Some(NodeStep::Verifying) => verify::verifying(pass, node, entry).await,
+        Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
+            entry.soak = None;
+            Ok(StepOutcome::Next(NodeStep::Verifying))
+        }
         Some(NodeStep::Soaking) => verify::soaking(pass, node, entry).await,
+    };
+    match outcome? {
+        success @ StepOutcome::Completed(_) => verify::confirm(pass, node, entry, success).await,
+        outcome => Ok(outcome),
     }
 }
 

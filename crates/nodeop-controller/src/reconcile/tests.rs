@@ -1,6 +1,7 @@
 //! Sequences of reconciles in a simulated cluster. Single decisions are tested beside their code.
 
 mod new_nodes;
+mod outcomes;
 mod safety;
 
 use api_types::conditions::types;

@@ -48,7 +48,7 @@ pub(crate) fn events(
     let mut events = Vec::new();
     for (name, entry) in &after.node_statuses {
         let then = before.node_statuses.get(name).unwrap_or(&none);
-        if is_finished(then) {
+        if is_finished(then) && then.phase == entry.phase {
             continue;
         }
         events.extend(new_warnings(name, then, entry));

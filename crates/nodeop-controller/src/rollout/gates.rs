@@ -13,6 +13,7 @@ use operator_runtime::owners::is_controlled_by;
 
 use crate::cluster::admission::{self, explain_rejection};
 use crate::cluster::context::Context;
+use crate::cluster::owning_upgrade;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::health::{self, Health};
 use crate::node::control_plane;
@@ -83,6 +84,10 @@ pub(crate) async fn check_gates(
     let Some(first) = selection.start.first().or(selection.preflight.first()) else {
         return Ok(());
     };
+    if let Some(hold) = owning_upgrade::hold(context, pass.node_op).await? {
+        selection.defer_all(hold.blocker());
+        return Ok(());
+    }
     if status::size(entries) > status::FULL_BYTES {
         let message =
             "the status of one NodeOp cannot hold more nodes; split the operation by nodeSelector";

@@ -38,7 +38,8 @@ fn has_finished_early(node_op: &NodeOp) -> bool {
         reasons::NODE_FAILED,
         reasons::RECONCILE_FAILED,
     ];
-    reason == reasons::ADOPTED || status.completion_time.is_some() && !may_resume.contains(&reason)
+    matches!(reason, reasons::ADOPTED | reasons::RESTORED)
+        || status.completion_time.is_some() && !may_resume.contains(&reason)
 }
 
 /// Reports whether a finished operation has work again: a node that it has not seen, or counts that

@@ -17,6 +17,7 @@ use kube::core::{Selector, SelectorExt as _};
 
 use crate::cluster::claims::{Owner, cordoned_by};
 use crate::node::control_plane::is_serialized;
+use crate::node::recheck;
 use crate::objects::role_of;
 use crate::state::blocker::Blocker;
 use crate::state::entry::{
@@ -200,6 +201,9 @@ fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
 }
 
 fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
+    if recheck::in_progress(view.entries).is_some() {
+        return 0;
+    }
     let nodes = usize::try_from(scope.nodes).unwrap_or_default();
     let in_progress = view.entries.values().filter(|entry| is_in_progress(entry));
     let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);

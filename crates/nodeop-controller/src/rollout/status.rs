@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use api_types::agent::NodeRole;
 use api_types::conditions::{add_kstatus, has_finished, reasons, types};
+use api_types::finished::{Finished, OperationResult};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_ADVICE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
@@ -75,6 +76,30 @@ pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> 
     Some(after)
 }
 
+/// Returns the final status of an operation that had finished before it was restored.
+pub(crate) fn restored(node_op: &NodeOp, end: Finished, now: Timestamp) -> NodeOpStatus {
+    let verdict = Verdict {
+        phase: match end.result {
+            OperationResult::Completed => Phase::Completed,
+            OperationResult::Failed => Phase::Failed,
+        },
+        is_progressing: false,
+        reason: reasons::RESTORED,
+        message: "the operation had finished before it was restored, and the results of its nodes \
+                  are lost; to run it again, create a new NodeOp"
+            .to_owned(),
+    };
+    let mut status = NodeOpStatus {
+        phase: Some(verdict.phase),
+        message: Some(verdict.message.clone()),
+        completion_time: end.time,
+        observed_generation: node_op.metadata.generation,
+        ..NodeOpStatus::default()
+    };
+    set_conditions(&mut status, &verdict, now);
+    status
+}
+
 /// What the conditions say.
 struct Verdict {
     phase: Phase,
@@ -96,7 +121,10 @@ pub(crate) fn next(
     let verdict = verdict(node_op, &entries, selection, &counts);
     let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
     let is_over = verdict.phase.is_terminal();
+    // The NodeOp that replaces this one goes on watching its nodes.
+    let ends_watch = is_over && selection.stop != Some(Stop::Replaced);
     for entry in entries.values_mut() {
+        entry.watched_until.take_if(|_| ends_watch);
         if entry.step == Some(NodeStep::Waiting) {
             entry.message = Some(waiting_for(selection.blocker.as_ref()).to_owned());
         }
@@ -211,9 +239,11 @@ pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
     timeless(before) == timeless(after)
 }
 
+/// The end of its watch does not change when a node has finished.
 fn timeless(entry: &NodeStatus) -> NodeStatus {
     NodeStatus {
         last_updated: None,
+        watched_until: None,
         ..entry.clone()
     }
 }
@@ -549,7 +579,11 @@ pub(crate) fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
 fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
     for entry in entries.values_mut() {
         if entry.phase.is_terminal() {
+            let is_watched = entry.watched_until.is_some();
             *entry = NodeStatus {
+                watched_until: entry.watched_until.take(),
+                verified_boot_id: entry.verified_boot_id.take().filter(|_| is_watched),
+                recheck: entry.recheck,
                 phase: entry.phase,
                 reason: entry.reason,
                 reboot_status: entry.reboot_status,
@@ -559,7 +593,7 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                 node_uid: entry
                     .node_uid
                     .take()
-                    .filter(|_| spec.rollout.include_new_nodes),
+                    .filter(|_| spec.rollout.include_new_nodes || is_watched),
                 report: entry
                     .report
                     .take()

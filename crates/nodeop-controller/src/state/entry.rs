@@ -52,9 +52,12 @@ pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
     !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
 }
 
-/// Reports whether the node holds a slot and is no longer waiting for its claim.
+/// Reports whether the node holds a slot and is no longer waiting for its claim. A node that is
+/// only verified again gets none.
 pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
-    is_in_progress(entry) && (entry.claim_time.is_some() || entry.step > Some(NodeStep::Draining))
+    is_in_progress(entry)
+        && entry.recheck.is_none()
+        && (entry.claim_time.is_some() || entry.step > Some(NodeStep::Draining))
 }
 
 /// Reports whether the node holds a slot, or has held one until its result. Reads only fields that

@@ -140,7 +140,9 @@ impl Timeouts<'_> {
         let fail = Expiry::Fail(FailureReason::Unresolved(reason));
         match reason {
             Reason::Paused | Reason::Protected | Reason::Retrying => Timeout::Requested,
-            Reason::NodeClaimed | Reason::ControlPlaneBusy => Timeout::Queued,
+            Reason::NodeClaimed | Reason::ControlPlaneBusy | Reason::EarlierNodeDown => {
+                Timeout::Queued
+            }
             Reason::NodeNotReady => match step {
                 Step::Preflight
                 | Step::Waiting
@@ -436,7 +438,8 @@ fn first_step_of_loop(step: NodeStep) -> NodeStep {
             NodeStep::Preflight
         }
         NodeStep::AwaitingReboot | NodeStep::Rebooting => NodeStep::AwaitingReboot,
-        NodeStep::Running | NodeStep::Verifying | NodeStep::Soaking => step,
+        NodeStep::Verifying | NodeStep::Soaking => NodeStep::Verifying,
+        NodeStep::Running => step,
     }
 }
 
@@ -470,7 +473,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Detach, _) => "volumes were not detached within",
         (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "no replacement joined within",
         (Timer::Reboot, _) => "the node was not Ready with a new boot ID within",
-        (Timer::Soak, _) => "the node did not stay Ready for minReadySeconds within",
+        (Timer::Soak, _) => "the node was not stable and Ready within",
     }
 }
 

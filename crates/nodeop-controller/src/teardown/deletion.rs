@@ -21,8 +21,10 @@ use serde_json::{Value, json};
 use crate::cluster::claims::{self, Cordon, Owner, claimed_by};
 use crate::cluster::cleanup::{self, is_reboot_pod};
 use crate::cluster::context::{Context, WatchedNodeOp};
+use crate::cluster::marks;
 use crate::node::control_plane;
 use crate::node::preconditions::has_rebooted;
+use crate::objects::job_name;
 use crate::objects::label_value;
 use crate::state::entry::{is_disrupted, role};
 use crate::state::observed::{job_result, label, phase, readiness};
@@ -64,13 +66,20 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let now = context.requests.now();
     let deleted = watched.metadata.deletion_timestamp.as_ref();
     let deleted = deleted.map_or(now, |time| time.0);
+    let is_in_time = now.duration_since(deleted) < MAX_RELEASE_WAIT;
 
     let mut waits = stop_work(context, watched, now).await?;
     if let Stored::Readable(node_op) = &stored {
+        // The mark comes first, because a node that is released may be rebooted.
+        if let Err(error) = mark_nodes(context, node_op, &waits).await
+            && is_in_time
+        {
+            return Err(error);
+        }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
     }
     if let Some(error) = release_nodes(context, &Owner::of(watched), &waits).await?
-        && now.duration_since(deleted) < MAX_RELEASE_WAIT
+        && is_in_time
     {
         return Err(error);
     }
@@ -139,6 +148,21 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
         }
     }
     Ok(waits)
+}
+
+/// Marks the claimed nodes on which the command may have run.
+async fn mark_nodes(context: &Context, node_op: &NodeOp, waits: &Waits) -> Result<()> {
+    let entries = node_op.status.iter().flat_map(|it| &it.node_statuses);
+    for (name, entry) in entries.filter(|(_, entry)| is_disrupted(entry)) {
+        // In Starting, the Job may exist before the status says so.
+        let has_job = entry.step > Some(NodeStep::Starting)
+            || waits.contains_key(name)
+            || context.job(node_op, &job_name(node_op, name)).is_some();
+        if has_job {
+            marks::set(context, node_op, name, entry).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the control-plane nodes that may be down without other operations seeing it. The lock of

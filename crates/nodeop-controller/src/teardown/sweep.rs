@@ -1,6 +1,7 @@
-//! Removes the claims and cordons of operations that are gone or have finished.
+//! Removes the claims and cordons of operations that are gone or have finished, and the marks about
+//! a next boot that has taken place.
 //!
-//! They remain after the deletion of an operation with failed nodes, after a forced deletion, and
+//! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced deletion, and
 //! after a late write by a previous leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 use crate::cluster::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
 use crate::cluster::cleanup::has_finalizer;
 use crate::cluster::context::Context;
+use crate::cluster::marks;
 use crate::state::observed::annotation;
 
 /// Interval of the sweep. A sweep that finds nothing sends no request.
@@ -40,6 +42,7 @@ pub(crate) async fn sweep_forever(context: Weak<Context>) {
         let existing = node_ops.iter().filter_map(|known| known.uid()).collect();
         context.pacing.retain(&existing);
         context.metrics.operations.retain(&existing);
+        remove_outdated_marks(&context).await;
         let found = leftovers(&context);
         found_since.retain(|known, _| found.contains(known));
         for (node, owner) in found {
@@ -53,6 +56,17 @@ pub(crate) async fn sweep_forever(context: Weak<Context>) {
                 tracing::warn!(node, %error, "failed to remove a leftover claim or cordon; \
                     retrying");
             }
+        }
+    }
+}
+
+async fn remove_outdated_marks(context: &Context) {
+    for node in context.caches.nodes.state() {
+        if marks::is_outdated(&node)
+            && let Err(error) = marks::remove_outdated(context, &node).await
+        {
+            let node = node.name_any();
+            tracing::warn!(node, %error, "failed to remove the mark of a past boot; retrying");
         }
     }
 }

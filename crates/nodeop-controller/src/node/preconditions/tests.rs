@@ -33,6 +33,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         others: OtherOperations::default(),
         closed_gates: Vec::new(),
         due_nodes: BTreeSet::new(),
+        earlier_node: None,
         is_replaced: false,
         observed: Observed::default(),
         image: Mutex::default(),

@@ -9,7 +9,8 @@ use operator_runtime::api::Result;
 use super::pods::node_not_ready;
 use crate::cluster::admission;
 use crate::cluster::claims::{self, Cordon, Scheduling, claimed_by};
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::owning_upgrade::Hold;
+use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::drain::{self, DrainPlan};
 use crate::health::Health;
 use crate::node::control_plane;
@@ -69,7 +70,12 @@ pub(super) async fn satisfy_preconditions(
                 Some(give_up_slot(pass, name, entry, NodeStep::Preflight).await?)
             }
             // Until the command has run, another node can use the slot.
-            Unmet::Protected | Unmet::OtherOperation(_) if action == Action::Command => {
+            Unmet::Protected
+            | Unmet::OtherOperation(_)
+            | Unmet::EarlierNode(_)
+            | Unmet::Upgrade(_)
+                if action == Action::Command =>
+            {
                 Some(give_up_slot(pass, name, entry, NodeStep::Waiting).await?)
             }
             Unmet::Protected => wait(
@@ -81,7 +87,13 @@ pub(super) async fn satisfy_preconditions(
                 WaitReason::NodeClaimed,
                 &format!("the reboot waits for NodeOp {other}, which works on the node"),
             ),
-            Unmet::Paused => wait(
+            Unmet::EarlierNode(earlier) => Some(held_back(&earlier)),
+            Unmet::Upgrade(Hold::Gone) => wait(
+                WaitReason::Paused,
+                "the command succeeded, but the upgrade is gone or being deleted; to release the \
+                 node, delete this NodeOp",
+            ),
+            Unmet::Paused | Unmet::Upgrade(Hold::Paused) => wait(
                 WaitReason::Paused,
                 "the command succeeded; the reboot waits until spec.paused is false",
             ),
@@ -99,6 +111,21 @@ pub(super) async fn satisfy_preconditions(
 #[expect(clippy::unnecessary_wraps, reason = "it is an arm of the match above")]
 fn wait(reason: WaitReason, message: &str) -> Option<StepOutcome> {
     Some(StepOutcome::Wait(reason, message.to_owned()))
+}
+
+/// Returns the outcome for a node whose reboot might end as that of an earlier node has.
+fn held_back(earlier: &EarlierNode) -> StepOutcome {
+    let reason = WaitReason::EarlierNodeDown;
+    match earlier {
+        EarlierNode::Unverified(name) => StepOutcome::Wait(
+            reason,
+            format!("the command succeeded; the reboot waits until {name} is Ready and verified"),
+        ),
+        EarlierNode::Failed(name) => StepOutcome::Failed(
+            FailureReason::Unresolved(reason),
+            format!("not rebooted, because {name} has failed after its own reboot"),
+        ),
+    }
 }
 
 /// Claims and cordons the node. Returns an outcome if it must not be claimed.

@@ -4,14 +4,16 @@ use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
 use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::names::truncate;
 
 use crate::cluster::claims::{self, Cordon};
-use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::{cleanup, marks};
 use crate::drain::placement::has_no_further_taints;
 use crate::drain::takes_pods;
+use crate::node::recheck;
 use crate::state::entry::{StepOutcome, is_in_progress, set_warning};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::reason::FailureReason;
@@ -56,11 +58,14 @@ pub(super) async fn finish(
             (*reason).into(),
             capacity(pass, name, state),
         )
-    } else if matches!(outcome, StepOutcome::Completed(_)) || is_up_to_date(entry) {
+    } else if matches!(outcome, StepOutcome::Completed(_)) {
         Cordon::RemoveAny
     } else {
         Cordon::RemoveOwn
     };
+    if let Some(node) = node {
+        update_marks(pass, node, entry, &outcome).await?;
+    }
     let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim, so only an earlier cordon matters there.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
@@ -74,6 +79,10 @@ pub(super) async fn finish(
             }
             remaining => remaining?,
         };
+    }
+
+    if matches!(outcome, StepOutcome::Completed(_)) {
+        recheck::watch(pass.node_op, entry, pass.now);
     }
 
     let reason = match &outcome {
@@ -106,9 +115,20 @@ pub(super) async fn finish(
     })
 }
 
-fn is_up_to_date(entry: &NodeStatus) -> bool {
-    let report = entry.report.as_deref().unwrap_or_default();
-    report.split(' ').next() == Some(NodeStatus::UP_TO_DATE)
+/// Records on the Node whether an upgrade leaves it unverified.
+async fn update_marks(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+    outcome: &StepOutcome,
+) -> Result<()> {
+    match outcome {
+        StepOutcome::Failed(..) if entry.state.is_some_and(NodeState::is_changed) => {
+            marks::set(pass.context, pass.node_op, &node.name_any(), entry).await
+        }
+        StepOutcome::Completed(_) => marks::clear(pass.context, pass.node_op, node, entry).await,
+        _ => Ok(()),
+    }
 }
 
 /// Returns the state of a node that has failed in this step.

@@ -1,6 +1,6 @@
 //! The steps in which nothing changes on the node: Preflight and Waiting.
 
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use node_agent::image::WRONG_ARCHITECTURE;
@@ -9,8 +9,8 @@ use operator_runtime::names::short_hash;
 use serde_json::json;
 
 use super::pods::{self, Created, MIN_AGE};
-use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::{cleanup, marks};
 use crate::objects::{agent_image, image_name, image_request, preflight_pod};
 use crate::state::entry::{StepOutcome, has_preflight};
 use crate::state::image::{self, Observation, Request, Verdict};
@@ -164,7 +164,15 @@ async fn follow_pod(
         }
         Progress::Succeeded(output) => {
             entry.report = pods::report(pod);
-            StepOutcome::Skipped(output)
+            let name = node.name_any();
+            if is_up_to_date(entry)
+                && marks::needs_verification(pass.context, pass.node_op, &name).await?
+            {
+                entry.recheck = Some(Recheck::AfterFailure);
+                StepOutcome::Next(NodeStep::Verifying)
+            } else {
+                StepOutcome::Skipped(output)
+            }
         }
         Progress::Failed(why) => {
             if let Some((_, detail)) = why.split_once(WRONG_ARCHITECTURE) {
@@ -189,4 +197,9 @@ async fn follow_pod(
         }
         Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
     })
+}
+
+fn is_up_to_date(entry: &NodeStatus) -> bool {
+    let report = entry.report.as_deref().unwrap_or_default();
+    report.split(' ').next() == Some(NodeStatus::UP_TO_DATE)
 }

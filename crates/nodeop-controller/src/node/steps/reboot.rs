@@ -12,6 +12,7 @@ use crate::cluster::claims::{self, NodeEvent};
 use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::drain;
+use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
 use crate::objects::{RebootLimit, reboot_pod, reboot_pod_name};
 use crate::state::entry::{StepOutcome, set_warning, warning};
@@ -126,6 +127,8 @@ async fn create_reboot_pod(
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     let prepare_again = Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
+    // Read first, so that no request lies between the check and the Pod.
+    let clock_lead = control_plane::clock_lead(pass.context, &name).await?;
     let kept_pods = match preconditions::check(pass, &name, entry, Action::Reboot).await? {
         Check::Passed { kept_pods, .. } => kept_pods,
         Check::Failed(Unmet::AlreadyRebooted) => return Ok(rebooted(entry)),
@@ -149,6 +152,14 @@ async fn create_reboot_pod(
         let message = entry.message.clone().unwrap_or_default();
         let last = WaitReason::recorded_in(entry).map(|reason| StepOutcome::Wait(reason, message));
         return Ok(last.unwrap_or(StepOutcome::InProgress));
+    };
+    // By a clock that is ahead, the Pod would expire at once.
+    let limit = RebootLimit {
+        not_after: limit
+            .not_after
+            .checked_add(clock_lead)
+            .unwrap_or(limit.not_after),
+        ..limit
     };
     let pod = reboot_pod(pass.node_op, &name, &pass.context.settings, boot, limit);
     match pods::create_pod(pass, pod).await? {

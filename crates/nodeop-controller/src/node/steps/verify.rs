@@ -9,13 +9,18 @@ use operator_runtime::api::Result;
 use super::pods::{self, Created};
 use super::reboot::record_reports;
 use crate::cluster::claims::{self, cordoned_by};
+use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
+use crate::node::recheck::has_left_verified_boot;
 use crate::objects::{reboot_pod_name, verify_pod};
 use crate::state::entry::StepOutcome;
 use crate::state::observed::{
-    Progress, describe_failure, is_lost, progress, readiness, readiness_since,
+    Progress, annotation, boot_id, describe_failure, is_lost, progress, readiness, readiness_since,
 };
 use crate::state::reason::{FailureReason, WaitReason};
+
+/// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
+const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
 pub(super) async fn verifying(
@@ -29,13 +34,25 @@ pub(super) async fn verifying(
     if let Some(pod) = pods::cached_pod(pass, &reboot_pod_name(pass.node_op, &name)) {
         record_reports(&pod, entry);
     }
-    let pod = verify_pod(pass.node_op, &name, &pass.context.settings);
+    let boot = boot_id(node).filter(|_| spec.reboot_on_success);
+    let mut pod = verify_pod(pass.node_op, &name, &pass.context.settings);
+    pod.annotations_mut()
+        .extend(boot.map(|boot| (ANNOTATION_BOOT_ID.to_owned(), boot.to_owned())));
     let pod = match pods::create_pod(pass, pod).await? {
         Created::Pod(pod) => pod,
         Created::Rejected(outcome) => return Ok(outcome),
     };
+    // The node may have fallen back since this Pod ran.
+    if annotation(&*pod, ANNOTATION_BOOT_ID) != boot {
+        cleanup::delete_pod(pass.context, &pod).await?;
+        return Ok(StepOutcome::InProgress);
+    }
+
     if is_lost(&pod) {
         return pods::replace_pod(pass, &pod).await;
+    }
+    if matches!(progress(&pod), Progress::Succeeded(_)) {
+        entry.verified_boot_id = boot.map(str::to_owned);
     }
     if let Some(report) = pods::report(&pod).filter(|_| spec.verify.is_some()) {
         entry.report = Some(report);
@@ -49,6 +66,42 @@ pub(super) async fn verifying(
         Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,
     })
+}
+
+/// Reports whether the node has rebooted since its verification. A cache may show an earlier boot,
+/// so the API server has to confirm it.
+pub(super) async fn has_expired(
+    pass: &ReconcileContext<'_>,
+    cached: &Node,
+    entry: &NodeStatus,
+) -> Result<bool> {
+    if !has_left_verified_boot(cached, entry) {
+        return Ok(false);
+    }
+    let live = claims::read(pass.context, &cached.name_any()).await?;
+    Ok(live.is_some_and(|live| has_left_verified_boot(&live, entry)))
+}
+
+/// Lets a rebooted node succeed only if the API server shows it Ready in the verified boot.
+pub(super) async fn confirm(
+    pass: &ReconcileContext<'_>,
+    cached: &Node,
+    entry: &NodeStatus,
+    success: StepOutcome,
+) -> Result<StepOutcome> {
+    if entry.verified_boot_id.is_none() {
+        return Ok(success);
+    }
+    let live = claims::read(pass.context, &cached.name_any()).await?;
+    Ok(
+        match live.filter(|live| !has_left_verified_boot(live, entry)) {
+            Some(live) => {
+                readiness(&live).map_or_else(|cause| pods::node_not_ready(&cause), |()| success)
+            }
+            // The next reconcile sees this too.
+            None => StepOutcome::InProgress,
+        },
+    )
 }
 
 /// Returns what follows when all commands have succeeded. `output` is that of the verify command.

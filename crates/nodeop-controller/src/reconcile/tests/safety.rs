@@ -649,12 +649,15 @@ async fn a_failed_node_stays_cordoned_until_its_upgrade_has_created_the_next_nod
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_cordon_is_removed_if_the_node_is_up_to_date_and_otherwise_named() {
+async fn an_earlier_cordon_is_removed_if_the_node_is_up_to_date_and_verified_and_otherwise_named() {
     for (report, stays_cordoned) in [("UpToDate v2; same version", false), ("NotKairos", true)] {
         let mut world = World::new(&with_preflight(cordon()), &["a", "b"]);
         world.patch(&node_path("a"), cordoned_by("shop/rollout@uid-0"));
         world.reconcile().await.unwrap();
         world.end_pods("-preflight", 0, report);
+        world.reconcile().await.unwrap();
+        assert_eq!(world.claim_and_cordon("a"), (false, true));
+        world.end_pods("-verify", 0, "");
         world.reconcile().await.unwrap();
         assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
         let summary = world.status().message.unwrap();

@@ -32,9 +32,9 @@ fn running() -> Value {
 async fn can_spare(world: &mut World) -> bool {
     world.fill_caches();
     let node_op: NodeOp = parse(&world.get(NODE_OP));
-    let all = Selector::default();
+
     let mut rollout = RolloutStatus::default();
-    let pass = observe(world.context(), &node_op, &all, &mut rollout).await;
+    let pass = observe(world.context(), &node_op, &mut rollout).await;
     let blocker = control_plane::blocker(&pass.unwrap(), "cp-2").await;
     blocker.unwrap().is_none()
 }

@@ -1,0 +1,143 @@
+//! Annotations on a Node that say what an upgrade has left there. They outlive the upgrade, whose
+//! status may be the only other record.
+//!
+//! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
+//!   preflight finds the image on it. The next success of an upgrade removes it.
+//! - `next-boot`: the node has not rebooted since. The [sweep](crate::teardown::sweep) removes it once it has.
+
+use api_types::names::{ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
+use api_types::next_boot::{Installation, NextBoot};
+use api_types::nodeop::{NodeOp, NodeStatus, NodeStep, Recheck};
+use api_types::nodeopupgrade::upgrade_name;
+use k8s_openapi::api::core::v1::Node;
+use kube::{Resource as _, ResourceExt as _};
+use operator_runtime::api::{Result, unless_changed};
+use operator_runtime::report::Report;
+use operator_runtime::untrusted;
+use serde_json::{Value, json};
+
+use crate::cluster::claims::{self, Owner, claimed_by};
+use crate::cluster::context::Context;
+use crate::objects::image_name;
+use crate::state::observed::{annotation, boot_id};
+
+/// Returns the upgrade as `namespace/name`, if this NodeOp upgrades the active system for one.
+fn upgrade(node_op: &NodeOp) -> Option<String> {
+    let name = upgrade_name(node_op).filter(|_| node_op.spec.reboot_on_success)?;
+    Some(format!("{}/{name}", node_op.namespace()?))
+}
+
+/// Marks a node that the operation leaves in this step, after its command may have run.
+pub(crate) async fn set(
+    context: &Context,
+    node_op: &NodeOp,
+    name: &str,
+    entry: &NodeStatus,
+) -> Result<()> {
+    let Some(upgrade) = upgrade(node_op) else {
+        return Ok(());
+    };
+    let node = claims::read(context, name).await?;
+    // Once the node is released, another upgrade may have verified it.
+    let is_ours =
+        |node: &Node| entry.recheck.is_some() || claimed_by(node) == Some(Owner::of(node_op));
+    let Some(node) = node.filter(|node| claims::is_same(node, entry) && is_ours(node)) else {
+        return Ok(());
+    };
+    let next_boot = installation(&node, entry).map(|installation| NextBoot {
+        image: image_name(node_op, &context.settings).to_owned(),
+        boot_id: boot_id(&node).unwrap_or_default().to_owned(),
+        upgrade: upgrade.clone(),
+        installation,
+    });
+    let value = next_boot.as_ref().map(NextBoot::to_annotation);
+    if annotation(&node, ANNOTATION_UNVERIFIED) == Some(&upgrade)
+        && annotation(&node, ANNOTATION_NEXT_BOOT) == value.as_deref()
+    {
+        return Ok(());
+    }
+    let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_NEXT_BOOT: value});
+    let metadata = json!({"uid": node.uid(), "annotations": annotations});
+    write(context, name, &metadata).await?;
+    if let Some(next_boot) = next_boot {
+        let report = Report::<()> {
+            key: node_op.uid().unwrap_or_default(),
+            ..Report::warning("NextBoot", format!("the node {next_boot}"))
+        };
+        let regarding = node.object_ref(&());
+        context.requests.publish(regarding, "Operate", report).await;
+    }
+    Ok(())
+}
+
+/// Returns how far the installation has got, unless the node has rebooted since.
+fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
+    if entry.step <= Some(NodeStep::Running) {
+        // The Job repeats the command after a reboot.
+        return Some(Installation::Interrupted);
+    }
+    let is_same_boot = entry.boot_id.is_none() || entry.boot_id.as_deref() == boot_id(node);
+    (entry.step <= Some(NodeStep::Rebooting) && is_same_boot).then_some(Installation::Finished)
+}
+
+fn is_unverified(node: &Node) -> bool {
+    annotation(node, ANNOTATION_UNVERIFIED).is_some()
+}
+
+/// Reports whether the operation has to verify a node that is up to date, because an earlier one has
+/// left its cordon or its mark there.
+pub(crate) async fn needs_verification(
+    context: &Context,
+    node_op: &NodeOp,
+    name: &str,
+) -> Result<bool> {
+    if !node_op.spec.disrupts() {
+        return Ok(false);
+    }
+    let node = claims::read(context, name).await?;
+    Ok(node.is_some_and(|node| {
+        claims::cordoned_by(&node).is_some() || upgrade(node_op).is_some() && is_unverified(&node)
+    }))
+}
+
+/// Removes the marks from a node on which the operation has succeeded.
+pub(crate) async fn clear(
+    context: &Context,
+    node_op: &NodeOp,
+    node: &Node,
+    entry: &NodeStatus,
+) -> Result<()> {
+    // The cache may not show the mark that has caused the recheck yet.
+    let is_marked = entry.recheck == Some(Recheck::AfterFailure) || is_unverified(node);
+    if !is_marked || upgrade(node_op).is_none() {
+        return Ok(());
+    }
+    let annotations = json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null});
+    let metadata = json!({"uid": node.uid(), "annotations": annotations});
+    write(context, &node.name_any(), &metadata).await
+}
+
+/// Reports whether the node has rebooted since its next boot was marked.
+pub(crate) fn is_outdated(node: &Node) -> bool {
+    annotation(node, ANNOTATION_NEXT_BOOT).is_some()
+        && NextBoot::of(node).is_none()
+        && untrusted::unreadable_reason(node).is_none()
+}
+
+/// Removes an outdated mark, unless the Node has changed since it was cached.
+pub(crate) async fn remove_outdated(context: &Context, node: &Node) -> Result<()> {
+    let metadata = json!({
+        "uid": node.uid(),
+        "resourceVersion": node.resource_version(),
+        "annotations": {ANNOTATION_NEXT_BOOT: null},
+    });
+    write(context, &node.name_any(), &metadata).await
+}
+
+async fn write(context: &Context, node: &str, metadata: &Value) -> Result<()> {
+    let action = format!("update what an upgrade has left on node {node}");
+    let patch = json!({"metadata": metadata});
+    let requests = &context.requests;
+    let request = requests.patch_metadata::<Node>(None, node, &action, &patch);
+    unless_changed(request.await).map(drop)
+}

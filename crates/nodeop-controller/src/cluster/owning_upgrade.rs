@@ -1,0 +1,114 @@
+//! What the NodeOp of an upgrade reads from that upgrade.
+//!
+//! The upgrade-controller copies a pause to the NodeOp, and Kubernetes deletes the NodeOp with its
+//! owner. But that controller may be down with the node that it ran on, and a finalizer can delay
+//! the deletion, so this controller asks the upgrade itself before it disrupts a node.
+
+use std::collections::BTreeMap;
+
+use api_types::conditions::{reasons, types};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus};
+use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+use operator_runtime::conditions;
+use operator_runtime::owners::is_owned_by;
+use operator_runtime::stored::{self, Stored};
+use serde::Deserialize as _;
+
+use crate::cluster::context::Context;
+use crate::state::blocker::Blocker;
+
+/// Why the upgrade does not let its NodeOp continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// `spec.paused` of the upgrade is true.
+    Paused,
+    /// The upgrade is being deleted, or the NodeOp has lost its owner, as in a restore.
+    Gone,
+}
+
+impl Hold {
+    /// Returns why no node starts.
+    pub(crate) fn blocker(self) -> Blocker {
+        match self {
+            Self::Paused => Blocker::new(
+                reasons::PAUSED,
+                "the upgrade is paused, so no further node starts; set its spec.paused to false to \
+                 resume",
+            ),
+            Self::Gone => Blocker::new(
+                reasons::UPGRADE_GONE,
+                "the upgrade that created this NodeOp is gone or being deleted, so no further node \
+                 starts; delete this NodeOp",
+            ),
+        }
+    }
+}
+
+/// Returns why the operation must not disrupt a further node. Sends a request only for the NodeOp
+/// of an upgrade.
+pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<Hold>> {
+    if upgrade_name(node_op).is_none() {
+        return Ok(None);
+    }
+    Ok(match read(context, node_op).await? {
+        Some(upgrade) if upgrade.metadata.deletion_timestamp.is_none() => {
+            upgrade.spec.paused.then_some(Hold::Paused)
+        }
+        _ => Some(Hold::Gone),
+    })
+}
+
+/// Returns the first status of a NodeOp that replaces another one, if results of that one still
+/// count. The upgrade has recorded them before it created this NodeOp.
+pub(crate) async fn inherited_status(
+    context: &Context,
+    node_op: &NodeOp,
+) -> Result<Option<NodeOpStatus>> {
+    let status = node_op.status.clone().unwrap_or_default();
+    let is_new = status.node_statuses.is_empty()
+        && conditions::find(&status.conditions, types::COMPLETE).is_none();
+    // The NodeOp for the recovery system has another name, and results of its own.
+    if !is_new || upgrade_name(node_op) != node_op.metadata.name.as_deref() {
+        return Ok(None);
+    }
+    let upgrade = read(context, node_op).await?;
+    let node_statuses: BTreeMap<String, NodeStatus> = upgrade
+        .and_then(|upgrade| upgrade.status)
+        .into_iter()
+        .flat_map(|status| status.node_statuses)
+        .filter(|(_, entry)| entry.is_inherited())
+        .collect();
+    Ok((!node_statuses.is_empty()).then_some(NodeOpStatus {
+        node_statuses,
+        ..status
+    }))
+}
+
+/// Reads the upgrade that owns the NodeOp from the API server. Of one that does not fit its type,
+/// only the metadata, the pause and the status are used.
+async fn read(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpUpgrade>> {
+    let Some(name) = upgrade_name(node_op).filter(|_| !node_op.owner_references().is_empty())
+    else {
+        return Ok(None);
+    };
+    let namespace = node_op.namespace().unwrap_or_default();
+    let upgrade = match stored::read(&context.requests, &namespace, name).await? {
+        Some(Stored::Readable(upgrade)) => Some(upgrade),
+        Some(Stored::Unreadable(unreadable)) => {
+            let object = unreadable.object;
+            NodeOpUpgrade::deserialize(serde_json::json!({
+                "metadata": object.metadata,
+                "spec": {"image": "", "paused": object.data["spec"]["paused"] == true},
+            }))
+            .ok()
+            .map(|upgrade| NodeOpUpgrade {
+                status: Option::deserialize(&object.data["status"]).unwrap_or_default(),
+                ..upgrade
+            })
+        }
+        None => None,
+    };
+    Ok(upgrade.filter(|upgrade| is_owned_by(node_op, upgrade)))
+}

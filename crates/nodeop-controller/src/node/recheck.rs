@@ -1,0 +1,93 @@
+//! Nodes that are verified again without running the command (guarantee G10). Pure.
+//!
+//! A node that has rebooted is watched for an hour after its success. If it goes down or boots
+//! again, it is in progress again, but without a claim, because nothing is done to it. The same
+//! holds for a node that runs the image after an earlier attempt has failed there. While any node
+//! is rechecked, no other one starts its command or its reboot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_types::nodeop::{NodeOp, NodePhase, NodeStatus, NodeStep, Recheck};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::cluster::claims::{Owner, claimed_by, is_same};
+use crate::state::entry::{self, StepOutcome, is_in_progress};
+use crate::state::observed::{boot_id, readiness};
+
+/// Time for which a node is watched after its success. It covers the rollback watchdog, which waits
+/// 30 minutes by default. Edge devices are switched off at night, so later outages stop nothing.
+const WATCH: SignedDuration = SignedDuration::from_hours(1);
+
+/// Returns a node that is being rechecked.
+pub(crate) fn in_progress(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> {
+    entries
+        .iter()
+        .find(|(_, entry)| entry.recheck.is_some() && is_in_progress(entry))
+        .map(|(name, _)| name)
+}
+
+/// Returns a node that has failed its recheck.
+pub(crate) fn failed(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> {
+    entries
+        .iter()
+        .find(|(_, entry)| entry.recheck.is_some() && entry.phase == NodePhase::Failed)
+        .map(|(name, _)| name)
+}
+
+/// Reports whether the node is in another boot than the one in which it was verified.
+pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
+    boot_id(node)
+        .zip(entry.verified_boot_id.as_deref())
+        .is_some_and(|(current, verified)| current != verified)
+}
+
+/// Starts to watch a node that has just succeeded. A node that succeeds again keeps its hour.
+pub(crate) fn watch(node_op: &NodeOp, entry: &mut NodeStatus, now: Timestamp) {
+    let scope = node_op.status.as_ref().and_then(|status| status.scope);
+    let has_finished_before = scope.is_some_and(|scope| scope.resumed);
+    if entry.verified_boot_id.is_some() && !has_finished_before {
+        let end = now.checked_add(WATCH).unwrap_or(now);
+        entry.watched_until.get_or_insert(Time(end));
+    }
+    entry.recheck = None;
+}
+
+/// Returns the entries with those watched nodes in progress again that are down or have rebooted.
+pub(crate) fn reopen(
+    entries: &BTreeMap<String, NodeStatus>,
+    nodes: &BTreeMap<String, Arc<Node>>,
+    owner: &Owner,
+    now: Timestamp,
+) -> BTreeMap<String, NodeStatus> {
+    let mut entries = entries.clone();
+    for (name, entry) in &mut entries {
+        let (NodePhase::Completed, Some(until)) = (entry.phase, &entry.watched_until) else {
+            continue;
+        };
+        let node = nodes
+            .get(name)
+            .filter(|node| is_same(node, entry) && !is_taken_over(node, owner) && now < until.0);
+        match node {
+            Some(node) if readiness(node).is_err() || has_left_verified_boot(node, entry) => {
+                entry.recheck = Some(Recheck::AfterOutage);
+                entry::apply(entry, StepOutcome::Next(NodeStep::Soaking), now);
+            }
+            Some(_) => {}
+            None => entry.watched_until = None,
+        }
+    }
+    entries
+}
+
+/// Reports whether a rechecked node is gone, or another operation has claimed it. What happens to
+/// it from then on says nothing about this operation.
+pub(crate) fn is_abandoned(node: Option<&Node>, entry: &NodeStatus, owner: &Owner) -> bool {
+    entry.recheck.is_some() && node.is_none_or(|node| is_taken_over(node, owner))
+}
+
+fn is_taken_over(node: &Node, owner: &Owner) -> bool {
+    claimed_by(node).is_some_and(|claimant| claimant != *owner)
+}

@@ -1,0 +1,85 @@
+//! Keeps a finished operation finished when it is restored from a backup without its status.
+
+use api_types::finished::{Finished, OperationResult};
+use api_types::names::ANNOTATION_FINISHED;
+use api_types::nodeop::{NodeOp, Phase};
+use api_types::nodeopupgrade::upgrade_name;
+use kube::{Resource, ResourceExt as _};
+use operator_runtime::api::Result;
+use operator_runtime::names::short_hash;
+use serde_json::json;
+
+use crate::cluster::context::Context;
+
+/// The fields that say what runs where. The list is part of stored records, and must not change.
+const REQUEST_FIELDS: [&str; 10] = [
+    "command",
+    "env",
+    "envFrom",
+    "excludeNodes",
+    "image",
+    "includeNodes",
+    "nodeSelector",
+    "rebootOnSuccess",
+    "volumeMounts",
+    "volumes",
+];
+
+fn request(node_op: &NodeOp) -> String {
+    let spec = json!(node_op.spec);
+    let mut values = json!(REQUEST_FIELDS.map(|name| &spec[name]));
+    values.sort_all_objects();
+    short_hash(&[&values.to_string()])
+}
+
+/// Returns how the operation ended before it was restored, unless it has a status.
+pub(crate) fn earlier_end(node_op: &NodeOp) -> Option<Finished> {
+    if node_op.status.as_ref().is_some_and(|it| it.phase.is_some()) {
+        return None;
+    }
+    Finished::of(node_op, &request(node_op))
+}
+
+/// Reports whether a finished operation lacks its record. The NodeOp of an upgrade needs none,
+/// because it never runs without that upgrade.
+pub(crate) fn lacks_record(node_op: &impl Resource) -> bool {
+    !node_op.annotations().contains_key(ANNOTATION_FINISHED) && upgrade_name(node_op).is_none()
+}
+
+/// Records the end of a finished operation in its annotation.
+pub(crate) async fn record_end(context: &Context, node_op: &NodeOp) -> Result<()> {
+    let Some(status) = &node_op.status else {
+        return Ok(());
+    };
+    if upgrade_name(node_op).is_some() {
+        return Ok(());
+    }
+    let record = Finished {
+        name: node_op.name_any(),
+        request: request(node_op),
+        result: match status.phase {
+            Some(Phase::Completed) => OperationResult::Completed,
+            _ => OperationResult::Failed,
+        },
+        time: status.completion_time.clone(),
+        requested_at: None,
+    };
+    match record.patch(node_op) {
+        Some(patch) => context.requests.record_end(node_op, &patch).await,
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node_op;
+
+    /// If this fails, the operations in existing backups would run again.
+    #[test]
+    fn the_hash_of_a_request_never_changes() {
+        let spec = json!({"command": ["true"], "image": "tool:1", "rebootOnSuccess": true,
+            "nodeSelector": {"matchLabels": {"b": "1", "a": "2"}}, "paused": true});
+        assert_eq!(request(&node_op(&spec)), "b50bd803a7");
+    }
+}
