@@ -115,6 +115,13 @@ pub enum SkipPolicy {
 }
 
 impl UpgradeOptions {
+    /// Reports whether the failure of this check does not stop the upgrade. An upgrade that skips no
+    /// node may downgrade them too.
+    pub fn allows(&self, check: OverridableCheck) -> bool {
+        self.allow.contains(&check)
+            || check == OverridableCheck::Downgrade && self.skip == SkipPolicy::Never
+    }
+
     /// Returns the container command for one step, in which the kubelet expands nothing.
     /// `exclude_paths` are separate arguments, because Linux limits each argument to 128 KiB.
     pub fn command(&self, step: Step, exclude_paths: &[String]) -> Vec<String> {
@@ -259,6 +266,8 @@ pub enum OverridableCheck {
     OlderImage,
     /// With Trusted Boot, the signed files of the image lack kernel arguments that the node has.
     LostKernelArguments,
+    /// The image has a lower version of Kairos or Kubernetes than the node.
+    Downgrade,
 }
 
 /// Why an upgrade was applied without the rollback watchdog.

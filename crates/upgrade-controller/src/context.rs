@@ -1,5 +1,7 @@
 //! The state that all reconciles share.
 
+use api_types::nodeop::NodeOp;
+use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::Store;
 use operator_runtime::api::Requests;
 
@@ -15,4 +17,9 @@ pub(crate) struct Context {
     pub(crate) summaries: Summaries,
     /// The metadata of all upgrades.
     pub(crate) upgrades: Store<WatchedUpgrade>,
+    /// The metadata of all NodeOps.
+    pub(crate) node_ops: Store<WatchedNodeOp>,
 }
+
+/// A NodeOp as the watch delivers it.
+pub(crate) type WatchedNodeOp = PartialObjectMeta<NodeOp>;

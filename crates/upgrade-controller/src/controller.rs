@@ -4,20 +4,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::nodeop::NodeOp;
-use api_types::nodeopupgrade::NodeOpUpgrade;
+use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, future};
-use kube::core::PartialObjectMeta;
-use kube::runtime::reflector::ObjectRef;
+
+use kube::runtime::reflector::{self, ObjectRef};
 use kube::runtime::watcher::Event;
 use kube::runtime::{Controller, WatchStreamExt as _, watcher};
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
+use operator_runtime::watch::cached;
 
 use crate::args::Args;
-use crate::context::Context;
+use crate::context::{Context, WatchedNodeOp};
 use crate::metrics::{Metrics, PhaseCollector};
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
@@ -27,8 +27,6 @@ use crate::summaries::{Summaries, WatchedUpgrade};
 const WATCH_SKEW: Duration = Duration::from_millis(500);
 /// Maximum number of edits that share one delay.
 const MAX_BATCH: usize = 1000;
-
-type WatchedNodeOp = PartialObjectMeta<NodeOp>;
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
@@ -43,17 +41,17 @@ pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
         registry.register_collector(collector);
     });
     runtime.requests.leadership.acquired().await;
+    let (node_ops, node_op_writer) = reflector::store();
     let context = Arc::new(Context {
         requests: runtime.requests.clone(),
         settings: args.settings,
         metrics,
         summaries,
         upgrades,
+        node_ops,
     });
-    let node_ops = args
-        .namespaces
-        .watch(&client, &watcher::Config::default())
-        .touched_objects();
+    let node_op_watch = args.namespaces.watch(&client, &watcher::Config::default());
+    let node_ops = cached(node_op_watch, node_op_writer).touched_objects();
     // Whether an upgrade may include new nodes depends on all others.
     let edits = edits(args.namespaces.watch(&client, &watcher::Config::default()));
     let summaries = context.summaries.clone();
@@ -102,10 +100,13 @@ fn edits(
     batches.then(|_| tokio::time::sleep(WATCH_SKEW)).boxed()
 }
 
+/// Returns the upgrade that owns a NodeOp, or that did so before a restore.
 fn owner_of(node_op: &WatchedNodeOp) -> Option<ObjectRef<WatchedUpgrade>> {
-    let owner = node_op
+    let name = node_op
         .owner_references()
         .iter()
-        .find(|owner| owner.kind == NodeOpUpgrade::kind(&()))?;
-    Some(ObjectRef::new(&owner.name).within(node_op.metadata.namespace.as_deref()?))
+        .find(|owner| owner.kind == NodeOpUpgrade::kind(&()))
+        .map(|owner| owner.name.as_str())
+        .or_else(|| upgrade_name(node_op))?;
+    Some(ObjectRef::new(name).within(node_op.metadata.namespace.as_deref()?))
 }

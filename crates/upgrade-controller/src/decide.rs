@@ -9,20 +9,24 @@ mod plan;
 mod precedence;
 mod recovery;
 mod request;
+mod restore;
 
 use api_types::agent::UpgradeStage;
 use api_types::conditions::{self, reasons, types};
 use api_types::nodeop::NodeOp;
-use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
+use api_types::nodeopupgrade::{
+    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, upgrade_name,
+};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::{Resource as _, ResourceExt as _};
+use kube::{Resource, ResourceExt as _};
 
 pub(crate) use plan::{Action, Observed, Plan, Then};
 use plan::{DELETION_POLL, act, fail_after_deletion, is_own, is_replaced, reported, stop, waiting};
 use precedence::OtherUpgrade;
 pub(crate) use precedence::Precedence;
-pub(crate) use request::needs_new_node_op;
 use request::{accept, follows_new_nodes};
+pub(crate) use request::{needs_new_node_op, yields_to_later_upgrades};
+pub(crate) use restore::record_end;
 
 use crate::build::node_op::node_op;
 use crate::status::{self, is_terminal};
@@ -31,13 +35,25 @@ use crate::status::{self, is_terminal};
 const CONTROLLER_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 /// Interval at which to check whether the upgrade that takes precedence has finished.
 const PRECEDENCE_POLL: SignedDuration = SignedDuration::from_secs(15);
+/// The finalizer of an object that is deleted with `--cascade=orphan`.
+const FINALIZER_ORPHAN: &str = "orphan";
 
 /// Decides what one reconcile does next.
 pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     let upgrade = observed.upgrade;
     let before = upgrade.status.clone().unwrap_or_default();
     if upgrade.metadata.deletion_timestamp.is_some() {
-        return Plan::report(before);
+        return cancel(observed, before, now);
+    }
+    if let Some(end) = restore::earlier_end(upgrade) {
+        return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
+    }
+    if let Some(later) = &observed.precedence.superseding
+        && request::restarts_unless_superseded(upgrade)
+    {
+        let mut status = before;
+        status.accepted.get_or_insert_default().superseded_by = Some(later.full_name());
+        return Plan::update(status, Then::DecideAgain);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
     // An upgrade that includes new nodes follows its NodeOp, which may continue at any time.
@@ -66,6 +82,34 @@ pub(crate) fn is_finished(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal) && !needs_new_node_op(upgrade)
 }
 
+/// Reports whether this upgrade has created the NodeOp, but no upgrade owns it, as after a restore.
+pub(crate) fn is_orphan(node_op: &impl Resource, upgrade: &NodeOpUpgrade) -> bool {
+    upgrade_name(node_op) == upgrade.metadata.name.as_deref()
+        && node_op.meta().namespace == upgrade.metadata.namespace
+        && node_op.owner_references().is_empty()
+}
+
+/// Deletes the NodeOps of an upgrade that is being deleted. Kubernetes does so only once the upgrade
+/// is gone, which the finalizer of another client can delay.
+fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
+    let upgrade = observed.upgrade;
+    if status.node_op_name.is_some() && !is_terminal(&status) {
+        let message = "the upgrade is being deleted, so no further node starts or reboots; if it \
+                       remains, check its finalizers";
+        status.current = None;
+        status = status::set(status, upgrade, None, reasons::DELETING, message, now);
+    }
+    let keeps_node_ops = upgrade.finalizers().iter().any(|it| it == FINALIZER_ORPHAN);
+    let remaining = [observed.node_op, observed.recovery_op]
+        .into_iter()
+        .flatten()
+        .find(|node_op| is_own(node_op, upgrade) && node_op.metadata.deletion_timestamp.is_none());
+    match remaining.filter(|_| !keeps_node_ops) {
+        Some(node_op) => act(observed, status, Action::delete(node_op), now),
+        None => Plan::report(status),
+    }
+}
+
 /// Reports whether a finished NodeOp can continue, which one of the Go operator cannot.
 fn can_resume(node_op: &NodeOp) -> bool {
     let complete = reported(node_op)
@@ -80,8 +124,8 @@ fn admits_new_nodes(node_op: &NodeOp) -> bool {
         && node_op.metadata.deletion_timestamp.is_none()
 }
 
-/// Keeps the result of a finished upgrade. Editing a field that is updated in place no longer has
-/// any effect, but Flux waits until the new generation is observed.
+/// Keeps the result of a finished upgrade. An edit that does not restart it has no effect for now,
+/// but Flux waits until the new generation is observed.
 fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
     let mut status = NodeOpUpgradeStatus {
         observed_generation: upgrade.metadata.generation,
@@ -217,7 +261,7 @@ fn superseded_by(observed: &Observed<'_>, now: Timestamp) -> Option<String> {
     accept(upgrade, now).superseded_by.or_else(|| {
         let other = observed.precedence.superseding.as_ref();
         let other = other.filter(|_| upgrade.spec.rollout.include_new_nodes)?;
-        Some(format!("{}/{}", other.namespace, other.name))
+        Some(other.full_name())
     })
 }
 
@@ -252,7 +296,10 @@ fn name_is_taken(
         .owner_references()
         .iter()
         .any(|owner| owner.kind == NodeOpUpgrade::kind(&()) && owner.name == name);
-    if has_previous_owner || node_op.metadata.deletion_timestamp.is_some() {
+    if has_previous_owner
+        || is_orphan(node_op, upgrade)
+        || node_op.metadata.deletion_timestamp.is_some()
+    {
         let message = format!(
             "waiting until an older nodeop/{name} is deleted; if it remains, check its Events and \
              finalizers"

@@ -15,7 +15,8 @@
 //!    published as Events.
 //!
 //! Fields such as `paused` and `concurrency` are updated in place on the running NodeOp. Any other
-//! edit, or a retry, stops the NodeOp and replaces it with a new one. If two upgrades have
+//! edit, or a retry, stops the NodeOp and replaces it with a new one, which takes over its results.
+//! A finished upgrade restarts only if the edit asks for something new. If two upgrades have
 //! different images and may select the same node, one waits for the other to finish, and only the
 //! later one includes new nodes. If both systems are to be upgraded, a second NodeOp writes the
 //! recovery system after the first one has completed.

@@ -9,7 +9,7 @@ use operator_runtime::stored::{self, Stored};
 
 use crate::build::node_op::recovery_name;
 use crate::context::Context;
-use crate::decide::{Precedence, needs_new_node_op};
+use crate::decide::{Precedence, needs_new_node_op, yields_to_later_upgrades};
 use crate::summaries::WatchedUpgrade;
 
 /// The objects that a decision depends on, besides the upgrade.
@@ -57,16 +57,11 @@ async fn read_node_op(
     }))
 }
 
-/// Returns the upgrade, or `None` if there is nothing to reconcile because it is being deleted or
-/// cannot be read.
+/// Returns the upgrade, or `None` if it is gone or cannot be read.
 pub(crate) async fn read_upgrade(
     watched: &WatchedUpgrade,
     context: &Context,
 ) -> Result<Option<NodeOpUpgrade>> {
-    if watched.metadata.deletion_timestamp.is_some() {
-        // Kubernetes deletes the NodeOp with its owner. The NodeOp's finalizer releases the nodes.
-        return Ok(None);
-    }
     // If another upgrade has this name now, its own watch event triggers a reconcile.
     match stored::read_again::<NodeOpUpgrade>(&context.requests, watched).await? {
         Some(Stored::Readable(upgrade)) => {
@@ -86,14 +81,14 @@ pub(crate) async fn read_upgrade(
 }
 
 /// Reads the other upgrades one at a time, because the cache holds only their metadata. Those that
-/// this process knows to be finished matter only to an upgrade that includes new nodes.
+/// this process knows to be finished matter only to an upgrade that they may supersede.
 async fn read_others(context: &Context, upgrade: &NodeOpUpgrade) -> Result<Precedence> {
     let mut precedence = Precedence::default();
+    let needs_finished = yields_to_later_upgrades(upgrade);
     for other in context.upgrades.state() {
         let uid = other.uid().unwrap_or_default();
         let is_terminating = other.metadata.deletion_timestamp.is_some();
-        let matters =
-            upgrade.spec.rollout.include_new_nodes || !context.summaries.is_finished(&uid);
+        let matters = needs_finished || !context.summaries.is_finished(&uid);
         if is_terminating || other.uid() == upgrade.uid() || !matters {
             continue;
         }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::Resource as _;
+use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::reconcile::{Next, RETRY};
 
 use crate::act::act;
 use crate::context::Context;
-use crate::decide::{Action, Observed, Plan, Then, decide};
+use crate::decide::{Action, Observed, Plan, Then, decide, is_orphan, record_end};
 use crate::metrics::NodeLabels;
 use crate::observe::{observe, read_upgrade};
 use crate::status::{Report, is_terminal, reports, write_after};
@@ -46,6 +46,7 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
     let Some(mut upgrade) = read_upgrade(watched, context).await? else {
         return Ok(Next::OnChange);
     };
+    delete_orphans(context, &upgrade).await?;
     let mut rejection: Option<String> = None;
     let mut last_action = None;
     for _ in 0..MAX_DECISIONS {
@@ -73,6 +74,13 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
             {
                 StatusUpdate::Written(written) if then == Then::DecideAgain => upgrade = *written,
                 update => {
+                    let stored = match &update {
+                        StatusUpdate::Written(written) => written,
+                        _ => &upgrade,
+                    };
+                    if let Some(patch) = record_end(stored) {
+                        context.requests.record_end(stored, &patch).await?;
+                    }
                     let rejection = rejection.as_deref();
                     return Ok(requeue(&upgrade, &status, then, &update, rejection));
                 }
@@ -81,6 +89,27 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
     }
     // Another client is modifying the objects concurrently. Continue in the next reconcile.
     Ok(Next::After(AFTER_CONFLICT))
+}
+
+/// Deletes the NodeOps of this upgrade that have lost their owner. They never start.
+async fn delete_orphans(context: &Context, upgrade: &NodeOpUpgrade) -> Result<()> {
+    if upgrade.metadata.deletion_timestamp.is_some() {
+        // It may have orphaned them on request.
+        return Ok(());
+    }
+    for node_op in context.node_ops.state() {
+        if !is_orphan(&*node_op, upgrade) || node_op.metadata.deletion_timestamp.is_some() {
+            continue;
+        }
+        let action = Action::Delete {
+            name: node_op.name_any(),
+            uid: node_op.uid().unwrap_or_default(),
+        };
+        if let Some(error) = act(&context.requests, upgrade, &action).await? {
+            tracing::warn!(error, "failed to delete a nodeop that has no owner");
+        }
+    }
+    Ok(())
 }
 
 /// Writes the status if it has changed and is not rate limited, then reports its transitions.

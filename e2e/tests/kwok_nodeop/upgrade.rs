@@ -1,12 +1,13 @@
 //! Tests upgrades, for which the upgrade-controller creates NodeOps.
 
-use api_types::names::ANNOTATION_RETRY_NODES;
+use api_types::names::{ANNOTATION_FINISHED, ANNOTATION_RETRY_NODES};
 use api_types::nodeop::{Concurrency, NodeOp, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
 use e2e::objects;
 use e2e::plugin::kairos;
 use e2e::wait::TIMEOUT;
 use e2e::world::{LABEL, condition};
+use kube::ResourceExt as _;
 use kube::api::DeleteParams;
 use serde_json::json;
 
@@ -212,7 +213,17 @@ async fn edits_and_the_deletion_of_an_upgrade_reach_its_node_op() {
     objects::patch(&node_ops, "foreground", released).await;
     world.is_gone::<NodeOpUpgrade>("foreground").await;
 
-    // After an orphaning deletion, the NodeOp continues by itself.
+    // The finalizer of another client does not keep the NodeOp.
+    paused(&world, "held").await;
+    let held = json!({"metadata": {"finalizers": ["example.com/hold"]}});
+    objects::patch(&upgrades, "held", held).await;
+    upgrades
+        .delete("held", &DeleteParams::background())
+        .await
+        .unwrap();
+    world.is_gone::<NodeOp>("held").await;
+
+    // After an orphaning deletion, the NodeOp stays.
     let orphan = DeleteParams::orphan();
     upgrades.delete("orphan", &orphan).await.unwrap();
     let left = world
@@ -222,5 +233,58 @@ async fn edits_and_the_deletion_of_an_upgrade_reach_its_node_op() {
         })
         .await;
     assert_eq!(left.metadata.uid, node_op.metadata.uid);
-    assert_eq!(world.created("nodeops"), 3);
+    assert_eq!(world.created("nodeops"), 4);
+}
+
+#[tokio::test]
+async fn a_restored_upgrade_stays_finished_and_deletes_its_restored_node_op() {
+    let world = World::new(cluster().await, "restored").await;
+    let nodes = world.nodes(1, &[]).await;
+    let upgrades = world.api::<NodeOpUpgrade>();
+    let selector = json!({"matchLabels": {LABEL: world.name()}});
+    let spec = json!({"image": "registry.example.com/kairos:v2", "nodeSelector": selector});
+    let upgrade = json!({"metadata": {"name": "op"}, "spec": spec});
+    world.create::<NodeOpUpgrade>(upgrade).await;
+    world
+        .eventually("the node may reboot", async || {
+            world.may_reboot(&nodes[0]).await.then_some(())
+        })
+        .await;
+    world.reboot(&nodes[0]).await;
+    let upgrade = world
+        .eventually("its end is recorded", async || {
+            let upgrade = upgrades.get("op").await.unwrap();
+            let is_recorded = upgrade.annotations().contains_key(ANNOTATION_FINISHED);
+            is_recorded.then_some(upgrade)
+        })
+        .await;
+
+    // What Velero restores by default.
+    let backups = [json!(upgrade), json!(world.get("op").await)].map(|object| {
+        let metadata = &object["metadata"];
+        let metadata = json!({"name": "op", "labels": metadata["labels"],
+            "annotations": metadata["annotations"]});
+        json!({"metadata": metadata, "spec": object["spec"]})
+    });
+    let [upgrade, node_op] = backups;
+    let foreground = DeleteParams::foreground();
+    upgrades.delete("op", &foreground).await.unwrap();
+    world.is_gone::<NodeOpUpgrade>("op").await;
+    world.is_gone::<NodeOp>("op").await;
+
+    world.create::<NodeOp>(node_op).await;
+    let orphan = world
+        .until("op", "it has a status", |status| status.phase.is_some())
+        .await;
+    assert_eq!(condition(&orphan, "Progressing").reason, "UpgradeGone");
+    world.create::<NodeOpUpgrade>(upgrade).await;
+    world.is_gone::<NodeOp>("op").await;
+    let status = world
+        .eventually("it has a status", async || {
+            let status = upgrades.get("op").await.unwrap().status?;
+            status.phase.is_some().then_some(status)
+        })
+        .await;
+    assert_eq!(status.phase, Some(UpgradePhase::Completed));
+    assert_eq!(world.created("jobs"), 1);
 }

@@ -212,8 +212,23 @@ pub struct AcceptedRequest {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_newer: bool,
 
-    /// The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes until it is retried
-    /// or restarted by an edit.
+    /// True if image was changed back to one in the history. It may then have a lower version than
+    /// the nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_reverted: bool,
+
+    /// True if nodeSelector was edited after a failure that still counts. A retry then includes the
+    /// failed node only if it is selected.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_new_selector: bool,
+
+    /// True if the spec was edited after the upgrade had finished, without restarting it. The edit
+    /// takes effect at the next restart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_deferred_edit: bool,
+
+    /// The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes. Once this one has
+    /// finished, only a retry or another image restarts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub superseded_by: Option<String>,
 

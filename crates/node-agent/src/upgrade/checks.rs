@@ -70,6 +70,7 @@ pub(super) const CHECKS: &[Check<Function>] = &[
     ("Linux distribution", Scope::Active, linux_distribution),
     ("Kubernetes downgrade", Scope::Active, kubernetes_downgrade),
     ("Kubernetes version skew", Scope::Active, kubernetes_skew),
+    ("version", Scope::Active, downgrade),
 ];
 
 pub(super) fn fatal<T>(code: UpgradeCode, explanation: impl Into<String>) -> Result<T, Rejection> {
@@ -269,6 +270,18 @@ fn kubernetes_skew(facts: &Facts) -> CheckResult {
     )
 }
 
+/// An upgrade that is created again from Git looks like a new one, however old its image is.
+fn downgrade(facts: &Facts) -> CheckResult {
+    if !facts.node.is_newer_than(&facts.image) {
+        return Ok(());
+    }
+    let [image, node] = [&facts.image, &facts.node].map(|it| it.full_version().unwrap_or_default());
+    overridable(
+        OverridableCheck::Downgrade,
+        format!("the image has version {image} and the node runs {node}; use a newer image"),
+    )
+}
+
 /// `tests/upgrade` checks the messages, and many more combinations of versions.
 #[cfg(test)]
 mod tests {
@@ -335,6 +348,9 @@ mod tests {
             ("FIPS=true", "FIPS=false", ""),
             ("TRUSTED_BOOT=true", "", "TrustedBootImage"),
             ("TRUSTED_BOOT=false", "", ""),
+            ("VERSION=v2.0.0", "VERSION=v3.0.0", "Downgrade"),
+            ("VERSION=v3.0.0", "VERSION=v2.0.0", ""),
+            ("VERSION=stable", "VERSION=v3.0.0", ""),
         ] {
             assert_eq!(codes(&facts(image, node)), expected, "{image} on {node}");
         }
@@ -364,9 +380,9 @@ mod tests {
     #[test]
     fn only_a_worker_may_get_an_older_kubernetes_and_only_the_control_plane_a_newer_one() {
         for (role, minor, expected) in [
-            (NodeRole::Worker, 35, ""),
+            (NodeRole::Worker, 35, "Downgrade"),
             (NodeRole::Worker, 37, "KubernetesSkew"),
-            (NodeRole::ControlPlane, 35, "KubernetesDowngrade"),
+            (NodeRole::ControlPlane, 35, "KubernetesDowngrade Downgrade"),
             (NodeRole::ControlPlane, 37, ""),
             (NodeRole::ControlPlane, 38, "KubernetesSkew"),
         ] {

@@ -141,7 +141,7 @@ pub(super) fn failure(target: &Target<'_>, name: &str, result: CheckResult) -> O
             log("passed");
             return None;
         }
-        Err(Rejection::Overridable(code, explanation)) if target.options.allow.contains(&code) => {
+        Err(Rejection::Overridable(code, explanation)) if target.options.allows(code) => {
             log(&format!("overridden by allow: [{code}]: {explanation}"));
             return None;
         }

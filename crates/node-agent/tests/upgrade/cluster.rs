@@ -28,7 +28,8 @@ fn preflight(node: &mut TestNode, cluster: [&str; 3], arguments: &[&str]) -> Out
         .into_iter()
         .zip(cluster.map(str::to_owned))
         .collect();
-    node.run(&[&["preflight", "active"][..], arguments].concat())
+    // Workers may get an older Kubernetes, if it suits the cluster and a downgrade is requested.
+    node.run(&[&["preflight", "active", "Downgrade"][..], arguments].concat())
 }
 
 /// Asserts that the preflight fails with this message, unless its code is allowed.

@@ -104,6 +104,24 @@ fn a_node_that_has_joined_since_the_request_is_never_downgraded() {
 }
 
 #[test]
+fn a_lower_version_is_installed_only_on_request() {
+    let node = TestNode::new();
+    node.write("image/etc/kairos-release", "KAIROS_VERSION=v2.0.0\n");
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v3.0.0\n");
+    let rejected = node.run(&["preflight", "recheck"]);
+    assert_eq!(rejected.status, 1);
+    assert_eq!(
+        rejected.termination,
+        "Downgrade; the image has version v2.0.0 and the node runs v3.0.0; use a newer image, or \
+         permit this with allow: [Downgrade]"
+    );
+    for request in ["Downgrade", "any-version"] {
+        let passed = node.run(&["preflight", request]);
+        assert_eq!((passed.status, &*passed.termination), (0, ""), "{request}");
+    }
+}
+
+#[test]
 fn the_recovery_system_gets_only_the_image_that_the_node_runs_and_boots_next() {
     for (file, content) in [
         (OF_NODE, "sha256:old"),

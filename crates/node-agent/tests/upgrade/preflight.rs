@@ -155,7 +155,7 @@ fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another()
         );
         let expected = if keeps { expected } else { String::new() };
         assert_eq!(outcome.termination, expected, "{}", outcome.output);
-        passes(&node, &["preflight", "active"]);
+        passes(&node, &["preflight", "active", "Downgrade"]);
     }
 }
 

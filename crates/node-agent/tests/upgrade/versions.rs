@@ -62,7 +62,7 @@ fn every_release_file_of_the_table_is_read_as_it_says() {
             node.write("image/etc/kairos-release", image);
         }
         // The table is about skips, so no other check may reject an image.
-        let outcome = node.run(&["preflight", "OtherKubernetes"]);
+        let outcome = node.run(&["preflight", "OtherKubernetes", "Downgrade"]);
         let name = &case.name;
         assert_eq!(outcome.status, 0, "{name}: {}", outcome.output);
         match (&case.skip, &case.go) {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api_types::agent::{SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage};
+use api_types::agent::{
+    OverridableCheck, SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage,
+};
 use api_types::names::{ANNOTATION_RETRY_ADVICE, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
@@ -29,19 +31,20 @@ const MAX_NAME_LENGTH: usize = 253;
 const BACKOFF_LIMIT: i32 = 2;
 
 /// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice.
-/// Nodes listed in the upgrade's status are excluded if they are done, and included otherwise.
+/// Nodes listed in the upgrade's status are excluded if they are done, and included otherwise. A
+/// node that is done but still watched is not listed, because the NodeOp starts with its entry.
 pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     let status = upgrade.status.clone().unwrap_or_default();
     let mut exclude_nodes = Vec::new();
     let mut include_nodes = Vec::new();
     for (node, entry) in status.node_statuses {
-        if entry.phase == NodePhase::Completed {
+        if entry.phase != NodePhase::Completed {
+            include_nodes.push(node);
+        } else if !entry.is_inherited() {
             // A Node that registers again under this name is a new one.
             let uid = entry.node_uid;
             let uid = uid.filter(|_| upgrade.spec.rollout.include_new_nodes);
             exclude_nodes.push(uid.unwrap_or(node));
-        } else {
-            include_nodes.push(node);
         }
     }
     let accepted = status.accepted.unwrap_or_default();
@@ -251,13 +254,17 @@ fn options(
     } else {
         UnknownDigest::CompareRelease
     };
+    let mut allow = upgrade.allow.clone().unwrap_or_default();
+    if accepted.is_reverted {
+        allow.push(OverridableCheck::Downgrade);
+    }
     let fallback_after_seconds = u32::try_from(upgrade.fallback_after_seconds).ok();
     UpgradeOptions {
         stage,
         skip,
         unknown_digest,
         new_nodes_since: accepted.requested_at.as_ref().map(|at| at.0.as_second()),
-        allow: upgrade.allow.clone().unwrap_or_default(),
+        allow,
         debug: upgrade.debug,
         fallback_after_seconds: fallback_after_seconds
             .filter(|seconds| stage.writes_active() && *seconds > 0),

@@ -11,7 +11,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::overlap::may_overlap;
-use super::request::{needs_new_node_op, requested_at};
+use super::request::{
+    has_finished_with_its_image, needs_new_node_op, ordered_at, yields_to_later_upgrades,
+};
 use crate::status::is_terminal;
 
 /// What the other upgrades mean for one upgrade. They are added one at a time and only their names
@@ -36,6 +38,11 @@ pub(super) struct OtherUpgrade {
 }
 
 impl OtherUpgrade {
+    /// Returns `namespace/name`.
+    pub(super) fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
     fn readable(object: &impl Resource) -> Self {
         Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -55,7 +62,7 @@ impl OtherUpgrade {
 impl Precedence {
     /// Reports whether no further upgrade can change a decision about this one.
     pub(crate) fn is_decided(&self, upgrade: &NodeOpUpgrade) -> bool {
-        (self.superseding.is_some() || !upgrade.spec.rollout.include_new_nodes)
+        (self.superseding.is_some() || !yields_to_later_upgrades(upgrade))
             && (self.blocking.is_some() || !needs_new_node_op(upgrade))
     }
 
@@ -99,7 +106,7 @@ impl Precedence {
             .map_or(has_other_name, |(own, other)| own != other);
         let requested: Option<Time> = field(other, "/status/accepted/requestedAt");
         let requested = requested.or_else(|| other.creation_timestamp());
-        let is_later = (requested, age(other)) > (requested_at(upgrade, now), age(upgrade));
+        let is_later = (requested, age(other)) > (ordered_at(upgrade, now), age(upgrade));
         let is_preview = other.data["spec"]["paused"] == true && status["startTime"].is_null();
         if has_other_image && is_later && !is_preview {
             self.superseding
@@ -126,7 +133,7 @@ fn supersedes(upgrade: &NodeOpUpgrade, other: &NodeOpUpgrade, now: Timestamp) ->
         Some((own, other)) => own != other,
         None => other.spec.image != upgrade.spec.image,
     };
-    let order = |upgrade| (requested_at(upgrade, now), age(upgrade));
+    let order = |upgrade| (ordered_at(upgrade, now), age(upgrade));
     let status = other.status.as_ref();
     let is_preview = other.spec.paused && status.is_none_or(|status| status.start_time.is_none());
     has_other_image && order(other) > order(upgrade) && !is_preview
@@ -166,7 +173,7 @@ fn digest(upgrade: &NodeOpUpgrade) -> Option<&str> {
     let status = upgrade
         .status
         .as_ref()
-        .filter(|_| !needs_new_node_op(upgrade))?;
+        .filter(|_| !needs_new_node_op(upgrade) || has_finished_with_its_image(upgrade))?;
     let resolved = status
         .image
         .as_ref()

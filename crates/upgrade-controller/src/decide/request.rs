@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use api_types::conditions::{reasons, types};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
-use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, RecoveryStatus};
+use api_types::nodeopupgrade::{
+    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus, RecoveryStatus,
+    UpgradePhase,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -17,6 +20,7 @@ use serde_json::{Value, json};
 use crate::status::is_terminal;
 
 const INCLUDE_NEW_NODES: &str = "includeNewNodes";
+const NODE_SELECTOR: &str = "nodeSelector";
 
 /// Fields that are updated in place on a running NodeOp. Both kinds have them.
 const IN_PLACE_FIELDS: [&str; 8] = [
@@ -47,8 +51,46 @@ pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
         // previous versions would run again.
         return !upgrade.status.as_ref().is_some_and(is_terminal);
     };
-    let is_edited = upgrade.metadata.generation != Some(accepted.generation);
-    is_retry(upgrade, accepted) || is_edited && requires_replacement(accepted, &upgrade.spec)
+    is_retry(upgrade, accepted) || is_edited(upgrade, accepted) && !defers_edits(upgrade, accepted)
+}
+
+/// Reports whether the spec has an edit that the latest NodeOp cannot take.
+fn is_edited(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
+    (upgrade.metadata.generation != Some(accepted.generation) || accepted.has_deferred_edit)
+        && requires_replacement(accepted, &upgrade.spec)
+}
+
+/// Reports whether the upgrade stays finished in spite of its edits (G11). One commit may add a pull
+/// secret to the upgrades of all past versions.
+fn defers_edits(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
+    let spec = &upgrade.spec;
+    let phase = upgrade.status.as_ref().and_then(|status| status.phase);
+    let has_work = phase != Some(UpgradePhase::Completed)
+        || spec.rollout.include_new_nodes
+        || differs(accepted, spec, &INSTALLATION_FIELDS)
+        || differs(accepted, spec, &[NODE_SELECTOR]);
+    has_finished_with_its_image(upgrade) && (accepted.superseded_by.is_some() || !has_work)
+}
+
+/// Reports whether the upgrade has finished, and has got neither another image nor a retry since.
+pub(super) fn has_finished_with_its_image(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.status.as_ref().is_some_and(is_terminal)
+        && accepted(upgrade).is_some_and(|accepted| is_same_attempt(upgrade, accepted))
+}
+
+/// Reports whether the failures of earlier NodeOps still count (G10).
+fn is_same_attempt(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
+    !is_retry(upgrade, accepted) && !differs(accepted, &upgrade.spec, &["image"])
+}
+
+/// Reports whether an edit would restart a finished upgrade, unless a later one has superseded it.
+pub(super) fn restarts_unless_superseded(upgrade: &NodeOpUpgrade) -> bool {
+    has_finished_with_its_image(upgrade) && needs_new_node_op(upgrade)
+}
+
+/// Reports whether it matters to the upgrade if a later one has superseded it.
+pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.spec.rollout.include_new_nodes || restarts_unless_superseded(upgrade)
 }
 
 fn accepted(upgrade: &NodeOpUpgrade) -> Option<&AcceptedRequest> {
@@ -84,32 +126,68 @@ fn json(spec: &impl Serialize) -> Value {
 /// Returns the upgrade's current request, which the status stores as `accepted`.
 pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest {
     let previous = accepted(upgrade).cloned().unwrap_or_default();
-    let has_waited = upgrade
-        .status
+    let generation = upgrade.metadata.generation.unwrap_or_default();
+    let restarts = needs_new_node_op(upgrade);
+    if !restarts && accepted(upgrade).is_some_and(|accepted| is_edited(upgrade, accepted)) {
+        // The next restart has to see what has changed.
+        return AcceptedRequest {
+            generation,
+            has_deferred_edit: true,
+            ..previous
+        };
+    }
+    let none = NodeOpUpgradeStatus::default();
+    let status = upgrade.status.as_ref().unwrap_or(&none);
+    let has_waited = status
+        .conditions
         .iter()
-        .flat_map(|status| &status.conditions)
         .any(|known| known.type_ == types::PROGRESSING && known.reason == reasons::OTHER_UPGRADE);
-    let same_image = accepted_spec(&previous)["image"] == upgrade.spec.image;
+    let same_image = !differs(&previous, &upgrade.spec, &["image"]);
+    let is_in_history = status
+        .history
+        .iter()
+        .any(|it| it.image == upgrade.spec.image);
+    let keeps_failure = is_same_attempt(upgrade, &previous)
+        && status.node_statuses.values().any(is_lasting_failure);
     let retry = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
     AcceptedRequest {
-        generation: upgrade.metadata.generation.unwrap_or_default(),
+        generation,
         requested_at: requested_at(upgrade, now),
-        retry: retry.cloned().or(previous.retry),
         keeps_newer: has_waited || previous.keeps_newer && same_image,
-        superseded_by: previous
-            .superseded_by
-            .filter(|_| !needs_new_node_op(upgrade)),
+        is_reverted: if same_image {
+            previous.is_reverted
+        } else {
+            is_in_history
+        },
+        has_new_selector: keeps_failure
+            && (previous.has_new_selector || differs(&previous, &upgrade.spec, &[NODE_SELECTOR])),
+        has_deferred_edit: false,
+        retry: retry.cloned().or(previous.retry),
+        superseded_by: previous.superseded_by.filter(|_| !restarts),
         pinned_image: pinned_image(upgrade),
         spec: json(&upgrade.spec),
     }
 }
 
+fn is_lasting_failure(entry: &NodeStatus) -> bool {
+    entry.phase == NodePhase::Failed && entry.is_inherited()
+}
+
 /// Returns when the upgrade's image was requested: at its creation, or by the latest edit.
-pub(super) fn requested_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
+fn requested_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
     match accepted(upgrade) {
         None => upgrade.creation_timestamp(),
         Some(previous) if requests_new_image(previous, &upgrade.spec) => Some(Time(now)),
         Some(previous) => previous.requested_at.clone(),
+    }
+}
+
+/// Like [`requested_at`], for the order of upgrades. An edit of `force` does not move a finished
+/// upgrade past those that have superseded it.
+pub(super) fn ordered_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
+    match accepted(upgrade).filter(|_| has_finished_with_its_image(upgrade)) {
+        Some(accepted) => accepted.requested_at.clone(),
+        None => requested_at(upgrade, now),
     }
 }
 
@@ -146,28 +224,37 @@ pub(super) fn installed_image(upgrade: &NodeOpUpgrade) -> Option<String> {
     pinned.or_else(|| installed.map(ResolvedImage::reference))
 }
 
-/// Returns the known nodes that the next NodeOp lists by name: it excludes those that are done, and
-/// includes the others regardless of their current labels.
+/// Returns the known nodes that the next NodeOp takes over. It starts with the entries that are
+/// [inherited](NodeStatus::is_inherited), excludes the other nodes that are done, and includes the
+/// rest regardless of their current labels.
 pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, NodeStatus> {
     let (Some(status), Some(accepted)) = (&upgrade.status, accepted(upgrade)) else {
         return BTreeMap::new();
     };
-    // After an edit, the preflight determines which nodes are done, except where it cannot tell.
     let spec = &upgrade.spec;
-    let preflight_cannot_tell =
-        is_retry(upgrade, accepted) || spec.force || !spec.first_stage().writes_active();
-    let stays_done = preflight_cannot_tell && !differs(accepted, spec, &INSTALLATION_FIELDS);
-    // If the selector has changed, only interrupted nodes are carried over and finished.
-    let has_new_selector = differs(accepted, spec, &["nodeSelector"]);
-    let is_carried_over = |entry: &NodeStatus| match entry.phase {
-        NodePhase::Completed => stays_done,
-        _ => !has_new_selector || entry.reason == Some(NodeReason::Replaced),
+    let has_new_selector = differs(accepted, spec, &[NODE_SELECTOR]);
+    let is_same_installation = !differs(accepted, spec, &INSTALLATION_FIELDS);
+    // With a new selector, the preflight determines which nodes are done, if it can tell.
+    let stays_done = !has_new_selector
+        || is_retry(upgrade, accepted)
+        || spec.force
+        || !spec.first_stage().writes_active();
+    let keeps_failures = is_same_attempt(upgrade, accepted);
+    let may_be_deselected = has_new_selector || accepted.has_new_selector;
+    let carried_over = |entry: &NodeStatus| match entry.phase {
+        NodePhase::Completed => {
+            (is_same_installation && (stays_done || entry.is_inherited())).then(|| entry.clone())
+        }
+        _ if keeps_failures && is_lasting_failure(entry) => Some(entry.clone()),
+        // Of the nodes that may no longer be selected, only interrupted ones are finished.
+        _ if may_be_deselected && entry.reason != Some(NodeReason::Replaced) => None,
+        _ if is_lasting_failure(entry) => Some(NodeStatus::default()),
+        _ => Some(entry.clone()),
     };
     status
         .node_statuses
         .iter()
-        .filter(|(_, entry)| is_carried_over(entry))
-        .map(|(name, entry)| (name.clone(), entry.clone()))
+        .filter_map(|(name, entry)| Some((name.clone(), carried_over(entry)?)))
         .collect()
 }
 

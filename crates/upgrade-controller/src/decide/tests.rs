@@ -11,6 +11,7 @@ use crate::testing::{at, node_op_status, upgrade};
 
 mod digest;
 mod gitops;
+mod intent;
 mod new_nodes;
 mod precedence;
 mod recovery;
@@ -441,9 +442,9 @@ fn a_new_selector_carries_over_only_interrupted_nodes() {
     assert_eq!(fixture.listed_nodes(), ["a", ""]);
 }
 
-/// The preflight cannot see that such a node is done.
+/// The preflight would not skip a node with `force`, or one that was rolled back.
 #[test]
-fn an_edit_of_how_nodes_are_drained_does_not_repeat_a_forced_upgrade() {
+fn an_edit_of_how_nodes_are_drained_does_not_repeat_the_upgrade_of_a_node() {
     for (before, after, excluded) in [
         (
             "force: true",
@@ -451,7 +452,8 @@ fn an_edit_of_how_nodes_are_drained_does_not_repeat_a_forced_upgrade() {
             "a",
         ),
         ("force: true", "force: true\nexcludePaths: [/a]", ""),
-        ("debug: true", "drainOptions: {timeoutSeconds: 5}", ""),
+        ("debug: true", "drainOptions: {timeoutSeconds: 5}", "a"),
+        ("debug: true", "excludePaths: [/a]", ""),
     ] {
         let before = format!("image: i\n{before}");
         let mut fixture = Fixture::with_status(&before, FAILED, ONE_DONE_ONE_FAILED);
@@ -576,6 +578,7 @@ fn a_foreign_node_op_with_the_name_of_the_upgrade_fails_it_and_is_left_alone() {
     let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
     fixture.upgrade = upgrade("image: i");
     fixture.node_op.as_mut().unwrap().metadata.owner_references = None;
+    fixture.node_op.as_mut().unwrap().metadata.labels = None;
     assert_eq!(fixture.reconcile(), "");
     assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
     assert_eq!(

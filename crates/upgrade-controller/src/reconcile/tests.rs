@@ -38,6 +38,7 @@ impl Fixture {
             metrics: Metrics::register(&mut Registry::default()),
             summaries: Summaries::new(cached.clone()),
             upgrades: cached,
+            node_ops: cache([]),
         };
         Self {
             objects,
@@ -97,7 +98,10 @@ async fn after_an_edit_the_results_are_saved_before_the_old_node_op_is_deleted()
     fixture.change(NODE_OP, &json!({"status": ended}));
     assert_eq!(
         fixture.reconcile(&upgrade).await,
-        (Next::OnChange, vec![status.to_owned()])
+        (
+            Next::OnChange,
+            vec![status.to_owned(), "PATCH nodeopupgrades/to-v2".to_owned()]
+        )
     );
     let edit = json!({"metadata": {"generation": 2}, "spec": {"image": "v2"}});
     fixture.change(&format!("{UPGRADES}/to-v2"), &edit);
@@ -268,5 +272,29 @@ async fn a_later_upgrade_gets_the_new_nodes_even_if_it_is_unreadable() {
         fixture.reconcile(&own).await;
         let superseded_by = &fixture.status()["accepted"]["supersededBy"];
         assert_eq!(superseded_by == "shop/younger", is_superseded, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn the_node_ops_of_a_restored_upgrade_are_deleted_and_it_creates_its_own() {
+    let upgrade = upgrade("image: v1");
+    let mut fixture = Fixture::with(std::slice::from_ref(&upgrade));
+    let restored = ["to-v2", "to-v2-recovery-12345"].map(|name| {
+        let mut node_op = crate::build::node_op::node_op(&upgrade, &BuildSettings::default());
+        node_op.metadata.name = Some(name.to_owned());
+        node_op.metadata.uid = Some(name.to_owned());
+        node_op.metadata.owner_references = None;
+        let objects = &mut fixture.objects.lock().unwrap().objects;
+        objects.insert(NODE_OP.replace("to-v2", name), json!(node_op));
+        serde_json::from_value(json!({"metadata": node_op.metadata})).unwrap()
+    });
+    fixture.context.node_ops = cache(restored);
+    let (_, writes) = fixture.reconcile(&upgrade).await;
+    for expected in [
+        "DELETE nodeops/to-v2",
+        "DELETE nodeops/to-v2-recovery-12345",
+        "POST nodeops",
+    ] {
+        assert!(writes.iter().any(|write| write == expected), "{writes:?}");
     }
 }

@@ -28,6 +28,7 @@ pub(crate) fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus)
         .chain(recovery_failures(before, after))
         .chain(upgrade_change(before, after))
         .chain(new_exclusion(before, after))
+        .chain(deferred_edit(before, after))
         .map(|report| Report {
             key: key.clone(),
             ..report
@@ -178,4 +179,19 @@ fn new_exclusion(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> O
     let exclusion = |status: &NodeOpUpgradeStatus| status.rollout.clone()?.new_nodes_excluded;
     let why = exclusion(after).filter(|_| exclusion(before).is_none())?;
     Some(Report::warning("NewNodesExcluded", why))
+}
+
+/// Says why an edit does not restart a finished upgrade.
+fn deferred_edit(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> Option<Report> {
+    let accepted = after.accepted.as_ref().filter(|it| it.has_deferred_edit)?;
+    if before.accepted.as_ref()?.generation == accepted.generation {
+        return None;
+    }
+    let cause = match &accepted.superseded_by {
+        Some(later) => format!("the later upgrade {later} has superseded it"),
+        None => "it has completed".to_owned(),
+    };
+    let note =
+        format!("the edit does not restart the upgrade, because {cause}; to restart it, retry it");
+    Some(Report::normal("EditDeferred", note))
 }

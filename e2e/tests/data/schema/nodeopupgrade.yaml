@@ -11,7 +11,7 @@
     upgradeRecovery: true
     force: true
     allow: [NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull,
-      OtherModel, NoFips, OlderImage, LostKernelArguments]
+      OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade]
     debug: true
     excludePaths: [/etc/custom, /opt/vendor]
     uncordonOnFailure: true
@@ -78,8 +78,8 @@
   spec: {image: "kairos:v1-img@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
   rejected: name the image without this end
 - case: a rejection that does not exist
-  spec: {image: "kairos:v1", allow: [Downgrade]}
-  rejected: 'Unsupported value: "Downgrade"'
+  spec: {image: "kairos:v1", allow: [Anything]}
+  rejected: 'Unsupported value: "Anything"'
 - case: an image with port, tag and digest
   spec: {image: "Registry.example.com:5000/a/b_c-d.e:v1.2-3_x@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
 - case: an image of a registry that is an address

@@ -1,0 +1,98 @@
+//! Keeps a finished upgrade finished when it is restored from a backup without its status. Pure.
+
+use api_types::conditions::{reasons, types};
+use api_types::finished::{Finished, OperationResult};
+use api_types::names::ANNOTATION_RETRY_NODES;
+use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::names::short_hash;
+use serde_json::{Value, json};
+
+use super::is_finished;
+use super::request::accept;
+use crate::status;
+
+/// The fields that say what is installed where. The list is part of stored records, and must not
+/// change.
+const REQUEST_FIELDS: [&str; 6] = [
+    "excludePaths",
+    "force",
+    "image",
+    "nodeSelector",
+    "upgradeActive",
+    "upgradeRecovery",
+];
+
+fn request(upgrade: &NodeOpUpgrade) -> String {
+    let spec = json!(upgrade.spec);
+    let retry = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
+    let mut values = json!([REQUEST_FIELDS.map(|name| &spec[name]), retry]);
+    values.sort_all_objects();
+    short_hash(&[&values.to_string()])
+}
+
+/// Returns the patch that records the end of a finished upgrade, unless it has that record.
+pub(crate) fn record_end(upgrade: &NodeOpUpgrade) -> Option<Value> {
+    let status = upgrade.status.as_ref().filter(|_| is_finished(upgrade))?;
+    if upgrade.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let record = Finished {
+        name: upgrade.name_any(),
+        request: request(upgrade),
+        result: match status.phase {
+            Some(UpgradePhase::Completed) => OperationResult::Completed,
+            _ => OperationResult::Failed,
+        },
+        time: status.completion_time.clone(),
+        requested_at: status.accepted.as_ref()?.requested_at.clone(),
+    };
+    record.patch(upgrade)
+}
+
+/// Returns how the upgrade ended before it was restored, unless it has a status.
+pub(super) fn earlier_end(upgrade: &NodeOpUpgrade) -> Option<Finished> {
+    if upgrade.status.as_ref().is_some_and(|it| it.phase.is_some()) {
+        return None;
+    }
+    Finished::of(upgrade, &request(upgrade))
+}
+
+/// Returns the status of an upgrade that had finished before it was restored.
+pub(super) fn status(
+    upgrade: &NodeOpUpgrade,
+    end: Finished,
+    now: Timestamp,
+) -> NodeOpUpgradeStatus {
+    let (phase, condition) = match end.result {
+        OperationResult::Completed => (UpgradePhase::Completed, types::COMPLETE),
+        OperationResult::Failed => (UpgradePhase::Failed, types::FAILED),
+    };
+    let restored = NodeOpUpgradeStatus {
+        phase: Some(phase),
+        completion_time: end.time,
+        accepted: Some(AcceptedRequest {
+            requested_at: end.requested_at,
+            ..accept(upgrade, now)
+        }),
+        ..NodeOpUpgradeStatus::default()
+    };
+    let message = "the upgrade had finished before it was restored, and the results of its nodes \
+                   are lost; to check the nodes again, retry it";
+    let reason = reasons::RESTORED;
+    status::set(restored, upgrade, Some(condition), reason, message, now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::upgrade;
+
+    /// If this fails, the upgrades in existing backups would run again.
+    #[test]
+    fn the_hash_of_a_request_never_changes() {
+        let spec = "image: i\nnodeSelector: {matchLabels: {b: x, a: z}}\npaused: true";
+        assert_eq!(request(&upgrade(spec)), "8b9629d09f");
+    }
+}

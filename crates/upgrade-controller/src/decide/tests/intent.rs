@@ -1,0 +1,208 @@
+//! Guarantees G10 and G11: what an edit, a restore and a deletion must not change.
+
+use api_types::agent::{OverridableCheck, UpgradeOptions};
+
+use super::*;
+
+const DOWN: &str = "a: {phase: Failed, reason: RebootTimedOut, state: Down, \
+                    lastUpdated: 2026-01-01T00:00:00Z}";
+
+fn finished(spec: &str, end: [&str; 2], nodes: &str) -> Fixture {
+    let mut fixture = Fixture::new(spec);
+    fixture.upgrade.metadata.creation_timestamp = Some(Time(at(0)));
+    fixture.reconcile();
+    fixture.report(end, nodes);
+    fixture.reconcile();
+    fixture.second = 100;
+    fixture
+}
+
+/// Returns the nodes whose entries the next NodeOp starts with.
+fn inherited(fixture: &Fixture) -> Vec<&str> {
+    let entries = fixture.status().node_statuses.iter();
+    entries
+        .filter(|(_, entry)| entry.is_inherited())
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
+/// Creates the upgrade again with nothing but its annotations and its spec.
+fn restore(fixture: &mut Fixture) {
+    let mut upgrade = json!(fixture.upgrade);
+    if let Some(patch) = record_end(&fixture.upgrade) {
+        upgrade["metadata"]["annotations"] = patch["metadata"]["annotations"].clone();
+    }
+    fixture.upgrade = serde_json::from_value(upgrade).unwrap();
+    fixture.upgrade.metadata.uid = Some("uid-2".to_owned());
+    fixture.upgrade.metadata.creation_timestamp = Some(Time(at(100)));
+    fixture.upgrade.status = None;
+    fixture.node_op = None;
+}
+
+#[test]
+fn a_failure_after_the_command_counts_until_a_retry_or_another_image() {
+    for (edit, counts) in [
+        ("image: i\ndebug: true", true),
+        ("image: i\nforce: true", true),
+        ("image: i\nnodeSelector: {matchLabels: {a: b}}", true),
+        ("image: other", false),
+    ] {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.edit(edit);
+        fixture.reconcile();
+        let early = "b: {phase: Failed, reason: DrainTimedOut, state: Unchanged}";
+        fixture.report(REPLACED, &format!("{DOWN}, {early}"));
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(inherited(&fixture) == ["a"], counts, "{edit}");
+        if !counts {
+            continue;
+        }
+        let known = fixture.status().node_statuses["a"].clone();
+        fixture.report(FAILED, &format!("a: {}", json!(known)));
+        fixture.reconcile();
+        assert_eq!(fixture.status().node_statuses["a"], known);
+        fixture.retry("1");
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(inherited(&fixture), [""; 0], "{edit}");
+        let is_deselected = edit.contains("nodeSelector");
+        assert_eq!(fixture.listed_nodes()[0].contains('a'), !is_deselected);
+    }
+}
+
+#[test]
+fn a_watched_node_is_handed_over_unless_the_installation_changes() {
+    for (edit, expected) in [("image: i\ndebug: true", &["a"][..]), ("image: other", &[])] {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.edit(edit);
+        fixture.reconcile();
+        let watched = "a: {phase: Completed, watchedUntil: 2026-01-01T00:00:00Z}";
+        fixture.report(REPLACED, watched);
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(inherited(&fixture), expected);
+        assert_eq!(fixture.listed_nodes(), ["", ""], "it would count twice");
+    }
+}
+
+#[test]
+fn a_completed_upgrade_restarts_only_for_an_edit_of_what_is_installed_where() {
+    for (field, requests) in [
+        ("imagePullSecrets: [{name: x}]", ""),
+        ("debug: true", ""),
+        ("force: true", "delete, create"),
+        ("upgradeRecovery: true", "delete, create"),
+        ("nodeSelector: {matchLabels: {a: b}}", "delete, create"),
+    ] {
+        let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
+        fixture.edit(&format!("image: i\n{field}"));
+        assert_eq!(fixture.reconcile(), requests, "{field}");
+        assert_eq!(fixture.status().observed_generation, Some(2));
+    }
+}
+
+#[test]
+fn new_nodes_get_an_edit_that_was_made_after_the_end() {
+    let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
+    let spec = "image: i\nimagePullSecrets: [{name: x}]";
+    fixture.edit(spec);
+    fixture.reconcile();
+    fixture.edit(&format!("{spec}\nincludeNewNodes: true"));
+    assert_eq!(fixture.reconcile(), "delete, create");
+    assert_eq!(fixture.listed_nodes(), ["", "a"]);
+    assert!(fixture.node_op.unwrap().spec.image_pull_secrets.is_some());
+}
+
+#[test]
+fn a_superseded_upgrade_acts_again_only_for_another_image_or_a_retry() {
+    for (end, field) in [(COMPLETED, "force: true"), (FAILED, "debug: true")] {
+        for image in ["v2", "v4"] {
+            let mut fixture = finished("image: v2", end, "a: {phase: Completed}");
+            let mut later = finished("image: v3", COMPLETED, "a: {phase: Completed}").upgrade;
+            later.metadata.name = Some("to-v3".to_owned());
+            fixture.others = vec![later];
+            let before = fixture.status().clone();
+            fixture.edit(&format!("image: v2\n{field}"));
+            assert_eq!(fixture.reconcile(), "", "{field}");
+            let events = status::reports(&before, fixture.status());
+            assert!(events[0].note.contains("shop/to-v3"), "{events:?}");
+            fixture.others.clear();
+            fixture.second += 1;
+            assert_eq!(fixture.reconcile(), "", "{field}");
+
+            if image == "v2" {
+                fixture.retry("1");
+            }
+            fixture.edit(&format!("image: {image}\n{field}"));
+            assert_eq!(fixture.reconcile(), "delete, create", "{field} {image}");
+            let stays_done = image == "v2" && end == FAILED;
+            assert_eq!(fixture.listed_nodes()[1] == "a", stays_done);
+        }
+    }
+}
+
+#[test]
+fn a_restored_upgrade_stays_finished_until_it_is_retried_or_asks_for_something_else() {
+    for (end, state) in [(COMPLETED, "Ready"), (FAILED, "Stalled")] {
+        let spec = "image: v2\nincludeNewNodes: true";
+        let mut fixture = finished(spec, end, "a: {phase: Completed}");
+        restore(&mut fixture);
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["Restored", state]);
+        assert!(
+            fixture.status().rollout.is_some(),
+            "it includes no new nodes"
+        );
+        assert_eq!(record_end(&fixture.upgrade), None, "it keeps its order");
+        fixture.retry("1");
+        assert_eq!(fixture.reconcile(), "create");
+    }
+    let changes: [fn(&mut Fixture); 3] = [
+        |fixture| fixture.edit("image: v3"),
+        |fixture| fixture.retry("1"),
+        |fixture| fixture.upgrade.metadata.name = Some("copy".to_owned()),
+    ];
+    for change in changes {
+        let mut fixture = finished("image: v2", COMPLETED, "a: {phase: Completed}");
+        restore(&mut fixture);
+        change(&mut fixture);
+        assert_eq!(fixture.reconcile(), "create");
+    }
+}
+
+#[test]
+fn an_upgrade_that_is_being_deleted_deletes_its_node_op() {
+    for (finalizer, requests) in [("example.com/hold", "delete"), ("orphan", "")] {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.reconcile();
+        fixture.upgrade.metadata.finalizers = Some(vec![finalizer.to_owned()]);
+        fixture.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
+        assert_eq!(fixture.reconcile(), requests);
+        assert_eq!(fixture.state()[0], "Deleting");
+    }
+}
+
+#[test]
+fn a_return_to_an_earlier_image_permits_a_downgrade() {
+    let permits = |fixture: &Fixture| {
+        let command = &fixture.node_op.as_ref().unwrap().spec.command;
+        let options = command[3].strip_prefix("--options=").unwrap();
+        let options: UpgradeOptions = options.parse().unwrap();
+        options.allow.contains(&OverridableCheck::Downgrade)
+    };
+    let mut fixture = finished("image: v2", COMPLETED, "a: {phase: Completed}");
+    for (spec, expected) in [
+        ("image: v3", false),
+        ("image: v2", true),
+        ("image: v1", false),
+    ] {
+        fixture.edit(spec);
+        fixture.reconcile();
+        assert_eq!(permits(&fixture), expected, "{spec}");
+        fixture.report(FAILED, "a: {phase: Failed, reason: PreflightFailed}");
+        fixture.reconcile();
+        fixture.retry(spec);
+        fixture.reconcile();
+        assert_eq!(permits(&fixture), expected, "{spec} after a retry");
+        fixture.report(COMPLETED, "a: {phase: Completed}");
+        fixture.reconcile();
+    }
+}
