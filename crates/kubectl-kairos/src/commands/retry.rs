@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
+use api_types::conditions::reasons;
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase};
 use api_types::nodeopupgrade::UpgradePhase;
@@ -42,6 +43,16 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         operation.is_finished(),
         "{operation} is not finished yet, so it cannot be retried"
     );
+    let conditions = &operation.status.conditions;
+    if conditions.iter().any(|it| it.reason == reasons::RESTORED) {
+        // The preflight of an upgrade finds out which nodes are done.
+        ensure!(
+            operation.kind == Kind::Upgrade,
+            "{operation} was restored without the results of its nodes; create a new NodeOp that \
+             selects those on which it has to run"
+        );
+        return Ok(());
+    }
     ensure!(
         counts.completed < counts.total || operation.phase() == Some(UpgradePhase::Failed),
         "{operation} has succeeded on all nodes, so there is nothing to retry"
@@ -147,6 +158,21 @@ mod tests {
         failed.metadata.labels = Some([label].into());
         let error = check(&failed).unwrap_err().to_string();
         assert!(error.contains("retry nodeopupgrade/to-v2"), "{error}");
+    }
+
+    #[test]
+    fn a_restored_operation_is_retried_only_if_it_is_an_upgrade() {
+        for (kind, phase, is_retried) in [
+            (Kind::NodeOp, "Failed", false),
+            (Kind::Upgrade, "Completed", true),
+        ] {
+            let mut restored = operation(phase, &[]);
+            restored.kind = kind;
+            let condition = json!([{"type": "Progressing", "status": "False", "message": "",
+                "reason": reasons::RESTORED, "lastTransitionTime": at(0)}]);
+            restored.status.conditions = serde_json::from_value(condition).unwrap();
+            assert_eq!(check(&restored).is_ok(), is_retried, "{phase}");
+        }
     }
 
     #[test]

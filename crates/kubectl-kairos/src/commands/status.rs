@@ -133,6 +133,8 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
             ),
         });
     }
-    print(&overview::versions(&nodes?, wrap))?;
+    let nodes = nodes?;
+    print(&overview::versions(&nodes, wrap))?;
+    print(&overview::next_boots(&nodes))?;
     first_error.map_or(Ok(ExitCode::SUCCESS), Err)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::next_boot::NextBoot;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -83,9 +84,18 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
     )
 }
 
+/// Returns a warning for each node to which an upgrade has written its image without rebooting it.
+pub(crate) fn next_boots(nodes: &[Node]) -> Vec<String> {
+    nodes
+        .iter()
+        .filter_map(|node| Some(format!("{} {}", node.name_any(), NextBoot::of(node)?)))
+        .map(|line| Severity::Warning.paint(&line))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use api_types::names::LABEL_NODEOPUPGRADE;
+    use api_types::names::{ANNOTATION_NEXT_BOOT, LABEL_NODEOPUPGRADE};
     use serde_json::json;
 
     use super::*;
@@ -123,5 +133,21 @@ mod tests {
         v2       -            Ready,SchedulingDisabled   1       d
         v2       -            Ready                      2       b, c
         ");
+    }
+
+    #[test]
+    fn a_node_that_boots_a_cancelled_image_next_is_named() {
+        let mut nodes = ["a", "b"].map(|name| cluster_node(name, "v1").1);
+        let mark = json!({"image": "os:v2", "bootID": "", "upgrade": "team/to-v2",
+            "installation": "Finished"});
+        nodes[1].metadata.annotations =
+            Some([(ANNOTATION_NEXT_BOOT.to_owned(), mark.to_string())].into());
+        nodes[1]
+            .status
+            .get_or_insert_default()
+            .node_info
+            .get_or_insert_default();
+        let lines = plain(&next_boots(&nodes));
+        assert!(lines.starts_with("b boots os:v2 next"), "{lines}");
     }
 }
