@@ -62,7 +62,7 @@ spec:
        description: The image to upgrade to, the nodes to upgrade, and the precautions to take.
        properties:
         allow:
-         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments."
+         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade."
          items:
           description: A reason to reject an image for a node before anything on the node is changed.
           enum:
@@ -76,6 +76,7 @@ spec:
            - NoFips
            - OlderImage
            - LostKernelArguments
+           - Downgrade
           type: string
          maxItems: 16
          type: array
@@ -166,7 +167,7 @@ spec:
            rule: self == 0 || self >= 300
         force:
          default: false
-         description: Also upgrade nodes that already run the image, or that have got a newer version from another upgrade. A node that joins later is not downgraded even so. Defaults to false.
+         description: Also upgrade nodes that already run the image, or that run a newer version. A node that joins later is not downgraded even so. Defaults to false.
          type: boolean
         healthChecks:
          description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start. Nodes in progress run to completion.
@@ -450,6 +451,15 @@ spec:
            description: The generation of the spec.
            format: int64
            type: integer
+          hasDeferredEdit:
+           description: True if the spec was edited after the upgrade had finished, without restarting it. The edit takes effect at the next restart.
+           type: boolean
+          hasNewSelector:
+           description: True if nodeSelector was edited after a failure that still counts. A retry then includes the failed node only if it is selected.
+           type: boolean
+          isReverted:
+           description: True if image was changed back to one in the history. It may then have a lower version than the nodes.
+           type: boolean
           keepsNewer:
            description: True if the upgrade had to wait for another one. It then skips nodes that run a newer version.
            type: boolean
@@ -467,7 +477,7 @@ spec:
            description: The spec as JSON, stored verbatim so that a later version of this type can compare it.
            type: string
           supersededBy:
-           description: The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes until it is retried or restarted by an edit.
+           description: The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes. Once this one has finished, only a retry or another image restarts it.
            type: string
          type: object
         completionTime:
@@ -559,6 +569,12 @@ spec:
           name:
            description: The image as the spec names it.
            type: string
+          pending:
+           description: Set while it is undecided whether the nodes use their own copies.
+           enum:
+            - Node
+            - Registry
+           type: string
           source:
            description: "Where the digest comes from: Spec, Registry, or Node if the registry did not answer and the nodes use their own copies, such as images that were imported from a file."
            enum:
@@ -578,7 +594,7 @@ spec:
          description: The NodeOp that carries out the upgrade, in the same namespace.
          type: string
         nodeStatuses:
-         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nverifiedBootID: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Time until which the node is in progress again if it goes down or reboots after its success."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true

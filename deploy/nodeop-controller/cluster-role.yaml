@@ -18,7 +18,7 @@ rules:
   verbs: [patch]
 - apiGroups: [operator.kairos.io]
   resources: [nodeopupgrades]
-  # Failed nodes stay cordoned while an upgrade replaces its NodeOp.
+  # The NodeOp of an upgrade obeys its pause and deletion, and takes over its earlier results.
   verbs: [get]
 - apiGroups: [""]
   resources: [nodes]

@@ -11,7 +11,8 @@ metadata:
 rules:
 - apiGroups: [operator.kairos.io]
   resources: [nodeopupgrades]
-  verbs: [get, list, watch]
+  # patch: an annotation records the end of an upgrade, so that it stays finished after a restore.
+  verbs: [get, list, watch, patch]
 - apiGroups: [operator.kairos.io]
   resources: [nodeopupgrades/status]
   verbs: [patch]
