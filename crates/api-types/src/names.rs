@@ -61,6 +61,10 @@ pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
 
 // The remaining names are our own.
 
+/// Annotation on a Node: the workloads that were Ready there before an operation claimed it, as
+/// JSON. After a failure, it stays until an operation that reboots the node succeeds. New.
+pub const ANNOTATION_WORKLOADS: &str = "operator.kairos.io/workloads";
+
 /// Annotation on a Node: the NodeOp that may cordon, drain and reboot the node now, as
 /// `namespace/name@uid`.
 pub const ANNOTATION_CLAIMED_BY: &str = "operator.kairos.io/claimed-by";

@@ -33,6 +33,8 @@ pub enum NodeReason {
     RebootTimedOut,
     /// Result: the verify command failed, or no Pod could start on the node after its reboot.
     VerifyFailed,
+    /// Result: a DaemonSet Pod that was Ready on the node before its reboot is not Ready after it.
+    DaemonSetNotReady,
     /// Result: the Node object was deleted, or another one has its name.
     NodeReplaced,
     /// Result: the operation was replaced by a new one before it was done with the node.
@@ -71,6 +73,13 @@ pub enum NodeReason {
     DrainBlocked,
     /// Warning: these Pods stay on the node, and restart in place when it reboots.
     PodsKept,
+    /// Wait: another node is in progress whose Pods share a PodDisruptionBudget with Pods of this
+    /// one, and cannot move.
+    BudgetBusy,
+    /// Wait or warning: workloads of the node have fewer Ready Pods than before its reboot.
+    WorkloadsNotReady,
+    /// Warning: other nodes were not Ready when this one was disrupted.
+    OtherNodesNotReady,
     /// Wait: a Pod of the Job failed; the Job retries.
     Retrying,
     /// Wait: spec.paused is true.

@@ -11,6 +11,9 @@ use crate::concurrency::NodeCount;
 /// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(20_000);
 
+/// The value of `workloadTimeoutSeconds` if it is not set.
+const DEFAULT_WORKLOAD_TIMEOUT_SECONDS: i32 = 600;
+
 /// Rejects a spec that sets two failure thresholds.
 pub(crate) const FAILURE_RULE: &str = "!(self.stopOnFailure && has(self.maxFailures))";
 pub(crate) const FAILURE_MESSAGE: &str = "stopOnFailure and maxFailures exclude each other; remove \
@@ -42,6 +45,14 @@ pub struct Rollout {
     #[schemars(range(min = 0))]
     pub min_ready_seconds: Option<i32>,
 
+    /// Timeout in seconds for each wait for workloads. A drain waits before it evicts the last
+    /// Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads
+    /// are Ready again. If a DaemonSet is not, the node fails; otherwise the rollout continues. If
+    /// not set, it is 600. 0 turns these waits off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub workload_timeout_seconds: Option<i32>,
+
     /// Conditions that objects in the cluster must meet. While any of them fails, no more nodes
     /// start. Nodes in progress run to completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -59,6 +70,14 @@ pub struct Rollout {
     /// was working on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub include_new_nodes: bool,
+}
+
+impl Rollout {
+    /// Returns the seconds for which a node waits for workloads. 0 means that it does not.
+    pub fn workload_timeout(&self) -> i32 {
+        self.workload_timeout_seconds
+            .unwrap_or(DEFAULT_WORKLOAD_TIMEOUT_SECONDS)
+    }
 }
 
 /// A pre-rollout Job that must succeed once before the first node starts.
@@ -213,9 +232,16 @@ pub struct Preview {
     pub blocker_count: i64,
 
     /// The first 20 blockers: those of the whole operation, then those of nodes in starting order.
-    /// Pods that merely restart in place when their node reboots come last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blockers: Vec<PreviewBlocker>,
+
+    /// Number of warnings that were found.
+    pub warning_count: i64,
+
+    /// The first 20 warnings, which block nothing: those about the whole cluster, then workloads
+    /// that will have no Ready Pod while a node reboots, then Pods that restart in place.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<PreviewBlocker>,
 }
 
 /// Nodes that would start before those of the next group.
@@ -240,18 +266,18 @@ impl PreviewGroup {
     pub const WORKERS: &str = "Workers";
 }
 
-/// A blocker that would keep nodes from starting, or Pods from being evicted.
+/// A blocker that would keep nodes from starting or Pods from being evicted, or a warning.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PreviewBlocker {
-    /// The name of the node. Not set if the blocker affects the whole operation.
+    /// The name of the node. Not set if this affects the whole operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
 
     /// A machine-readable reason, such as DrainBlocked or WindowClosed.
     pub reason: String,
 
-    /// A human-readable description of the blocker and its remedy.
+    /// A human-readable description of the problem and its remedy.
     pub message: String,
 }
 

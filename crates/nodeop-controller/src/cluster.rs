@@ -14,3 +14,4 @@ pub(crate) mod metrics;
 pub(crate) mod other_operations;
 pub(crate) mod owning_upgrade;
 pub(crate) mod reconcile_context;
+pub(crate) mod workloads;

@@ -1,18 +1,23 @@
 //! Drains a node: lists its Pods, selects those that must leave, and evicts them. Each reconcile of
 //! the node repeats this until no such Pod is left.
 //!
-//! The rules are those of `kubectl drain`, with one exception: on a node that reboots, a Pod
-//! restarts in place if the options forbid evicting it, or if it cannot be scheduled on any other
-//! node and no custom resource protects it with a PDB.
+//! The rules are those of `kubectl drain`, with these differences:
+//!
+//! - On a node that reboots, a Pod may restart in place if it cannot run elsewhere (`staying`).
+//! - A Pod that its controller creates on the node again is not evicted a second time.
+//! - The last Ready Pod of a workload waits for a replacement (`last_ready`).
+//! - Critical Pods go last.
 
 pub(crate) mod budgets;
+mod last_ready;
 pub(crate) mod placement;
+mod staying;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 
-use api_types::nodeop::{DrainOptions, NodeReason};
+use api_types::nodeop::{DrainOptions, NodeOpSpec, NodeReason};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
 use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
@@ -27,15 +32,18 @@ use operator_runtime::untrusted;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
+use self::staying::{Cause, Loss};
 use crate::cluster::claims::{claimed_by, cordoned_by};
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::{Reservation, Size};
 use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::workloads::{self, Desired};
 use crate::state::observed::{
     OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since,
 };
 use crate::state::reason::WaitReason;
 use crate::state::text::first_few;
+use crate::state::workloads::{ReadyCounts, Record, Workload, is_available};
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -56,6 +64,10 @@ const MAX_DENIAL_BYTES: usize = 250;
 const CAUSE_BUDGET: &str = "DisruptionBudget";
 /// Why a Pod is left after a 429 with `Retry-After`.
 const THROTTLED: &str = "the API server is throttling evictions";
+/// Maximum number of owners that one plan reads to learn whether they name the node.
+const MAX_OWNERS_READ: usize = 16;
+/// Priority classes of Pods that others depend on, such as storage and DNS.
+const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 /// Annotation of a mirror Pod, which is the API server's copy of a static Pod.
 const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
 /// Label by which a Deployment of this operator selects its Pods.
@@ -75,6 +87,10 @@ pub(crate) struct Rules<'a> {
     pub volumes: HashMap<(String, String), NodeSelector>,
     /// The PodDisruptionBudgets that select a Pod of the node.
     pub budgets: Vec<PodDisruptionBudget>,
+    /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
+    pub bound: BTreeSet<Workload>,
+    /// True if an administrator has cordoned the node, so that no evicted Pod can return.
+    pub stays_cordoned: bool,
     /// All NodeOps and their Jobs, whose Pods work on the node.
     pub own_controllers: BTreeSet<OwnerId>,
     /// Namespace of this controller.
@@ -83,6 +99,23 @@ pub(crate) struct Rules<'a> {
     pub since: Option<Timestamp>,
     /// The current time.
     pub now: Timestamp,
+}
+
+impl Rules<'_> {
+    fn other_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes
+            .iter()
+            .filter(|(name, _)| **name != self.node)
+            .map(|(_, node)| node.as_ref())
+    }
+
+    /// Reports whether the Pod was created after the drain had started.
+    fn is_new(&self, pod: &Pod) -> bool {
+        let created = pod.metadata.creation_timestamp.as_ref();
+        self.since
+            .zip(created)
+            .is_some_and(|(since, created)| created.0 > since)
+    }
 }
 
 /// A Pod with the reason why it is still on the node.
@@ -122,8 +155,34 @@ pub(crate) struct PodChoice {
     pub ending: Vec<RemainingPod>,
     /// Pods that stay until the reboot.
     pub kept: Vec<RemainingPod>,
-    /// Pods that the options forbid evicting, on a node that does not reboot.
+    /// Pods that will stay until the reboot, but whose PDBs do not allow that yet.
+    pub held: Vec<RemainingPod>,
+    /// Pods that the options forbid evicting, and that may not stay either.
     pub forbidden: Vec<RemainingPod>,
+    /// The kept and held Pods that have a volume claim.
+    pub with_claims: Vec<RemainingPod>,
+    /// The PDBs of the Pods that cannot run until the node is back, as `namespace/name`.
+    pub staying_budgets: BTreeSet<String>,
+    /// How many of those Pods are Ready, by workload.
+    pub staying_ready: ReadyCounts,
+}
+
+impl PodChoice {
+    fn add(&mut self, pod: Pod, action: PodAction) {
+        if let PodAction::Keep(left) | PodAction::Hold(left) = &action
+            && claims(&pod).next().is_some()
+        {
+            self.with_claims.push(left.clone());
+        }
+        match action {
+            PodAction::Ignore => {}
+            PodAction::Evict => self.evict.push(pod),
+            PodAction::AwaitEnd(left) => self.ending.push(left),
+            PodAction::Keep(left) => self.kept.push(left),
+            PodAction::Hold(left) => self.held.push(left),
+            PodAction::Forbid(left) => self.forbidden.push(left),
+        }
+    }
 }
 
 /// What a drain does with one Pod. See [`PodChoice`].
@@ -132,71 +191,100 @@ enum PodAction {
     Evict,
     AwaitEnd(RemainingPod),
     Keep(RemainingPod),
+    Hold(RemainingPod),
     Forbid(RemainingPod),
+}
+
+/// What follows from one Pod alone.
+enum Fate {
+    Decided(PodAction),
+    /// It cannot run elsewhere during the reboot. Its action depends on its PDBs and their other
+    /// Pods.
+    Stays(Cause),
 }
 
 /// Chooses from the Pods of one node.
 pub(crate) fn choose(pods: Vec<Pod>, rules: &Rules<'_>) -> PodChoice {
     let mut choice = PodChoice::default();
+    let mut staying = Vec::new();
     for pod in pods {
-        match action_for(&pod, rules) {
-            PodAction::Ignore => {}
-            PodAction::Evict => choice.evict.push(pod),
-            PodAction::AwaitEnd(left) => choice.ending.push(left),
-            PodAction::Keep(left) => choice.kept.push(left),
-            PodAction::Forbid(left) => choice.forbidden.push(left),
+        match fate_of(&pod, rules) {
+            Fate::Decided(action) => choice.add(pod, action),
+            Fate::Stays(cause) => staying.push((pod, cause)),
         }
+    }
+    let losses = Loss::of_all(&rules.budgets, &staying);
+    for (pod, cause) in staying {
+        let relevant = staying::relevant(&losses, &pod, rules);
+        choice.staying_budgets.extend(staying::names(&relevant));
+        if let Some(workload) = Workload::of(&pod).filter(|_| is_available(&pod)) {
+            *choice.staying_ready.entry(workload).or_default() += 1;
+        }
+        let action = staying::action_for(&pod, cause, &relevant, rules);
+        choice.add(pod, action);
     }
     choice
 }
 
-fn action_for(pod: &Pod, rules: &Rules<'_>) -> PodAction {
-    if let Some(reason) = untrusted::unreadable_reason(pod) {
-        let why = format!("it cannot be read because {reason}; delete the Pod");
-        return PodAction::AwaitEnd(RemainingPod::blocked(pod, why));
+fn fate_of(pod: &Pod, rules: &Rules<'_>) -> Fate {
+    if let Some(action) = action_if_exempt_or_ending(pod, rules) {
+        return Fate::Decided(action);
     }
-    let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
-    if is_ours(pod, rules) || is_mirror || is_terminal(pod) {
-        return PodAction::Ignore;
-    }
-    let owner = controller(&pod.metadata);
-    let is_daemon = owner.is_some_and(|owner| owner.kind == "DaemonSet");
-    if is_daemon && rules.options.ignore_daemon_sets {
-        return PodAction::Ignore;
-    }
+    let is_bound = Workload::of(pod).is_some_and(|workload| rules.bound.contains(&workload));
+    let has_owner = controller(&pod.metadata).is_some();
     // It was recreated here after its eviction, and would be again.
-    let is_new = rules.since.is_some_and(|since| {
-        let created = pod.metadata.creation_timestamp.as_ref();
-        created.is_some_and(|created| created.0 > since)
-    });
-    if is_new && owner.is_some() && placement::tolerates_cordon(pod) {
-        return PodAction::Ignore;
-    }
-    if let Some(gone_by) = &pod.metadata.deletion_timestamp {
-        let grace = pod
-            .metadata
-            .deletion_grace_period_seconds
-            .unwrap_or_default();
-        let overdue = rules.now.duration_since(gone_by.0);
-        let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
-        if rules.reboots && all_containers_exited(pod) && terminating_for >= MAX_AFTER_END {
-            let why = "its containers have exited, but it stays in Terminating";
-            return PodAction::Keep(RemainingPod::new(pod, why));
-        }
-        let is_late = overdue > MAX_TERMINATION_DELAY;
-        return PodAction::AwaitEnd(RemainingPod {
-            is_blocked: is_late,
-            ..RemainingPod::new(pod, ending(pod, rules.options, is_late))
+    let has_returned =
+        rules.is_new(pod) && (is_bound || (has_owner && placement::tolerates_cordon(pod)));
+    let option = protection(pod, is_daemon(pod), rules.options);
+    if !rules.reboots {
+        return Fate::Decided(match option {
+            _ if has_returned => PodAction::Ignore,
+            Some(option) => PodAction::Forbid(RemainingPod::blocked(pod, option)),
+            None => PodAction::Evict,
         });
     }
-    match protection(pod, is_daemon, rules.options) {
-        Some(option) if rules.reboots => PodAction::Keep(RemainingPod::new(pod, option)),
-        Some(option) => PodAction::Forbid(RemainingPod::blocked(pod, option)),
-        None if rules.reboots && !fits_elsewhere(pod, rules) && !has_storage_budget(pod, rules) => {
-            PodAction::Keep(RemainingPod::new(pod, "it fits no other node"))
-        }
-        None => PodAction::Evict,
+    if has_returned || is_bound {
+        return Fate::Stays(Cause::Immovable("it returns to the node if it is evicted"));
     }
+    match (option, !is_daemon(pod) && fits_elsewhere(pod, rules)) {
+        (Some(option), true) => Fate::Stays(Cause::Option(option)),
+        (Some(option), false) => Fate::Stays(Cause::Immovable(option)),
+        (None, true) => Fate::Decided(PodAction::Evict),
+        (None, false) => Fate::Stays(Cause::Pinned),
+    }
+}
+
+fn is_daemon(pod: &Pod) -> bool {
+    controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet")
+}
+
+/// Returns the action for a Pod that is unreadable, is exempt from drains, or is ending.
+fn action_if_exempt_or_ending(pod: &Pod, rules: &Rules<'_>) -> Option<PodAction> {
+    if let Some(reason) = untrusted::unreadable_reason(pod) {
+        let why = format!("it cannot be read because {reason}; delete the Pod");
+        return Some(PodAction::AwaitEnd(RemainingPod::blocked(pod, why)));
+    }
+    let is_mirror = pod.annotations().contains_key(ANNOTATION_MIRROR);
+    let is_ignored = is_daemon(pod) && rules.options.ignore_daemon_sets;
+    if is_ours(pod, rules) || is_mirror || is_terminal(pod) || is_ignored {
+        return Some(PodAction::Ignore);
+    }
+    let gone_by = pod.metadata.deletion_timestamp.as_ref()?;
+    let grace = pod
+        .metadata
+        .deletion_grace_period_seconds
+        .unwrap_or_default();
+    let overdue = rules.now.duration_since(gone_by.0);
+    let terminating_for = overdue.saturating_add(SignedDuration::from_secs(grace));
+    if rules.reboots && all_containers_exited(pod) && terminating_for >= MAX_AFTER_END {
+        let why = "its containers have exited, but it stays in Terminating";
+        return Some(PodAction::Keep(RemainingPod::new(pod, why)));
+    }
+    let is_late = overdue > MAX_TERMINATION_DELAY;
+    Some(PodAction::AwaitEnd(RemainingPod {
+        is_blocked: is_late,
+        ..RemainingPod::new(pod, ending(pod, rules.options, is_late))
+    }))
 }
 
 /// Reports whether the Pod belongs to this operator, so that the drain leaves it alone.
@@ -232,10 +320,8 @@ fn fits_elsewhere(pod: &Pod, rules: &Rules<'_>) -> bool {
         .cloned()
         .collect();
     rules
-        .nodes
-        .iter()
-        .filter(|(name, _)| **name != rules.node)
-        .any(|(_, node)| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
+        .other_nodes()
+        .any(|node| takes_pods(node, rules.now) && placement::admits(node, pod, &affinities))
 }
 
 /// Reports whether a node accepts Pods now, or will after an operation or a short outage. Otherwise
@@ -249,15 +335,25 @@ pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
     !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
 }
 
-/// Reports whether a custom resource protects the Pod with a PDB. Storage systems such as Rook and
-/// Longhorn pin their Pods to nodes, and their PDBs keep a second node with their data from going
-/// down.
-fn has_storage_budget(pod: &Pod, rules: &Rules<'_>) -> bool {
-    let budgets = budgets::covering(&rules.budgets, pod);
-    rules.nodes.len() > 1
-        && budgets
-            .iter()
-            .any(|budget| budgets::custom_resource(budget, pod).is_some())
+/// Returns the warning that nodes other than `except` are down, although no operation works on
+/// them. It blocks nothing, so that one dead machine does not stop every rollout.
+pub(crate) fn other_nodes_not_ready(
+    nodes: &BTreeMap<String, Arc<Node>>,
+    except: Option<&str>,
+) -> Option<String> {
+    let down: Vec<&String> = nodes
+        .iter()
+        .filter(|(name, _)| Some(name.as_str()) != except)
+        .filter(|(_, node)| readiness(node).is_err() && claimed_by(node).is_none())
+        .map(|(name, _)| name)
+        .collect();
+    let names = first_few(&down, ", ", ToString::to_string);
+    (!down.is_empty()).then(|| {
+        format!(
+            "the cluster is already short of nodes that are not Ready: {names}; to wait for them, \
+             add a health check on Nodes"
+        )
+    })
 }
 
 fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
@@ -351,8 +447,10 @@ fn counted(left: &[RemainingPod]) -> String {
 pub(crate) struct DrainPlan {
     choice: PodChoice,
     options: DrainOptions,
-    /// The PodDisruptionBudgets that cover a Pod to evict.
+    /// The PodDisruptionBudgets that select a Pod of the node.
     budgets: Vec<PodDisruptionBudget>,
+    /// The workloads whose last Ready Pod is not evicted yet.
+    replicated: BTreeSet<Workload>,
     /// The memory of the Pods and PDBs.
     _reservation: Reservation,
 }
@@ -361,27 +459,106 @@ pub(crate) struct DrainPlan {
 /// does not drain. Drop the plan before making another one, which may have to wait for its memory.
 pub(crate) async fn plan(
     pass: &ReconcileContext<'_>,
-    node: &str,
+    node: &Node,
     since: Option<Timestamp>,
 ) -> Result<Option<DrainPlan>> {
-    if !pass.node_op.spec.drains() {
+    let spec = &pass.node_op.spec;
+    if !spec.drains() {
         return Ok(None);
     }
-    let options = pass.node_op.spec.drain_options.clone().unwrap_or_default();
+    let options = spec.drain_options.clone().unwrap_or_default();
     let mut reservation = reserve(pass.context, Size::Small).await?;
-    let mut read = read_and_choose(pass, node, since, &options, &mut reservation).await;
+    let mut read = read_pods(pass, node, since, &options, &mut reservation).await;
     if reservation.is_exceeded() {
         drop(reservation);
         reservation = reserve(pass.context, Size::Large).await?;
-        read = read_and_choose(pass, node, since, &options, &mut reservation).await;
+        read = read_pods(pass, node, since, &options, &mut reservation).await;
     }
-    let (choice, budgets) = read?;
+    let (pods, mut rules) = read?;
+    let awaits_replacements = since
+        .is_some_and(|since| pass.now.duration_since(since) < replacement_timeout(spec, &options));
+    let mut recorded = Record::of(node).ready;
+    recorded.retain(|_, ready| awaits_replacements && *ready > 1);
+
+    // Volumes and owners are read only if a Pod depends on them.
+    let depends_on_volumes = |pod: &Pod| {
+        let is_placed = match fate_of(pod, &rules) {
+            Fate::Decided(PodAction::Evict) => {
+                rules.reboots || replicated_workload(pod, &recorded, &rules).is_some()
+            }
+            Fate::Stays(Cause::Option(_)) => !budgets::covering(&rules.budgets, pod).is_empty(),
+            Fate::Decided(_) | Fate::Stays(_) => false,
+        };
+        is_placed && claims(pod).next().is_some()
+    };
+    if pods.iter().any(depends_on_volumes) {
+        let volumes = volumes_of_cluster(pass).await?;
+        rules.volumes = volumes.iter().filter_map(node_affinity).collect();
+    }
+    rules.bound = bound_workloads(pass.context, &pods, &rules).await?;
+
+    let choice = choose(pods, &rules);
+    let replicated = choice
+        .evict
+        .iter()
+        .filter_map(|pod| replicated_workload(pod, &recorded, &rules))
+        .collect();
+    let budgets = rules.budgets;
     Ok(Some(DrainPlan {
         choice,
         options,
         budgets,
+        replicated,
         _reservation: reservation,
     }))
+}
+
+/// Returns for how long a drain waits for replacements. It leaves time to evict the last Pods.
+fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
+    let timeout = spec.rollout.workload_timeout();
+    let seconds = match options.timeout_seconds {
+        0 => timeout,
+        drain => timeout.min(drain / 2),
+    };
+    SignedDuration::from_secs(seconds.into())
+}
+
+/// Returns the workload of a Pod if it is among `recorded`, and a replacement can become Ready
+/// during the drain. A PDB says by itself how many Pods must stay.
+fn replicated_workload(pod: &Pod, recorded: &ReadyCounts, rules: &Rules<'_>) -> Option<Workload> {
+    Workload::of(pod).filter(|workload| {
+        recorded.contains_key(workload)
+            && is_available(pod)
+            && budgets::covering(&rules.budgets, pod).is_empty()
+            && fits_elsewhere(pod, rules)
+    })
+}
+
+/// Returns the workloads whose Pod template names the node. Only the owner shows that, so it is read
+/// for the Pods that have appeared since the cordon, and for those that would block a reboot.
+async fn bound_workloads(
+    context: &Context,
+    pods: &[Pod],
+    rules: &Rules<'_>,
+) -> Result<BTreeSet<Workload>> {
+    let blocks = |pod: &Pod| {
+        budgets::permanent_blocker(&budgets::covering(&rules.budgets, pod), pod).is_some()
+    };
+    let candidates: BTreeSet<Workload> = pods
+        .iter()
+        .filter(|pod| matches!(fate_of(pod, rules), Fate::Decided(PodAction::Evict)))
+        .filter(|pod| rules.is_new(pod) || (rules.reboots && blocks(pod)))
+        .filter_map(Workload::of)
+        .collect();
+    let mut bound = BTreeSet::new();
+    for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
+        if let Desired::Pods(_, spec) = workloads::desired(context, &workload).await?
+            && spec.node_name.as_ref() == Some(&rules.node)
+        {
+            bound.insert(workload);
+        }
+    }
+    Ok(bound)
 }
 
 /// Waits for memory with the deadline of a request, because its holders wait for their requests.
@@ -391,46 +568,39 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
     context.requests.read(action, reservation).await
 }
 
-/// Returns what happens to each Pod of a node, and the PDBs that select one. PDBs and volumes are
-/// read only if a Pod depends on them.
-async fn read_and_choose(
-    pass: &ReconcileContext<'_>,
-    node: &str,
+/// Returns the Pods of a node, and the rules with the PDBs that those depend on.
+async fn read_pods<'a>(
+    pass: &'a ReconcileContext<'_>,
+    node: &Node,
     since: Option<Timestamp>,
-    options: &DrainOptions,
+    options: &'a DrainOptions,
     reservation: &mut Reservation,
-) -> Result<(PodChoice, Vec<PodDisruptionBudget>)> {
+) -> Result<(Vec<Pod>, Rules<'a>)> {
     let context = pass.context;
-    let spec = &pass.node_op.spec;
     let mut rules = Rules {
         options,
-        reboots: spec.reboot_on_success,
+        reboots: pass.node_op.spec.reboot_on_success,
         nodes: &pass.nodes,
-        node: node.to_owned(),
+        node: node.name_any(),
         volumes: HashMap::new(),
         budgets: Vec::new(),
+        bound: BTreeSet::new(),
+        stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
         own_controllers: own_controllers(context),
         own_namespace: &context.requests.lease_namespace,
         since,
         now: pass.now,
     };
-    let pods = pods(context, node, reservation).await?;
+    let pods = pods(context, name(node), reservation).await?;
     let depends_on_budgets = |pod: &&Pod| {
         matches!(
-            action_for(pod, &rules),
-            PodAction::Evict | PodAction::Keep(_)
+            fate_of(pod, &rules),
+            Fate::Decided(PodAction::Evict) | Fate::Stays(_)
         )
     };
     let dependent: Vec<&Pod> = pods.iter().filter(depends_on_budgets).collect();
-    let evicts_a_claim = dependent.iter().any(|pod| {
-        claims(pod).next().is_some() && matches!(action_for(pod, &rules), PodAction::Evict)
-    });
     rules.budgets = budgets_of(pass, &dependent, reservation).await?;
-    if rules.reboots && evicts_a_claim {
-        let volumes = volumes_of_cluster(pass).await?;
-        rules.volumes = volumes.iter().filter_map(node_affinity).collect();
-    }
-    Ok((choose(pods, &rules), rules.budgets))
+    Ok((pods, rules))
 }
 
 /// Returns the PDBs that select one of the Pods.
@@ -580,7 +750,43 @@ impl DrainPlan {
     /// Reports whether no Pod has to leave the node any more.
     pub(crate) fn is_done(&self) -> bool {
         let choice = &self.choice;
-        choice.evict.is_empty() && choice.ending.is_empty() && choice.forbidden.is_empty()
+        let waiting = [&choice.ending, &choice.held, &choice.forbidden];
+        choice.evict.is_empty() && waiting.iter().all(|pods| pods.is_empty())
+    }
+
+    /// Returns the PDBs that select a Pod of the node, as `namespace/name`.
+    pub(crate) fn all_budgets(&self) -> BTreeSet<String> {
+        self.budgets.iter().map(budgets::full_name).collect()
+    }
+
+    /// Returns those of the Pods that cannot run until the node is back.
+    pub(crate) fn staying_budgets(&self) -> &BTreeSet<String> {
+        &self.choice.staying_budgets
+    }
+
+    /// Returns how many Ready Pods of each workload cannot run until the node is back.
+    pub(crate) fn staying_ready(&self) -> &ReadyCounts {
+        &self.choice.staying_ready
+    }
+
+    /// Names the Pods whose PDBs would make the drain wait now. `None` if there are none.
+    pub(crate) fn current_blocker(&self) -> Option<String> {
+        let denied = self.choice.evict.iter().filter_map(|pod| {
+            let covering = budgets::covering(&self.budgets, pod);
+            let is_short = |budget: &&PodDisruptionBudget| budgets::allowed_now(budget) == 0;
+            let why = budgets::explain(&covering, pod)?;
+            (is_available(pod) && covering.iter().any(is_short))
+                .then(|| RemainingPod::blocked(pod, why))
+        });
+        let blocked: Vec<RemainingPod> = denied.chain(self.choice.held.clone()).collect();
+        (!blocked.is_empty()).then(|| format!("the drain would wait for {}", counted(&blocked)))
+    }
+
+    /// Tries one eviction as a dry run. Returns `None` if there is no Pod to evict.
+    pub(crate) async fn dry_run(&self, context: &Context) -> Option<Result<()>> {
+        let mut eviction = eviction(self.choice.evict.first()?, &self.options);
+        eviction.delete_options.get_or_insert_default().dry_run = Some(vec!["All".to_owned()]);
+        Some(context.requests.evict(&eviction).await)
     }
 
     /// Names the Pods that will restart in place. `None` if there are none.
@@ -627,35 +833,88 @@ impl DrainPlan {
     }
 
     /// Evicts the Pods that have to leave, and returns those that are still there.
-    pub(crate) async fn evict(self, context: &Context, node: &str) -> Drain {
-        let mut left = self.choice.ending;
-        left.extend(self.choice.forbidden);
+    pub(crate) async fn evict(self, pass: &ReconcileContext<'_>, node: &str) -> Result<Drain> {
+        let context = pass.context;
+        let choice = &self.choice;
+        let last_ready = last_ready::find(pass, node, &self.replicated).await?;
         // Other nodes may be waiting for the memory of this plan.
         let deadline = Instant::now() + context.requests.timeout / 2;
-        let evictions = self.choice.evict.iter().map(|pod| async {
-            if context.eviction_throttles.is_throttled(node) {
-                return RemainingPod::blocked(pod, THROTTLED);
-            }
-            if Instant::now() > deadline {
-                return RemainingPod::new(pod, "not evicted yet");
-            }
-            let result = evict(context, pod, &self.options).await;
-            context.metrics.evicted(result.as_ref().err());
-            let Err(error) = result else {
-                let namespace = pod.namespace();
-                tracing::info!(namespace, pod = name(pod), "evicted a pod");
-                return RemainingPod::new(pod, "terminating");
-            };
-            if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
-                context.eviction_throttles.throttle(node, delay);
-            }
-            not_evicted(pod, &error, &self.budgets)
-        });
-        let evictions: Vec<_> = evictions.collect();
-        let results = stream::iter(evictions).buffer_unordered(EVICTIONS_IN_FLIGHT);
-        left.extend(results.collect::<Vec<_>>().await);
-        Drain { left }
+        let (critical, others): (Vec<&Pod>, Vec<&Pod>) =
+            choice.evict.iter().partition(|pod| is_critical(pod));
+        let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
+        let one = |pod| self.evict_one(context, node, pod, &last_ready, deadline);
+        left.extend(run_evictions(others.into_iter().map(one).collect()).await);
+        // A Pod that may not go does not count: its PDB may be waiting for a critical Pod's volume.
+        if left.iter().all(|left| left.is_blocked) {
+            left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
+        } else {
+            let why = "it is critical, so it is evicted last";
+            left.extend(critical.iter().map(|pod| RemainingPod::new(pod, why)));
+        }
+        Ok(Drain { left })
     }
+
+    async fn evict_one(
+        &self,
+        context: &Context,
+        node: &str,
+        pod: &Pod,
+        last_ready: &BTreeMap<Workload, String>,
+        deadline: Instant,
+    ) -> RemainingPod {
+        if let Some(workload) = Workload::of(pod)
+            && last_ready.get(&workload) == pod.metadata.name.as_ref()
+        {
+            let why = format!("the last Ready Pod of {workload}, until a replacement is Ready");
+            return RemainingPod::new(pod, why);
+        }
+        if context.eviction_throttles.is_throttled(node) {
+            return RemainingPod::blocked(pod, THROTTLED);
+        }
+        if Instant::now() > deadline {
+            return RemainingPod::new(pod, "not evicted yet");
+        }
+        let result = context.requests.evict(&eviction(pod, &self.options)).await;
+        context.metrics.evicted(result.as_ref().err());
+        let Err(error) = result else {
+            let namespace = pod.namespace();
+            tracing::info!(namespace, pod = name(pod), "evicted a pod");
+            return RemainingPod::new(pod, "terminating");
+        };
+        if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
+            context.eviction_throttles.throttle(node, delay);
+        }
+        let mut left = not_evicted(pod, &error, &self.budgets);
+        let is_storage = budgets::covering(&self.budgets, pod)
+            .iter()
+            .any(|budget| budgets::custom_resource(budget, pod).is_some());
+        // Longhorn lifts its PDB only when no volume is attached to the node.
+        if let Some(kept) = self.choice.with_claims.first()
+            && is_storage
+            && may_be_budget(&error)
+        {
+            left.why = format!(
+                "{}; it may be waiting for the volume of {}, which stays: {}",
+                left.why, kept.pod, kept.why
+            );
+        }
+        left
+    }
+}
+
+async fn run_evictions(evictions: Vec<impl Future<Output = RemainingPod>>) -> Vec<RemainingPod> {
+    stream::iter(evictions)
+        .buffer_unordered(EVICTIONS_IN_FLIGHT)
+        .collect()
+        .await
+}
+
+fn is_critical(pod: &Pod) -> bool {
+    let class = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.priority_class_name.as_deref());
+    class.is_some_and(|class| CRITICAL_CLASSES.contains(&class))
 }
 
 /// Removes each Pod whose controller has another running Pod that the Pod's only PDB does not
@@ -731,10 +990,9 @@ fn may_be_budget(error: &ApiError) -> bool {
     status.code == 500 || reasons.any(|reason| reason == CAUSE_BUDGET)
 }
 
-/// Evicts one Pod. The request names the UID of the Pod, so that a later Pod of the same name is
-/// safe, and is not repeated by the client.
-async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<()> {
-    let eviction = Eviction {
+/// Returns the eviction of a Pod. It names the UID, so that a later Pod of the same name is safe.
+fn eviction(pod: &Pod, options: &DrainOptions) -> Eviction {
+    Eviction {
         metadata: ObjectMeta {
             name: pod.metadata.name.clone(),
             namespace: pod.namespace(),
@@ -752,8 +1010,7 @@ async fn evict(context: &Context, pod: &Pod, options: &DrainOptions) -> Result<(
             }),
             ..DeleteOptions::default()
         }),
-    };
-    context.requests.evict(&eviction).await
+    }
 }
 
 /// Reports whether a volume is still attached to the node that no Pod there uses. While the node is

@@ -45,6 +45,8 @@ const SHOWN: usize = 22;
 const AGENT_VOLUME: &str = "agent";
 const HOST_VOLUME: &str = "host-root";
 const REBOOT_SUFFIX: &str = "reboot";
+/// End of the name of a verify Pod.
+const VERIFY_SUFFIX: &str = "verify";
 /// Annotation of Jobs that `kubectl create job --from` creates.
 const ANNOTATION_INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
 
@@ -531,7 +533,12 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
         pod_spec.volumes = Some(vec![host_volume()]);
         pod_spec = with_inputs(spec, with_mounted_agent(spec, settings, pod_spec));
     }
-    pod(node_op, node, settings, "verify", None, pod_spec)
+    pod(node_op, node, settings, VERIFY_SUFFIX, None, pod_spec)
+}
+
+/// Returns the name of the Pod that verifies a node.
+pub(crate) fn verify_pod_name(node_op: &NodeOp, node: &str) -> String {
+    format!("{}-{VERIFY_SUFFIX}", job_name(node_op, node))
 }
 
 /// The time after which a reboot Pod neither requests nor forces a reboot.

@@ -12,3 +12,4 @@ pub(crate) mod requeue;
 pub(crate) mod text;
 pub(crate) mod timeouts;
 pub(crate) mod unreadable;
+pub(crate) mod workloads;

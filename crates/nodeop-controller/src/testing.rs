@@ -112,6 +112,7 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
         heartbeats: Heartbeats::default(),
         eviction_throttles: EvictionThrottles::default(),
         drain_memory: DrainMemory::default(),
+        budget_claims: tokio::sync::Mutex::default(),
         cluster: OnceCell::new(),
     }
 }
@@ -520,13 +521,19 @@ pub(crate) fn answer(objects: &mut Objects, call: &Call, now: Timestamp) -> Repl
             let node = node.split('&').next();
             items.retain(|pod| pod["spec"]["nodeName"].as_str() == node);
         }
+        if let Some((_, namespace)) = call.query.split_once("metadata.namespace%3D") {
+            let namespace = namespace.split('&').next();
+            items.retain(|item| item["metadata"]["namespace"].as_str() == namespace);
+        }
         return Reply::Json(
             200,
             json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}),
         );
     }
     if let Some(pod) = call.path.strip_suffix("/eviction") {
-        objects.objects.remove(pod);
+        if !call.query.contains("dryRun") {
+            objects.objects.remove(pod);
+        }
         return Reply::Json(201, json!({}));
     }
     let mut call = call.clone();

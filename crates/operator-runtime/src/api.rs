@@ -244,12 +244,13 @@ impl Requests {
         // Not `Api::evict`: kube 5.0 sends the field as `delete_options`. The API server ignores
         // it, and the UID and grace period with it.
         let body = json!(eviction).to_string().into_bytes();
-        let post = Request::new(Pod::url_path(&(), Some(namespace))).create_subresource(
-            "eviction",
-            name,
-            &PostParams::default(),
-            body,
-        );
+        let options = eviction.delete_options.as_ref();
+        let params = PostParams {
+            dry_run: options.is_some_and(|options| options.dry_run.is_some()),
+            field_manager: None,
+        };
+        let post = Request::new(Pod::url_path(&(), Some(namespace)))
+            .create_subresource("eviction", name, &params, body);
         let request = untrusted::send(&self.clients.without_retry, post);
         self.write(&format!("evict pod {namespace}/{name}"), request)
             .await

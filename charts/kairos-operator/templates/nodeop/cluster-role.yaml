@@ -72,6 +72,10 @@ rules:
   # Shows on which nodes a Pod with volumes can start.
   resources: [persistentvolumes]
   verbs: [list]
+- apiGroups: [apps]
+  # Shows whether a workload still asks for the Pods that a node waits for.
+  resources: [daemonsets, replicasets, statefulsets]
+  verbs: [get]
 - apiGroups: [storage.k8s.io]
   # A reboot waits until the volumes of evicted Pods are detached.
   resources: [volumeattachments]

@@ -241,6 +241,10 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
+    /// The wait for the node's workloads after its reboot. Not set once they are back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub workloads: Option<WorkloadWait>,
+
     /// The period for which the node has been continuously Ready, for minReadySeconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
@@ -285,7 +289,7 @@ pub enum Recheck {
 /// A problem that did not fail the node.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeWarning {
-    /// PodsKept, CommandWarning, Rebooted, RebootRequestFailed or RebootForced.
+    /// A reason such as PodsKept, WorkloadsNotReady or RebootForced.
     // The schema need not list all reasons a second time.
     #[schemars(with = "String")]
     pub reason: NodeReason,
@@ -360,6 +364,21 @@ pub struct Timers {
     /// Elapsed seconds per timer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub elapsed_seconds: BTreeMap<String, i64>,
+}
+
+/// The wait for the workloads that the Node's annotation operator.kairos.io/workloads lists.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct WorkloadWait {
+    /// The first workload that is not back, such as StatefulSet shop/db.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
+    /// A hash of the Pods on the node, once all workloads are Ready. It changes if one restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pods_hash: Option<String>,
+    /// Time at which the wait ends if podsHash is still the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settle_time: Option<Time>,
 }
 
 /// A period for which a node has been continuously Ready.
@@ -487,7 +506,8 @@ pub enum NodeStep {
     Rebooting,
     /// A new Pod has to start on the node, and the verify command in it has to succeed.
     Verifying,
-    /// Everything succeeded. The node is uncordoned and must stay Ready for minReadySeconds.
+    /// The node is uncordoned. Its workloads must be Ready again after a reboot, and then it must
+    /// stay Ready for minReadySeconds.
     Soaking,
 }
 

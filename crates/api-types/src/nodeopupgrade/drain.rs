@@ -5,10 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Options for evicting Pods from a node before its upgrade. Evictions respect
-/// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place
-/// regardless of any PodDisruptionBudget. So do Pods that cannot be scheduled on any other node,
-/// unless a custom resource protects them with a PodDisruptionBudget. The node's status lists the
-/// Pods that stay.
+/// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place when
+/// their PodDisruptionBudget allows it. So do Pods that fit no other node, unless a
+/// PodDisruptionBudget can allow their eviction. The node's status lists the Pods that stay.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UpgradeDrainOptions {

@@ -6,7 +6,9 @@
 
 use std::fmt;
 
-use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_OPERATION};
+use api_types::names::{
+    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_WORKLOADS, LABEL_OPERATION,
+};
 use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -21,6 +23,7 @@ use crate::cluster::context::Context;
 use crate::objects::label_value;
 use crate::state::observed::{annotation, boot_id, controller, cordon_managers, is_cordoned};
 use crate::state::unreadable::Unreadable;
+use crate::state::workloads::Record;
 
 /// Attempts to change a Node that another client changes at the same time.
 const MAX_ATTEMPTS: usize = 5;
@@ -99,8 +102,21 @@ pub(crate) enum Cordon {
     RemoveOwn,
     /// This operation has failed there: the cordon stays, and names it from now on.
     TakeOver,
+    /// Like `TakeOver`, for a node that has been uncordoned already: it is cordoned again.
+    Restore,
     /// The cordon stays as it is.
     Keep,
+}
+
+/// How an operation ends on a node. This decides what happens to the record of its workloads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The node works after its reboot, so the record is removed.
+    Rebooted,
+    /// The operation may have broken workloads, so the next one inherits the record.
+    Failed,
+    /// Nothing is known about the workloads, so only an inherited record stays.
+    Other,
 }
 
 /// Whether a claim also cordons the node.
@@ -124,7 +140,7 @@ enum Holder {
 /// What happens to the operation's claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Claim {
-    Remove,
+    Remove(Ending),
     Keep,
 }
 
@@ -189,12 +205,21 @@ struct Release {
 fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Release {
     let claimant = claimed_by(node);
     let mut patch = versioned(node);
-    if claim == Claim::Remove && claimant.as_ref() == Some(owner) {
+    let is_own = claimant.as_ref() == Some(owner);
+    if claim != Claim::Keep && is_own {
         patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
         patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
     }
     // An operation that has claimed the node relies on its cordon, whoever has set it.
     let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
+    let drops_record = match claim {
+        Claim::Remove(Ending::Rebooted) => !is_claimed_by_other,
+        Claim::Remove(Ending::Other) => is_own && !Record::of(node).inherited,
+        Claim::Remove(Ending::Failed) | Claim::Keep => false,
+    };
+    if drops_record && annotation(node, ANNOTATION_WORKLOADS).is_some() {
+        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = Value::Null;
+    }
     let cordon = if is_claimed_by_other {
         Cordon::Keep
     } else {
@@ -206,6 +231,11 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
         Some(_) => Holder::Other,
     };
     let remaining = match (holder, cordon) {
+        (Holder::None, Cordon::Restore) if !is_cordoned(node) => {
+            patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = json!(owner.to_string());
+            patch["spec"]["unschedulable"] = json!(true);
+            Some(CordonOwner::Operation)
+        }
         (Holder::None, _) => {
             if annotation(node, ANNOTATION_CORDONED_BY).is_some() {
                 patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
@@ -217,8 +247,10 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
             patch["spec"]["unschedulable"] = Value::Null;
             None
         }
-        (Holder::Own, Cordon::TakeOver | Cordon::Keep) => Some(CordonOwner::Operation),
-        (Holder::Other, Cordon::TakeOver) => {
+        (Holder::Own, Cordon::TakeOver | Cordon::Restore | Cordon::Keep) => {
+            Some(CordonOwner::Operation)
+        }
+        (Holder::Other, Cordon::TakeOver | Cordon::Restore) => {
             patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = json!(owner.to_string());
             Some(CordonOwner::Operation)
         }
@@ -248,15 +280,20 @@ pub(crate) async fn read_boot_id(context: &Context, name: &str) -> Result<Option
     Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
 }
 
-/// Claims a node for `owner`. Returns false if the node has changed since it was read.
+/// Claims a node for `owner`, and replaces its record of workloads if there is a new one. Returns
+/// false if the node has changed since it was read.
 pub(crate) async fn claim(
     context: &Context,
     node: &Node,
     owner: &Owner,
     scheduling: Scheduling,
+    record: Option<&Record>,
 ) -> Result<bool> {
     require_readable(node)?;
-    let patch = claim_patch(node, owner, scheduling);
+    let mut patch = claim_patch(node, owner, scheduling);
+    if let Some(record) = record {
+        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = json!(record.to_annotation());
+    }
     let is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
     if is_written && scheduling == Scheduling::Cordon && !is_cordoned(node) {
         announce(context, node, owner, NodeEvent::Cordoned).await;
@@ -272,7 +309,18 @@ pub(crate) async fn release(
     owner: &Owner,
     cordon: Cordon,
 ) -> Result<Option<CordonOwner>> {
-    update(context, name, owner, Claim::Remove, cordon).await
+    release_after(context, name, owner, cordon, Ending::Other).await
+}
+
+/// Like [`release`], for a node that has its result.
+pub(crate) async fn release_after(
+    context: &Context,
+    name: &str,
+    owner: &Owner,
+    cordon: Cordon,
+    ending: Ending,
+) -> Result<Option<CordonOwner>> {
+    update(context, name, owner, Claim::Remove(ending), cordon).await
 }
 
 /// Removes the cordon of any operation from a node that `owner` keeps claimed.
@@ -309,6 +357,8 @@ async fn update(
             Ok(()) => {
                 if is_cordoned(&node) && release.cordon.is_none() {
                     announce(context, &node, owner, NodeEvent::Uncordoned).await;
+                } else if !is_cordoned(&node) && release.cordon.is_some() {
+                    announce(context, &node, owner, NodeEvent::Cordoned).await;
                 }
                 return Ok(release.cordon);
             }

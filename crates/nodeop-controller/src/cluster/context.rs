@@ -15,7 +15,7 @@ use kube::{Resource, ResourceExt as _};
 use operator_runtime::api::{Requests, Result};
 use operator_runtime::owners::is_controlled_by;
 use operator_runtime::untrusted;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use crate::cluster::drain_memory_limit::DrainMemory;
@@ -69,6 +69,8 @@ pub(crate) struct Context {
     pub drain_memory: DrainMemory,
     /// The nodes whose evictions have to wait.
     pub eviction_throttles: EvictionThrottles,
+    /// Held from the check that a node's PDBs are not busy until its claim, which makes them busy.
+    pub budget_claims: Mutex<()>,
     /// Metrics.
     pub metrics: Metrics,
     /// When this process became the leader. Earlier time does not count against timeouts.

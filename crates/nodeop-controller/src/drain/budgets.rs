@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus as Status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::ResourceExt as _;
+use operator_runtime::untrusted;
 
 use crate::state::observed::phase;
 
@@ -103,9 +104,38 @@ fn several(budgets: &[&PodDisruptionBudget]) -> Option<String> {
     })
 }
 
-fn display(budget: &PodDisruptionBudget) -> String {
+/// Returns `PodDisruptionBudget namespace/name`.
+pub(crate) fn display(budget: &PodDisruptionBudget) -> String {
+    format!("PodDisruptionBudget {}", full_name(budget))
+}
+
+/// Returns `namespace/name`.
+pub(crate) fn full_name(budget: &PodDisruptionBudget) -> String {
     let namespace = budget.namespace().unwrap_or_default();
-    format!("PodDisruptionBudget {namespace}/{}", budget.name_any())
+    format!("{namespace}/{}", budget.name_any())
+}
+
+/// Returns a number in the status of the PDB, or 0.
+fn counter(budget: &PodDisruptionBudget, field: fn(&Status) -> Option<i32>) -> usize {
+    let value = budget.status.as_ref().and_then(field);
+    usize::try_from(value.unwrap_or_default()).unwrap_or_default()
+}
+
+/// Returns how many Pods the PDB allows to be disrupted now.
+pub(crate) fn allowed_now(budget: &PodDisruptionBudget) -> usize {
+    counter(budget, |status| status.disruptions_allowed)
+}
+
+/// Returns how many Pods the PDB allows to be disrupted when all are healthy.
+pub(crate) fn tolerance(budget: &PodDisruptionBudget) -> usize {
+    let desired = counter(budget, |status| status.desired_healthy);
+    counter(budget, |status| status.expected_pods).saturating_sub(desired)
+}
+
+/// Reports whether the PDB requires any Pod to be healthy. What cannot be read is assumed to.
+pub(crate) fn requires_pods(budget: &PodDisruptionBudget) -> bool {
+    counter(budget, |status| status.desired_healthy) > 0
+        || untrusted::unreadable_reason(budget).is_some()
 }
 
 /// Reports whether the PDB requires as many healthy Pods as there can be.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, Taint, Toleration,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Taint, Toleration,
 };
 
 use crate::state::observed::name;
@@ -26,9 +26,12 @@ const CORDON: &str = "node.kubernetes.io/unschedulable";
 
 /// Reports whether `node` admits the Pod. `volumes` are the node affinities of its volumes.
 pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
-    let Some(spec) = &pod.spec else {
-        return true;
-    };
+    let spec = pod.spec.as_ref();
+    spec.is_none_or(|spec| admits_spec(node, spec, volumes))
+}
+
+/// Like [`admits`], for the spec in a Pod template.
+pub(crate) fn admits_spec(node: &Node, spec: &PodSpec, volumes: &[NodeSelector]) -> bool {
     let no_labels = BTreeMap::new();
     let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
     let affinity = spec
@@ -40,8 +43,6 @@ pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
                 .required_during_scheduling_ignored_during_execution
                 .as_ref()
         });
-    let no_tolerations = Vec::new();
-    let tolerations = spec.tolerations.as_ref().unwrap_or(&no_tolerations);
     spec.node_selector
         .iter()
         .flatten()
@@ -50,8 +51,13 @@ pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
             .into_iter()
             .chain(volumes)
             .all(|wanted| selects(wanted, node))
-        && persistent_taints(node)
-            .all(|taint| tolerations.iter().any(|known| tolerates(known, taint)))
+        && tolerates_taints(node, spec)
+}
+
+/// Reports whether a Pod with this spec tolerates the lasting taints of the node.
+pub(crate) fn tolerates_taints(node: &Node, spec: &PodSpec) -> bool {
+    let tolerations = spec.tolerations.as_deref().unwrap_or_default();
+    persistent_taints(node).all(|taint| tolerations.iter().any(|known| tolerates(known, taint)))
 }
 
 /// Reports whether every Pod that tolerates the lasting taints of `origin` tolerates those of

@@ -30,6 +30,8 @@ fn rules<'a>(
         node: "a".to_owned(),
         volumes: HashMap::new(),
         budgets: Vec::new(),
+        bound: BTreeSet::new(),
+        stays_cordoned: false,
         own_controllers: [("NodeOp", "n"), ("Job", "our-job")]
             .into_iter()
             .filter_map(|(kind, uid)| OwnerId::named_by(&pod(&owner("v", kind, uid)).metadata))

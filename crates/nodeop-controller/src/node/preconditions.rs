@@ -94,7 +94,7 @@ pub(crate) async fn check(
         failed @ Check::Failed(_) => return Ok(failed),
     };
     let since = entry.claim_time.as_ref().map(|time| time.0);
-    let kept_pods = match drain::plan(pass, name, since).await? {
+    let kept_pods = match drain::plan(pass, &node, since).await? {
         Some(plan) if !plan.is_done() => {
             return Ok(Check::Failed(Unmet::NotDrained(Box::new(plan))));
         }

@@ -11,6 +11,7 @@ mod pods;
 mod preflight;
 mod reboot;
 mod verify;
+mod workloads;
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! Says what a paused operation would do, and what would block it.
+//! Says what a paused operation would do, what would block it, and what is worth knowing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::agent::NodeRole;
 use api_types::conditions::reasons;
@@ -10,10 +10,10 @@ use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
-use operator_runtime::api::Result;
+use operator_runtime::api::{ApiError, Result};
 
-use crate::cluster::admission;
 use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::{admission, workloads};
 use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{IF_GONE, is_serialized, other_down};
@@ -21,9 +21,16 @@ use crate::objects::role_of;
 use crate::rollout::gates;
 use crate::rollout::selection::{View, selected};
 use crate::rollout::status::signed;
-use crate::state::observed::{is_control_plane, is_protected, readiness, unsuitable};
+use crate::state::observed::{
+    has_disk_pressure, is_control_plane, is_protected, readiness, unsuitable,
+};
+use crate::state::text::first_few;
+use crate::state::workloads::Workload;
 
-/// Maximum number of blockers in a preview, and of nodes that it names in each group.
+/// Maximum number of workloads that are checked for whether they keep a Ready Pod.
+const MAX_WORKLOADS: usize = 2000;
+/// Maximum number of blockers and of warnings in a preview, and
+/// of nodes that it names in each group.
 const MAX_SHOWN: usize = 20;
 /// Age at which a preview is made again.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
@@ -55,17 +62,26 @@ pub(crate) async fn refresh(
 async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
     let mut blockers = of_operation(pass, selected.first().map(|(name, _)| name.as_str())).await?;
+    let mut warnings = warnings_of_cluster(pass);
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
         if let Some((reason, message)) = of_node(view, name, node) {
             blocked.insert(*name);
-            blockers.push(PreviewBlocker::on_node(name, reason, message));
+            let list = match reason {
+                NodeReason::Skipped => &mut warnings,
+                _ => &mut blockers,
+            };
+            list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    blockers.extend(of_drains(pass, &selected).await?);
-    blockers.sort_by_key(|blocker| blocker.reason == <&str>::from(NodeReason::PodsKept));
+    let pods = of_pods(pass, &selected).await?;
+    blockers.extend(pods.blockers);
+    warnings.extend(without_ready_pod(pass, pods.interrupted).await?);
+    warnings.extend(pods.kept);
     let blocker_count = signed(blockers.len());
+    let warning_count = signed(warnings.len());
     blockers.truncate(MAX_SHOWN);
+    warnings.truncate(MAX_SHOWN);
     let group = |name: &str, role: NodeRole| {
         let nodes = selected
             .iter()
@@ -88,20 +104,26 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
         groups,
         blocker_count,
         blockers,
+        warning_count,
+        warnings,
     })
 }
 
-/// Returns what would keep all nodes from starting, and what a reboot does to the whole cluster.
+/// Returns a blocker or a warning that concerns no single node.
+fn blocker(reason: &str, message: String) -> PreviewBlocker {
+    PreviewBlocker {
+        node: None,
+        reason: reason.to_owned(),
+        message,
+    }
+}
+
+/// Returns what would keep all nodes from starting.
 async fn of_operation(
     pass: &ReconcileContext<'_>,
     first_node: Option<&str>,
 ) -> Result<Vec<PreviewBlocker>> {
     let spec = &pass.node_op.spec;
-    let blocker = |reason: &str, message: String| PreviewBlocker {
-        node: None,
-        reason: reason.to_owned(),
-        message,
-    };
     let mut found = Vec::new();
     let closed = pass
         .closed_gates
@@ -132,6 +154,18 @@ async fn of_operation(
         Health::Pending => found.push(blocker(reasons::HEALTH_CHECK, health::PENDING.to_owned())),
         Health::Failed(problem) => found.push(blocker(reasons::HEALTH_CHECK, problem)),
     }
+    Ok(found)
+}
+
+/// Returns what is worth knowing about the whole cluster.
+fn warnings_of_cluster(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
+    let spec = &pass.node_op.spec;
+    let mut found = Vec::new();
+    if spec.disrupts()
+        && let Some(message) = drain::other_nodes_not_ready(&pass.nodes, None)
+    {
+        found.push(blocker(NodeReason::OtherNodesNotReady.into(), message));
+    }
     let control_plane = pass
         .nodes
         .values()
@@ -146,7 +180,7 @@ async fn of_operation(
             message.to_owned(),
         ));
     }
-    Ok(found)
+    found
 }
 
 /// Returns what keeps this node from starting now.
@@ -168,6 +202,10 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
             format!("the node is not Ready: {cause}; if its machine is gone, delete the Node");
         return Some((NodeReason::NodeNotReady, message));
     }
+    if has_disk_pressure(node) {
+        let message = "the node has DiskPressure, so its kubelet rejects new Pods; free disk space";
+        return Some((NodeReason::PodNotStarting, message.to_owned()));
+    }
     if let Some(other) = view.busy_nodes.get(name) {
         let message = format!("NodeOp {other} works on the node");
         return Some((NodeReason::NodeClaimed, message));
@@ -181,26 +219,89 @@ fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, S
     None
 }
 
-/// Returns the Pods that would keep nodes from being drained, and those that would stay until the
-/// reboot.
-async fn of_drains(
+/// What the operation would mean for the Pods of its nodes.
+#[derive(Default)]
+struct PodFindings<'a> {
+    /// What would keep nodes from being drained.
+    blockers: Vec<PreviewBlocker>,
+    /// The Pods that would restart in place.
+    kept: Vec<PreviewBlocker>,
+    /// The workloads with Ready Pods that would go down with a node: its name, and their number.
+    interrupted: BTreeMap<Workload, (&'a str, u32)>,
+}
+
+async fn of_pods<'a>(
     pass: &ReconcileContext<'_>,
-    selected: &[(&String, &Node)],
-) -> Result<Vec<PreviewBlocker>> {
+    selected: &[(&'a String, &Node)],
+) -> Result<PodFindings<'a>> {
     let context = pass.context;
-    let mut found = Vec::new();
+    let mut found = PodFindings::default();
+    let mut has_tried_eviction = false;
     // One node at a time, so that memory does not grow with the Pods of the cluster.
-    for (name, _) in selected {
-        let Some(plan) = drain::plan(pass, name, None).await? else {
-            break;
+    for (name, node) in selected {
+        let staying = match drain::plan(pass, node, None).await? {
+            Some(plan) => {
+                if !has_tried_eviction && let Some(result) = plan.dry_run(context).await {
+                    has_tried_eviction = true;
+                    found
+                        .blockers
+                        .extend(result.as_ref().err().and_then(missing_permission));
+                }
+                let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
+                let kept = plan.kept_pods();
+                found
+                    .kept
+                    .extend(kept.map(|kept| on_node(NodeReason::PodsKept, kept)));
+                let staying = plan.staying_ready().clone();
+                let current = plan.current_blocker();
+                let current = current.map(|message| (NodeReason::DrainBlocked, message));
+                let blocker = plan.permanent_blocker(context).await?.or(current);
+                found
+                    .blockers
+                    .extend(blocker.map(|(reason, message)| on_node(reason, message)));
+                staying
+            }
+            None if pass.node_op.spec.reboot_on_success => {
+                workloads::ready_on_node(context, name).await?
+            }
+            None => break,
         };
-        let kept = plan.kept_pods();
-        if let Some((reason, message)) = plan.permanent_blocker(context).await? {
-            found.push(PreviewBlocker::on_node(name, reason, message));
-        }
-        if let Some(kept) = kept {
-            found.push(PreviewBlocker::on_node(name, NodeReason::PodsKept, kept));
+        for (workload, ready) in staying {
+            if !workload.is_daemon_set() && found.interrupted.len() < MAX_WORKLOADS {
+                found.interrupted.insert(workload, (name, ready));
+            }
         }
     }
     Ok(found)
+}
+
+/// Returns the blocker for a dry run of an eviction that the API server has forbidden.
+fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
+    let is_forbidden = matches!(error.rejection(), Some((403, _)));
+    let message =
+        format!("{error}; check the controller's RBAC permissions and admission policies");
+    is_forbidden.then(|| blocker(NodeReason::RequestRejected.into(), message))
+}
+
+/// Returns a warning for each node that has all Ready Pods of some workloads, and keeps them.
+async fn without_ready_pod(
+    pass: &ReconcileContext<'_>,
+    interrupted: BTreeMap<Workload, (&str, u32)>,
+) -> Result<Vec<PreviewBlocker>> {
+    let candidates = interrupted.keys().cloned().collect();
+    let totals = workloads::ready_in_cluster(pass.context, candidates).await?;
+    let mut by_node: BTreeMap<&str, Vec<Workload>> = BTreeMap::new();
+    for (workload, (node, ready)) in interrupted {
+        if totals.get(&workload) <= Some(&ready) {
+            by_node.entry(node).or_default().push(workload);
+        }
+    }
+    let warning = |(node, down): (&str, Vec<Workload>)| {
+        let message = format!(
+            "no Ready Pod while the node reboots: {}; to avoid that, run a replica on another node",
+            first_few(&down, ", ", ToString::to_string)
+        );
+        PreviewBlocker::on_node(node, NodeReason::WorkloadsNotReady, message)
+    };
+    Ok(by_node.into_iter().map(warning).collect())
 }

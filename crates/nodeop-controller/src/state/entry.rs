@@ -127,13 +127,13 @@ fn phase(step: NodeStep) -> NodePhase {
 /// Writes an outcome into the entry. `Timeouts::record` calls this and then updates the timers.
 pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
     let (reason, message) = match outcome {
-        StepOutcome::InProgress => (None, activity(entry.step).to_owned()),
+        StepOutcome::InProgress => (None, activity(entry).to_owned()),
         StepOutcome::Wait(reason, message) => (Some(reason.into()), message),
         StepOutcome::Next(step) => {
             entry.step = Some(step);
             entry.phase = phase(step);
             entry.since = Some(Time(now));
-            (None, activity(entry.step).to_owned())
+            (None, activity(entry).to_owned())
         }
         StepOutcome::Completed(message) => {
             finish(entry, NodePhase::Completed);
@@ -165,14 +165,15 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
         preflight: None,
         claim_time: None,
         reboot_not_after: None,
+        workloads: None,
         soak: None,
         ..std::mem::take(entry)
     };
 }
 
 /// Says what a node waits for while its step is proceeding normally.
-fn activity(step: Option<NodeStep>) -> &'static str {
-    match step {
+fn activity(entry: &NodeStatus) -> &'static str {
+    match entry.step {
         None => "",
         Some(NodeStep::Preflight) => "pulling images",
         Some(NodeStep::Waiting) => "waiting for earlier nodes",
@@ -184,6 +185,7 @@ fn activity(step: Option<NodeStep>) -> &'static str {
             "rebooting; waiting until the node is Ready with a new boot ID"
         }
         Some(NodeStep::Verifying) => "waiting for a new Pod to succeed on the node",
+        Some(NodeStep::Soaking) if entry.workloads.is_some() => "waiting for the node's workloads",
         Some(NodeStep::Soaking) => "waiting until the node has been Ready for minReadySeconds",
     }
 }

@@ -140,6 +140,11 @@ pub(crate) fn readiness_since(node: &Node) -> Option<Timestamp> {
     Some(since.0)
 }
 
+/// Reports whether the node's kubelet is short of disk space. It then admits only critical Pods.
+pub(crate) fn has_disk_pressure(node: &Node) -> bool {
+    condition(node, "DiskPressure").is_some_and(|pressure| pressure.status == "True")
+}
+
 /// Returns an error with the cause if the control plane cannot count on the node: it is not Ready,
 /// or its etcd has no vote.
 pub(crate) fn serves_control_plane(node: &Node) -> Result<(), String> {

@@ -127,6 +127,11 @@ fn of_node(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
             (waited / 2).clamp(SHORT_POLL, POLL)
         }
         (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
+        (_, Some(NodeReason::WorkloadsNotReady)) => {
+            let wait = entry.workloads.as_ref();
+            let settled = wait.and_then(|wait| until(wait.settle_time.as_ref()?.0, now));
+            settled.unwrap_or((waited / 2).clamp(SOON, IN_PROGRESS))
+        }
         (Some(NodeStep::Draining | NodeStep::Starting | NodeStep::AwaitingReboot), None) => SOON,
         (_, Some(NodeReason::ControlPlaneNotReady | NodeReason::ControlPlaneBusy)) => POLL,
         (Some(NodeStep::Waiting), _) => RESYNC,

@@ -69,6 +69,8 @@ pub(crate) enum Timer {
     Detach,
     /// The node is rebooting, or its Node is gone.
     Reboot,
+    /// Workloads are not back after the reboot.
+    Workloads,
     /// The node has to stay Ready.
     Soak,
 }
@@ -82,6 +84,8 @@ pub(crate) enum Expiry {
     Next(NodeStep),
     /// The step ends the Job. The node gets its result when no Pod can run the command any more.
     EndJob,
+    /// The step looks at all workloads, and decides by what is still missing.
+    JudgeWorkloads,
 }
 
 /// Whether a node that has not started could start now.
@@ -140,9 +144,10 @@ impl Timeouts<'_> {
         let fail = Expiry::Fail(FailureReason::Unresolved(reason));
         match reason {
             Reason::Paused | Reason::Protected | Reason::Retrying => Timeout::Requested,
-            Reason::NodeClaimed | Reason::ControlPlaneBusy | Reason::EarlierNodeDown => {
-                Timeout::Queued
-            }
+            Reason::NodeClaimed
+            | Reason::ControlPlaneBusy
+            | Reason::EarlierNodeDown
+            | Reason::BudgetBusy => Timeout::Queued,
             Reason::NodeNotReady => match step {
                 Step::Preflight
                 | Step::Waiting
@@ -206,6 +211,10 @@ impl Timeouts<'_> {
                 Timeout::Deadline(Timer::Reboot, seconds, fail)
             }
             Reason::Draining | Reason::DrainBlocked => self.of_step(Step::Draining),
+            Reason::WorkloadsNotReady => {
+                let seconds = self.spec.rollout.workload_timeout().into();
+                Timeout::Deadline(Timer::Workloads, seconds, Expiry::JudgeWorkloads)
+            }
             Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
             Reason::SidecarRunning => {
                 Timeout::Deadline(Timer::Termination, SIDECAR_SECONDS, Expiry::EndJob)
@@ -329,7 +338,7 @@ impl Timeouts<'_> {
             return outcome;
         }
         match expiry {
-            Expiry::EndJob => outcome,
+            Expiry::EndJob | Expiry::JudgeWorkloads => outcome,
             Expiry::Next(step) => StepOutcome::Next(step),
             Expiry::Fail(result) => {
                 let what = timed_out(timer, result.into());
@@ -473,6 +482,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Detach, _) => "volumes were not detached within",
         (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "no replacement joined within",
         (Timer::Reboot, _) => "the node was not Ready with a new boot ID within",
+        (Timer::Workloads, _) => "workloads were not Ready within",
         (Timer::Soak, _) => "the node was not stable and Ready within",
     }
 }

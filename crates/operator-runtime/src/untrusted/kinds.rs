@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{
@@ -41,7 +41,7 @@ impl Untrusted for Pod {
         "metadata": METADATA,
         "spec": {
             "nodeName", "restartPolicy", "activeDeadlineSeconds", "terminationGracePeriodSeconds",
-            "nodeSelector", "tolerations",
+            "nodeSelector", "tolerations", "priorityClassName",
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution"}},
             "volumes": {"name", "emptyDir", "persistentVolumeClaim"},
             "initContainers": CONTAINER,
@@ -182,6 +182,30 @@ impl Untrusted for Deployment {
         "spec": {"replicas", "template": {"spec": {"containers": CONTAINER}}},
         "status": {"replicas", "readyReplicas", "availableReplicas"},
     };
+}
+
+/// How many Pods a workload asks for, and where.
+const WORKLOAD: Fields = fields! {
+    "metadata": SHORT_METADATA,
+    "spec": {
+        "replicas",
+        "template": {"spec": {
+            "nodeName", "nodeSelector", "tolerations",
+            "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution"}},
+        }},
+    },
+};
+
+impl Untrusted for ReplicaSet {
+    const FIELDS: Fields = WORKLOAD;
+}
+
+impl Untrusted for StatefulSet {
+    const FIELDS: Fields = WORKLOAD;
+}
+
+impl Untrusted for DaemonSet {
+    const FIELDS: Fields = WORKLOAD;
 }
 
 /// Read in full, because its Job template is copied.

@@ -23,7 +23,7 @@ const INCLUDE_NEW_NODES: &str = "includeNewNodes";
 const NODE_SELECTOR: &str = "nodeSelector";
 
 /// Fields that are updated in place on a running NodeOp. Both kinds have them.
-const IN_PLACE_FIELDS: [&str; 8] = [
+const IN_PLACE_FIELDS: [&str; 9] = [
     "concurrency",
     "healthChecks",
     INCLUDE_NEW_NODES,
@@ -32,6 +32,7 @@ const IN_PLACE_FIELDS: [&str; 8] = [
     "minReadySeconds",
     "paused",
     "stopOnFailure",
+    "workloadTimeoutSeconds",
 ];
 
 /// Fields that determine what is installed on a node.

@@ -223,7 +223,7 @@ fn a_new_upgrade_gets_a_node_op_and_shows_its_status() {
 }
 
 /// Each row: an edit, and what is copied to the NodeOp.
-const IN_PLACE_FIELDS: [(&str, &str); 7] = [
+const IN_PLACE_FIELDS: [(&str, &str); 8] = [
     ("paused: true", r#"{"paused":true}"#),
     ("concurrency: 50%", r#"{"concurrency":"50%"}"#),
     ("stopOnFailure: false", r#"{"stopOnFailure":false}"#),
@@ -232,6 +232,10 @@ const IN_PLACE_FIELDS: [(&str, &str); 7] = [
         r#"{"maxFailures":2,"stopOnFailure":false}"#,
     ),
     ("minReadySeconds: 5", r#"{"minReadySeconds":5}"#),
+    (
+        "workloadTimeoutSeconds: 0",
+        r#"{"workloadTimeoutSeconds":0}"#,
+    ),
     (
         "maintenanceWindows: [{schedule: '0 22 * * *', duration: 2h}]",
         r#"{"maintenanceWindows":[{"duration":"2h","schedule":"0 22 * * *"}]}"#,

@@ -166,6 +166,7 @@
     maintenanceWindows: [{schedule: 0 22 * * 6, timeZone: Europe/Berlin, duration: 6h, spread: 30m}]
     maxFailures: 5%
     minReadySeconds: 60
+    workloadTimeoutSeconds: 1200
     healthChecks: [{apiVersion: v1, kind: Pod, namespace: a, name: b, expression: 'object.status.phase == "Running"'}]
     beforeFirstNode: {cronJob: etcd-snapshot}
 - case: a cron job of another namespace

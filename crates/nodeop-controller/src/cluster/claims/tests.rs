@@ -65,8 +65,9 @@ fn a_claim_leaves_an_existing_cordon_with_its_owner() {
 
 #[test]
 fn only_the_claim_and_cordon_of_the_operation_are_removed() {
-    let release =
-        |node: &Node, cordon| plan_release(node, &owner(OWN), Claim::Remove, cordon).patch;
+    let release = |node: &Node, cordon| {
+        plan_release(node, &owner(OWN), Claim::Remove(Ending::Other), cordon).patch
+    };
     let ours = node(Some(OWN), Some(OWN), true);
     let patch = release(&ours, Cordon::RemoveOwn).unwrap();
     let annotations = json!({ANNOTATION_CLAIMED_BY: null, ANNOTATION_CORDONED_BY: null});
@@ -107,7 +108,7 @@ fn a_release_says_which_cordon_remains() {
         (None, Cordon::TakeOver, None, Some(Administrator)),
     ] {
         let node = node(before, Some(OWN), true);
-        let release = plan_release(&node, &owner(OWN), Claim::Remove, cordon);
+        let release = plan_release(&node, &owner(OWN), Claim::Remove(Ending::Other), cordon);
         assert_eq!(release.cordon, remaining, "{before:?} {cordon:?}");
         let node = patched(&node, &release.patch.unwrap());
         assert_eq!(cordoned_by(&node), after.map(owner));
@@ -186,7 +187,7 @@ async fn only_a_claim_that_cordons_the_node_is_announced() {
         } else {
             Scheduling::Unchanged
         };
-        let is_claimed = claim(world.context(), &node, &owner(OWN), scheduling).await;
+        let is_claimed = claim(world.context(), &node, &owner(OWN), scheduling, None).await;
         assert!(is_claimed.unwrap());
         assert_eq!(world.claim_and_cordon("a"), (true, was_cordoned || cordon));
         assert_eq!(notes(&world), expected, "{was_cordoned} {cordon}");
@@ -198,7 +199,14 @@ async fn a_node_that_has_changed_since_it_was_read_is_not_claimed() {
     let stale = node(None, None, false);
     let newer = json!({"metadata": {"resourceVersion": "8"}});
     let world = world_with(&patched(&stale, &newer));
-    let is_claimed = claim(world.context(), &stale, &owner(OWN), Scheduling::Cordon).await;
+    let is_claimed = claim(
+        world.context(),
+        &stale,
+        &owner(OWN),
+        Scheduling::Cordon,
+        None,
+    )
+    .await;
     assert!(!is_claimed.unwrap());
     assert_eq!(world.claim_and_cordon("a"), (false, false));
     assert_eq!(notes(&world), [""; 0]);

@@ -1,5 +1,7 @@
 //! Makes the preconditions of a command or a reboot hold: claims, cordons and drains the node.
 
+use std::collections::BTreeSet;
+
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -7,6 +9,7 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::pods::node_not_ready;
+use super::workloads;
 use crate::cluster::admission;
 use crate::cluster::claims::{self, Cordon, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
@@ -19,6 +22,7 @@ use crate::state::entry::{StepOutcome, role, set_warning};
 use crate::state::observed::is_cordoned;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts;
+use crate::state::workloads::Record;
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
 const MAX_CHECKS: usize = 3;
@@ -63,7 +67,7 @@ pub(super) async fn satisfy_preconditions(
         };
         let outcome = match unmet {
             Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
-            Unmet::NotDrained(plan) => Some(evict(pass, name, entry, *plan).await),
+            Unmet::NotDrained(plan) => Some(evict(pass, name, entry, *plan).await?),
             Unmet::NodeGone => Some(StepOutcome::InProgress),
             Unmet::AlreadyRebooted => Some(rebooted(entry)),
             Unmet::PreflightExpired => {
@@ -135,24 +139,34 @@ async fn claim(
     entry: &mut NodeStatus,
     action: Action,
 ) -> Result<Option<StepOutcome>> {
-    let is_first = action == Action::Command && claimed_by(node).is_none();
-    if is_first && let Some(outcome) = check_before_cordon(pass, node, entry).await? {
-        return Ok(Some(outcome));
+    if action == Action::Command && claimed_by(node).is_none() {
+        return claim_first(pass, node, entry).await;
     }
+    write_claim(pass, node, entry, None).await.map(|()| None)
+}
+
+async fn write_claim(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+    record: Option<&Record>,
+) -> Result<()> {
     let scheduling = if pass.node_op.spec.cordons() {
         Scheduling::Cordon
     } else {
         Scheduling::Unchanged
     };
-    if claims::claim(pass.context, node, &pass.owner, scheduling).await? {
+    if claims::claim(pass.context, node, &pass.owner, scheduling, record).await? {
         entry.claim_time.get_or_insert(Time(pass.now));
+        let others = drain::other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
+        set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
     }
-    Ok(None)
+    Ok(())
 }
 
-/// Runs the checks that spare a node a pointless cordon, and then takes the lock of the control
-/// plane.
-async fn check_before_cordon(
+/// Runs the checks that spare a node a pointless cordon, records its workloads, takes the lock of
+/// the control plane, and claims it.
+async fn claim_first(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
@@ -174,18 +188,31 @@ async fn check_before_cordon(
             return Ok(Some(outcome));
         }
     }
-    if let Some(plan) = drain::plan(pass, &name, None).await?
-        && let Some((_, why)) = plan.permanent_blocker(context).await?
-    {
-        let message = format!("not cordoned, because the drain cannot finish: {why}");
-        return Ok(Some(StepOutcome::Failed(
-            FailureReason::DrainForbidden,
-            message,
-        )));
+    let mut budgets = BTreeSet::new();
+    if let Some(plan) = drain::plan(pass, node, None).await? {
+        if let Some(wait) = workloads::cached_budget_wait(pass, node, &plan.all_budgets()) {
+            return Ok(Some(wait));
+        }
+        budgets.clone_from(plan.staying_budgets());
+        if let Some((_, why)) = plan.permanent_blocker(context).await? {
+            let message = format!("not cordoned, because the drain cannot finish: {why}");
+            let failure = StepOutcome::Failed(FailureReason::DrainForbidden, message);
+            return Ok(Some(failure));
+        }
     }
     if let Some(why) = admission::dry_run(pass, &name).await? {
         return Ok(Some(StepOutcome::Wait(WaitReason::PodRejected, why)));
     }
+    let record = workloads::record(pass, node, budgets).await?;
+    let _budget_claims = if record.budgets.is_empty() {
+        None
+    } else {
+        let guard = context.budget_claims.lock().await;
+        if let Some(wait) = workloads::live_budget_wait(pass, node, &record.budgets).await? {
+            return Ok(Some(wait));
+        }
+        Some(guard)
+    };
     if control_plane::is_serialized(spec, role(entry, Some(node)))
         && !control_plane::acquire_lock(context, pass.node_op).await?
     {
@@ -193,6 +220,7 @@ async fn check_before_cordon(
             .await
             .map(Some);
     }
+    write_claim(pass, node, entry, Some(&record)).await?;
     Ok(None)
 }
 
@@ -201,7 +229,7 @@ async fn evict(
     name: &str,
     entry: &mut NodeStatus,
     plan: DrainPlan,
-) -> StepOutcome {
+) -> Result<StepOutcome> {
     entry.claim_time.get_or_insert(Time(pass.now));
     let is_draining = matches!(
         entry.reason,
@@ -210,8 +238,8 @@ async fn evict(
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
-    let (reason, message) = plan.evict(pass.context, name).await.wait_reason();
-    StepOutcome::Wait(reason, message)
+    let (reason, message) = plan.evict(pass, name).await?.wait_reason();
+    Ok(StepOutcome::Wait(reason, message))
 }
 
 /// Returns the outcome for a node that is in a new boot although it has no reboot Pod. It needs no
@@ -237,6 +265,7 @@ pub(super) async fn give_up_slot(
     }
     entry.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);
+    set_warning(entry, NodeReason::OtherNodesNotReady, None);
     Ok(StepOutcome::Next(step))
 }
 
@@ -255,7 +284,7 @@ pub(super) async fn restore_cordon(
         && claimed_by(&node).as_ref() == Some(&pass.owner)
         && !is_cordoned(&node)
     {
-        claims::claim(pass.context, &node, &pass.owner, Scheduling::Cordon).await?;
+        claims::claim(pass.context, &node, &pass.owner, Scheduling::Cordon, None).await?;
     }
     Ok(())
 }

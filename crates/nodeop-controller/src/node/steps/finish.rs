@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::names::truncate;
 
-use crate::cluster::claims::{self, Cordon};
+use crate::cluster::claims::{self, Cordon, Ending};
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::{cleanup, marks};
 use crate::drain::placement::has_no_further_taints;
@@ -45,7 +45,10 @@ pub(super) async fn finish(
         // A reboot Pod must not outlive the result of its node.
         cleanup::delete_node_pods(pass.context, pass.node_op, name, cleanup::FailedPods::Keep)
             .await?;
-        let state = entry.state.unwrap_or_else(|| state_after(entry.step, node));
+        let state = match reason {
+            FailureReason::DaemonSetNotReady => NodeState::Unverified,
+            _ => entry.state.unwrap_or_else(|| state_after(entry.step, node)),
+        };
         entry.state = Some(state);
         entry.reboot_status = reboot_after_failure(spec, entry);
         if entry.step < Some(NodeStep::Rebooting) {
@@ -69,7 +72,9 @@ pub(super) async fn finish(
     let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim, so only an earlier cordon matters there.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
-        entry.cordon = match claims::release(pass.context, name, &pass.owner, cordon).await {
+        let ending = ending(spec, entry, &outcome);
+        let release = claims::release_after(pass.context, name, &pass.owner, cordon, ending);
+        entry.cordon = match release.await {
             // The sweep removes the claim once the Node is readable and the operation has finished.
             Err(error)
                 if explain_unreadable(&error).is_some()
@@ -131,6 +136,15 @@ async fn update_marks(
     }
 }
 
+fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Ending {
+    match outcome {
+        _ if !spec.reboot_on_success => Ending::Other,
+        StepOutcome::Completed(_) => Ending::Rebooted,
+        _ if entry.state.is_some_and(NodeState::is_changed) => Ending::Failed,
+        _ => Ending::Other,
+    }
+}
+
 /// Returns the state of a node that has failed in this step.
 fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
     let is_ready = node.is_some_and(|node| readiness(node).is_ok());
@@ -180,13 +194,17 @@ fn cordon_after_failure(
     reason: NodeReason,
     capacity: Capacity,
 ) -> Cordon {
-    if capacity == Capacity::OnlyHere || step == Some(NodeStep::Soaking) {
+    let is_uncordoned = step == Some(NodeStep::Soaking);
+    let needs_cordon = reason == NodeReason::DaemonSetNotReady && spec.cordons();
+    if capacity == Capacity::OnlyHere || (is_uncordoned && !needs_cordon) {
         Cordon::RemoveAny
     } else if !state.is_changed() {
         // Nothing has repaired the node, so the cordon of an earlier failure stays.
         Cordon::RemoveOwn
     } else if spec.uncordon_on_failure && reason != NodeReason::RebootTimedOut {
         Cordon::RemoveAny
+    } else if is_uncordoned {
+        Cordon::Restore
     } else {
         Cordon::TakeOver
     }

@@ -1,6 +1,6 @@
 //! The steps that prove that the node works: Verifying and Soaking.
 
-use api_types::nodeop::{NodeOpSpec, NodeStatus, NodeStep, Soak};
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Soak, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -8,16 +8,18 @@ use operator_runtime::api::Result;
 
 use super::pods::{self, Created};
 use super::reboot::record_reports;
+use super::workloads::await_workloads;
 use crate::cluster::claims::{self, cordoned_by};
 use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::node::recheck::has_left_verified_boot;
-use crate::objects::{reboot_pod_name, verify_pod};
+use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::state::entry::StepOutcome;
 use crate::state::observed::{
     Progress, annotation, boot_id, describe_failure, is_lost, progress, readiness, readiness_since,
 };
 use crate::state::reason::{FailureReason, WaitReason};
+use crate::state::workloads::Record;
 
 /// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
 const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
@@ -58,6 +60,10 @@ pub(super) async fn verifying(
         entry.report = Some(report);
     }
     Ok(match progress(&pod) {
+        Progress::Succeeded(_) if has_workloads(spec, node) => {
+            entry.workloads = Some(WorkloadWait::default());
+            StepOutcome::Next(NodeStep::Soaking)
+        }
         Progress::Succeeded(output) => after_verification(spec, output),
         Progress::Failed(why) => {
             let message = describe_failure("verify", &pod).unwrap_or(why);
@@ -104,6 +110,13 @@ pub(super) async fn confirm(
     )
 }
 
+/// Reports whether the node has to wait for workloads after its verification.
+fn has_workloads(spec: &NodeOpSpec, node: &Node) -> bool {
+    spec.reboot_on_success
+        && spec.rollout.workload_timeout() > 0
+        && !Record::of(node).ready.is_empty()
+}
+
 /// Returns what follows when all commands have succeeded. `output` is that of the verify command.
 pub(super) fn after_verification(spec: &NodeOpSpec, output: String) -> StepOutcome {
     if spec.rollout.min_ready_seconds > Some(0) {
@@ -113,16 +126,22 @@ pub(super) fn after_verification(spec: &NodeOpSpec, output: String) -> StepOutco
     }
 }
 
-/// Uncordons the node, and waits until it has been Ready for `minReadySeconds` without
-/// interruption.
+/// Uncordons the node, waits for its workloads, and then until it has been Ready for
+/// `minReadySeconds` without interruption.
 pub(super) async fn soaking(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let spec = &pass.node_op.spec;
-    if spec.disrupts() && (entry.soak.is_none() || cordoned_by(node).is_some()) {
+    let is_first = entry.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
+    if spec.disrupts() && (is_first || cordoned_by(node).is_some()) {
         claims::uncordon(pass.context, &node.name_any(), &pass.owner).await?;
+    }
+    if readiness(node).is_ok()
+        && let Some(outcome) = await_workloads(pass, node, entry).await?
+    {
+        return Ok(outcome);
     }
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
     let current = Soak {
@@ -145,9 +164,18 @@ pub(super) async fn soaking(
     let required = spec.rollout.min_ready_seconds.unwrap_or_default();
     Ok(
         if pass.now.duration_since(since).as_secs() >= required.into() {
-            StepOutcome::Completed(String::new())
+            StepOutcome::Completed(verify_output(pass, node))
         } else {
             StepOutcome::InProgress
         },
     )
+}
+
+/// Returns the output of the verify command, whose Pod stays until the node has its result.
+fn verify_output(pass: &ReconcileContext<'_>, node: &Node) -> String {
+    let pod = pods::cached_pod(pass, &verify_pod_name(pass.node_op, &node.name_any()));
+    match pod.as_deref().map(progress) {
+        Some(Progress::Succeeded(output)) => output,
+        _ => String::new(),
+    }
 }

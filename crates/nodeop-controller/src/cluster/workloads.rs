@@ -1,0 +1,136 @@
+//! Reads the Pods and the owners of workloads. Pods are visited one at a time and never held, so
+//! memory does not grow with the cluster.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::apps::v1::{DaemonSet, ReplicaSet, StatefulSet};
+use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec};
+use kube::Resource;
+use kube::api::ListParams;
+use operator_runtime::api::Result;
+use operator_runtime::untrusted;
+
+use crate::cluster::context::Context;
+use crate::state::workloads::{ReadyCounts, Workload, is_available};
+
+/// Maximum number of workloads that are counted on one node.
+const MAX_PER_NODE: usize = 500;
+
+/// The Pods that one request lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope<'a> {
+    Node(&'a str),
+    Namespace(&'a str),
+}
+
+/// Calls `visit` with each Ready Pod in the scope that belongs to a workload.
+pub(crate) async fn visit_ready(
+    context: &Context,
+    scope: Scope<'_>,
+    mut visit: impl FnMut(Workload, &Pod),
+) -> Result<()> {
+    let selector = match scope {
+        Scope::Node(node) => format!("spec.nodeName={node}"),
+        Scope::Namespace(namespace) => format!("metadata.namespace={namespace}"),
+    };
+    let keep_none = |pod: Pod| {
+        if let Some(workload) = Workload::of(&pod).filter(|_| is_available(&pod)) {
+            visit(workload, &pod);
+        }
+        Ok(None)
+    };
+    let params = ListParams::default().fields(&selector);
+    context.list_filtered(&params, keep_none).await.map(drop)
+}
+
+/// Returns the workloads that have Ready Pods on a node, with the number of those.
+pub(crate) async fn ready_on_node(context: &Context, node: &str) -> Result<ReadyCounts> {
+    let mut counts = ReadyCounts::new();
+    let count = |workload: Workload, _: &Pod| {
+        if counts.len() < MAX_PER_NODE || counts.contains_key(&workload) {
+            *counts.entry(workload).or_default() += 1;
+        }
+    };
+    visit_ready(context, Scope::Node(node), count).await?;
+    Ok(counts)
+}
+
+/// Counts the Ready Pods of these workloads in the whole cluster, with one list per namespace.
+pub(crate) async fn ready_in_cluster(
+    context: &Context,
+    workloads: Vec<Workload>,
+) -> Result<ReadyCounts> {
+    let namespaces: BTreeSet<String> = workloads
+        .iter()
+        .map(|workload| workload.namespace.clone())
+        .collect();
+    let mut counts: ReadyCounts = workloads.into_iter().map(|one| (one, 0)).collect();
+    for namespace in &namespaces {
+        let count = |workload: Workload, _: &Pod| {
+            if let Some(count) = counts.get_mut(&workload) {
+                *count += 1;
+            }
+        };
+        visit_ready(context, Scope::Namespace(namespace), count).await?;
+    }
+    Ok(counts)
+}
+
+/// What the owner of a workload's Pods asks for now.
+#[derive(Debug)]
+pub(crate) enum Desired {
+    /// It has been deleted.
+    Nothing,
+    /// This number of Pods with this spec. A DaemonSet asks for one, on each node that it selects.
+    Pods(u32, Box<PodSpec>),
+    /// It is unreadable, or a custom resource, which the controller may not read.
+    Unknown,
+}
+
+impl Desired {
+    /// Returns how many of `count` Pods are still asked for.
+    pub(crate) fn of(&self, count: u32) -> u32 {
+        match self {
+            Self::Nothing => 0,
+            Self::Pods(replicas, _) => count.min(*replicas),
+            Self::Unknown => count,
+        }
+    }
+}
+
+/// Reads the owner of a workload's Pods.
+pub(crate) async fn desired(context: &Context, workload: &Workload) -> Result<Desired> {
+    let requests = &context.requests;
+    let Workload {
+        namespace, name, ..
+    } = workload;
+    let found = match workload.kind.as_str() {
+        "ReplicaSet" => requests
+            .get_in::<ReplicaSet>(namespace, name)
+            .await?
+            .map(|set| asked_by(&set, set.spec.replicas, set.spec.template.as_ref())),
+        "StatefulSet" => requests
+            .get_in::<StatefulSet>(namespace, name)
+            .await?
+            .map(|set| asked_by(&set, set.spec.replicas, Some(&set.spec.template))),
+        "DaemonSet" => requests
+            .get_in::<DaemonSet>(namespace, name)
+            .await?
+            .map(|set| asked_by(&set, None, Some(&set.spec.template))),
+        _ => Some(Desired::Unknown),
+    };
+    Ok(found.unwrap_or(Desired::Nothing))
+}
+
+fn asked_by(
+    owner: &impl Resource,
+    replicas: Option<i32>,
+    template: Option<&PodTemplateSpec>,
+) -> Desired {
+    if untrusted::unreadable_reason(owner).is_some() {
+        return Desired::Unknown;
+    }
+    let spec = template.and_then(|template| template.spec.clone());
+    let replicas = u32::try_from(replicas.unwrap_or(1)).unwrap_or_default();
+    Desired::Pods(replicas, Box::new(spec.unwrap_or_default()))
+}

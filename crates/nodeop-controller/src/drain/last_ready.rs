@@ -1,0 +1,62 @@
+//! Finds the Pods that a drain leaves until later, because their workloads would otherwise have no
+//! Ready Pod. This protects workloads with several replicas that have no PodDisruptionBudget.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::nodeop::NodeStep;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+
+use crate::cluster::claims::claimed_by;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::workloads::{self, Scope};
+use crate::state::observed::is_cordoned;
+use crate::state::workloads::{Workload, node_of};
+
+/// Returns the name of the Pod on `node` that has to stay, for each of these workloads that has one.
+///
+/// Of its Ready Pods, a workload relies on one whose node is not disrupted, and otherwise on the
+/// newest. All drains come to the same choice, so two of them never rely on each other's Pod.
+pub(super) async fn find(
+    pass: &ReconcileContext<'_>,
+    node: &str,
+    candidates: &BTreeSet<Workload>,
+) -> Result<BTreeMap<Workload, String>> {
+    let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
+    let mut best = BTreeMap::new();
+    for namespace in namespaces {
+        let compare = |workload: Workload, pod: &Pod| {
+            let host = node_of(pod).unwrap_or_default();
+            let is_safe = host != node && !is_disrupted(pass, host);
+            let created = pod.creation_timestamp();
+            let rank = (is_safe, created, pod.name_any(), host == node);
+            let is_better = best.get(&workload).is_none_or(|known| rank > *known);
+            if is_better && candidates.contains(&workload) {
+                best.insert(workload, rank);
+            }
+        };
+        workloads::visit_ready(pass.context, Scope::Namespace(namespace), compare).await?;
+    }
+    let mut last = BTreeMap::new();
+    for (workload, (_, _, pod, is_here)) in best {
+        // A workload that was scaled down to one replica starts no replacement.
+        if is_here && workloads::desired(pass.context, &workload).await?.of(2) == 2 {
+            last.insert(workload, pod);
+        }
+    }
+    Ok(last)
+}
+
+/// Reports whether an operation is draining the node, or is about to. The status of this operation
+/// shows that before the cache of Nodes does.
+fn is_disrupted(pass: &ReconcileContext<'_>, name: &str) -> bool {
+    let status = pass.node_op.status.as_ref();
+    let entry = status.and_then(|status| status.node_statuses.get(name));
+    let is_own = entry.is_some_and(|entry| match entry.step {
+        Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),
+        step => step > Some(NodeStep::Draining) && step < Some(NodeStep::Soaking),
+    });
+    let node = pass.nodes.get(name);
+    is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())
+}

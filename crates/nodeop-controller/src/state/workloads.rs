@@ -1,0 +1,261 @@
+//! What ran on a node before its disruption, and whether it is back. Pure.
+//!
+//! The [`Record`] is an annotation of the Node, not a part of the status: it is written by the
+//! patch that claims the node, other operations read it, it outlives a failed operation, and the
+//! records of thousands of nodes would not fit into one object.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use api_types::names::ANNOTATION_WORKLOADS;
+use k8s_openapi::api::core::v1::{Node, Pod, PodCondition};
+use kube::ResourceExt as _;
+use operator_runtime::names::{is_object_name, short_hash};
+use serde::{Deserialize, Serialize};
+
+use crate::state::observed::{annotation, controller, phase};
+
+/// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
+/// is enough for the default maximum of 110 Pods per node.
+const MAX_NAMES_BYTES: usize = 8 << 10;
+/// Maximum length of the kind and the name of an object in Kubernetes.
+const MAX_KIND_LENGTH: usize = 63;
+const MAX_NAME_LENGTH: usize = 253;
+
+/// The controller of Pods that are meant to keep running, as `Kind namespace/name`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Workload {
+    pub namespace: String,
+    pub kind: String,
+    pub name: String,
+}
+
+impl Workload {
+    /// Returns the workload of a Pod. A Pod that runs to completion, a static Pod and a Pod without
+    /// a controller have none.
+    pub(crate) fn of(pod: &Pod) -> Option<Self> {
+        let owner = controller(&pod.metadata).filter(|owner| owner.kind != "Node")?;
+        let policy = pod.spec.as_ref()?.restart_policy.as_deref();
+        if policy.is_some_and(|policy| policy != "Always") {
+            return None;
+        }
+        Self::new(&owner.kind, pod.metadata.namespace.as_ref()?, &owner.name)
+    }
+
+    /// Anyone can write an owner reference, and these names become part of a request.
+    fn new(kind: &str, namespace: &str, name: &str) -> Option<Self> {
+        let is_valid = |text: &str, max| text.len() <= max && is_object_name(text);
+        let is_valid = is_valid(kind, MAX_KIND_LENGTH)
+            && is_valid(namespace, MAX_NAME_LENGTH)
+            && is_valid(name, MAX_NAME_LENGTH);
+        is_valid.then(|| Self {
+            namespace: namespace.to_owned(),
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        })
+    }
+
+    /// Reports whether only its Pod on the disrupted node matters.
+    pub(crate) fn is_daemon_set(&self) -> bool {
+        self.kind == "DaemonSet"
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}/{}", self.kind, self.namespace, self.name)
+    }
+}
+
+impl From<Workload> for String {
+    fn from(workload: Workload) -> Self {
+        workload.to_string()
+    }
+}
+
+impl TryFrom<String> for Workload {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let parse = || {
+            let (kind, full_name) = text.split_once(' ')?;
+            let (namespace, name) = full_name.split_once('/')?;
+            Self::new(kind, namespace, name)
+        };
+        parse().ok_or("expected KIND NAMESPACE/NAME")
+    }
+}
+
+/// A number of Ready Pods for each workload.
+pub(crate) type ReadyCounts = BTreeMap<Workload, u32>;
+
+/// What an operation has found on a node before it claimed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Record {
+    /// The workloads that had a Ready Pod on the node, with their Ready Pods in the whole cluster.
+    /// For a DaemonSet, only the node counts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ready: ReadyCounts,
+    /// The PDBs of Pods that cannot run until the node is back, as `namespace/name`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub budgets: BTreeSet<String>,
+    /// True if `ready` includes what an earlier operation had found before it failed on the node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inherited: bool,
+}
+
+impl Record {
+    /// Returns the record of a node. It is empty if the annotation is missing or malformed.
+    pub(crate) fn of(node: &Node) -> Self {
+        annotation(node, ANNOTATION_WORKLOADS)
+            .and_then(|json| serde_json::from_str::<Self>(json).ok())
+            .unwrap_or_default()
+            .bounded()
+    }
+
+    /// Returns the value of the annotation. `None` if there is nothing to record.
+    pub(crate) fn to_annotation(&self) -> Option<String> {
+        let is_empty = self.ready.is_empty() && self.budgets.is_empty();
+        serde_json::to_string(self).ok().filter(|_| !is_empty)
+    }
+
+    /// Adds the workloads of a failed operation. What that one has broken is not Ready now, and
+    /// would otherwise count as broken all along.
+    pub(crate) fn inherit(&mut self, earlier: Self) {
+        self.inherited = !earlier.ready.is_empty();
+        for (workload, count) in earlier.ready {
+            let known = self.ready.entry(workload).or_default();
+            *known = count.max(*known);
+        }
+    }
+
+    /// Raises the counts to those that another node has recorded, because its Pods are missing
+    /// only as long as it is in progress.
+    pub(crate) fn align_with(&mut self, other: &Self) {
+        for (workload, count) in &mut self.ready {
+            *count = other
+                .ready
+                .get(workload)
+                .map_or(0, |count| *count)
+                .max(*count);
+        }
+    }
+
+    /// Drops what does not fit. Each DaemonSet comes first, because only those can fail a node.
+    pub(crate) fn bounded(self) -> Self {
+        let mut ready = Vec::from_iter(self.ready);
+        ready.sort_by_key(|(workload, _)| !workload.is_daemon_set());
+        Self {
+            ready: first_that_fit(ready, |(workload, _)| workload.to_string().len()).collect(),
+            budgets: first_that_fit(self.budgets, String::len).collect(),
+            inherited: self.inherited,
+        }
+    }
+}
+
+fn first_that_fit<T>(
+    items: impl IntoIterator<Item = T>,
+    bytes: fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
+    let mut total = 0;
+    items.into_iter().take_while(move |item| {
+        total += bytes(item);
+        total <= MAX_NAMES_BYTES
+    })
+}
+
+fn ready_condition(pod: &Pod) -> Option<&PodCondition> {
+    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|found| found.type_ == "Ready")
+}
+
+/// Reports whether the Pod is Ready and is not being deleted.
+pub(crate) fn is_available(pod: &Pod) -> bool {
+    phase(pod) == Some("Running")
+        && pod.metadata.deletion_timestamp.is_none()
+        && ready_condition(pod).is_some_and(|ready| ready.status == "True")
+}
+
+/// Returns the node to which the Pod is bound.
+pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+/// Returns a hash that changes when the Pod is replaced, restarts, or stops being Ready. The node's
+/// clock may be wrong, so its times are only compared with their own earlier values.
+pub(crate) fn run_hash(pod: &Pod) -> String {
+    let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
+    let since = since.map(|time| time.0.to_string()).unwrap_or_default();
+    let restarts: i64 = pod
+        .status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten())
+        .map(|container| i64::from(container.restart_count))
+        .sum();
+    let uid = pod.uid().unwrap_or_default();
+    short_hash(&[&uid, &since, &restarts.to_string()])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::parse;
+
+    fn workload(text: &str) -> Workload {
+        text.to_owned().try_into().unwrap()
+    }
+
+    fn node_with(annotation: &str) -> Node {
+        parse(&json!({"metadata": {"annotations": {ANNOTATION_WORKLOADS: annotation}}}))
+    }
+
+    #[test]
+    fn a_name_that_would_change_a_request_is_no_workload() {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "../secrets/a",
+            "uid": "u", "controller": true});
+        let pod = json!({"metadata": {"namespace": "shop", "ownerReferences": [owner]},
+            "spec": {}});
+        assert_eq!(Workload::of(&parse(&pod)), None);
+        let forged = node_with(r#"{"ready": {"ReplicaSet shop/../secrets/a": 1}}"#);
+        assert_eq!(Record::of(&forged), Record::default());
+    }
+
+    #[test]
+    fn a_record_is_bounded_and_keeps_its_daemon_sets() {
+        let daemon_set = workload("DaemonSet zoo/agent");
+        let ready = (0..5000)
+            .map(|index| workload(&format!("ReplicaSet shop/web-{index}")))
+            .chain([daemon_set.clone()])
+            .map(|workload| (workload, 1))
+            .collect();
+        let record = Record {
+            ready,
+            budgets: (0..5000).map(|index| format!("shop/{index}")).collect(),
+            inherited: false,
+        };
+        let record = record.bounded();
+        let annotation = record.to_annotation().unwrap();
+        assert!(annotation.len() < 24 << 10, "{}", annotation.len());
+        assert!(record.ready.contains_key(&daemon_set));
+        assert_eq!(Record::of(&node_with(&annotation)), record);
+    }
+
+    #[test]
+    fn a_record_expects_the_pods_that_another_node_in_progress_has_evicted() {
+        let record = |counts: &[(&str, u32)]| Record {
+            ready: counts
+                .iter()
+                .map(|(name, n)| (workload(name), *n))
+                .collect(),
+            ..Record::default()
+        };
+        let mut own = record(&[("ReplicaSet a/web", 1), ("ReplicaSet a/api", 3)]);
+        own.align_with(&record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/db", 2)]));
+        let expected = record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/api", 3)]);
+        assert_eq!(own, expected);
+    }
+}
