@@ -100,7 +100,8 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) ->
             "command": rollback_command(Step::Apply),
             "verify": {"command": rollback_command(Step::Verify)},
             "cordon": true,
-            "drainOptions": {"enabled": true},
+            // As in an upgrade. Otherwise Pods with an emptyDir could not leave the node.
+            "drainOptions": {"enabled": true, "deleteEmptyDirData": true},
             "rebootOnSuccess": true,
             "concurrency": 1,
             "stopOnFailure": true,

@@ -2,7 +2,7 @@
 
 use api_types::names::{ENV_API_SERVER_VERSIONS, ENV_NODE_IS_DRAINED, ENV_NODE_ROLE};
 use api_types::nodeop::{Advanced, NodeOp, NodeOpSpec, NodeReason, PreflightCommand};
-use api_types::rollout::{Preview, PreviewGroup};
+use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::output::text::{Severity, table};
 use crate::render::summary::abbreviate_names;
 use crate::state::operation::{Operation, node_message, node_state};
 
-/// Returns the nodes in starting order, and the blockers.
+/// Returns the nodes in starting order, the blockers and the warnings.
 pub(crate) fn lines(preview: &Preview) -> Vec<String> {
     let groups = preview.groups.iter().map(|group| {
         let nodes = usize::try_from(group.nodes).unwrap_or_default();
@@ -20,15 +20,27 @@ pub(crate) fn lines(preview: &Preview) -> Vec<String> {
     });
     let mut lines = vec![format!("nodes in starting order: {}", preview.nodes)];
     lines.extend(table(&["GROUP", "NODES", "FIRST"], groups));
-    lines.push(String::new());
-    lines.push(format!("blockers: {}", preview.blocker_count));
-    if !preview.blockers.is_empty() {
-        let blockers = preview.blockers.iter().map(|blocker| {
-            let node = blocker.node.clone().unwrap_or_default();
-            let reason = Severity::Warning.paint(&blocker.reason);
-            vec![node, reason, blocker.message.clone()]
+    let blockers = (preview.blocker_count, &*preview.blockers);
+    lines.extend(section("blockers", Severity::Error, blockers));
+    if preview.warning_count > 0 {
+        let warnings = (preview.warning_count, &*preview.warnings);
+        lines.extend(section("warnings", Severity::Warning, warnings));
+    }
+    lines
+}
+
+fn section(
+    title: &str,
+    severity: Severity,
+    (count, shown): (i64, &[PreviewBlocker]),
+) -> Vec<String> {
+    let mut lines = vec![String::new(), format!("{title}: {count}")];
+    if !shown.is_empty() {
+        let rows = shown.iter().map(|found| {
+            let node = found.node.clone().unwrap_or_default();
+            vec![node, severity.paint(&found.reason), found.message.clone()]
         });
-        lines.extend(table(&["NODE", "REASON", "MESSAGE"], blockers));
+        lines.extend(table(&["NODE", "REASON", "MESSAGE"], rows));
     }
     lines
 }
@@ -145,7 +157,7 @@ mod tests {
     use crate::testing::{node, operation, plain};
 
     #[test]
-    fn a_preview_shows_the_order_of_nodes_and_the_blockers() {
+    fn a_preview_shows_the_order_of_nodes_the_blockers_and_the_warnings() {
         let workers: Vec<String> = (1..21).map(|index| format!("w-{index}")).collect();
         let stored = json!({
             "nodes": 100,
@@ -160,6 +172,10 @@ mod tests {
                 {"node": "worker-1", "reason": "DrainBlocked",
                  "message": "PDB team/db allows no eviction"},
             ],
+            "warningCount": 1,
+            "warnings": [
+                {"node": "worker-2", "reason": "PodsKept", "message": "1 Pod restarts in place"},
+            ],
         });
         let preview = serde_json::from_value(stored).unwrap();
         insta::assert_snapshot!(plain(&lines(&preview)), @r"
@@ -172,6 +188,10 @@ mod tests {
         NODE       REASON         MESSAGE
         -          WindowClosed   no maintenance window is open
         worker-1   DrainBlocked   PDB team/db allows no eviction
+
+        warnings: 1
+        NODE       REASON     MESSAGE
+        worker-2   PodsKept   1 Pod restarts in place
         ");
     }
 
