@@ -18,7 +18,7 @@ fn every_scenario_of_the_benchmark_reports_its_figures() {
         ("times as long", 2),
         ("of them for Events", 2),
         ("requests per node and minute", 1),
-        ("requests per minute", 1),
+        ("requests per minute", 2),
     ] {
         assert_eq!(report.matches(figure).count(), count, "{figure}:\n{report}");
     }

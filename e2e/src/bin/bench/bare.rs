@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use api_types::names::{LABEL_NODE, LABEL_REBOOT};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -19,7 +20,7 @@ use serde_json::json;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
-use crate::fixture::{Fixture, SECOND_BOOT, TIMEOUT, workload_pod};
+use crate::fixture::{Fixture, NAME, SECOND_BOOT, TIMEOUT, workload_pod};
 
 /// Bare requests in flight, as many as the controller sends.
 const IN_FLIGHT: usize = 16;
@@ -174,8 +175,8 @@ pub(crate) async fn jobs(
     Ok(start.elapsed())
 }
 
-/// Cordons, drains, runs the command on, reboots, verifies and uncordons one node at a time, and
-/// returns the elapsed time.
+/// Cordons, drains, runs the command on, reboots, verifies and uncordons one node at a time, waits
+/// for its workload, and returns the elapsed time.
 pub(crate) async fn rolling(fixture: &Fixture, created: &[Created]) -> anyhow::Result<Duration> {
     // No controller runs here. The simulated kubelets only finish Pods that have such an owner.
     let node_op = fixture.create_node_op(json!({})).await?;
@@ -232,7 +233,16 @@ async fn roll_node(
         }
     }
     nodes.uncordon(node).await?;
+    let sets: Api<ReplicaSet> = Api::default_namespaced(fixture.client.clone());
+    await_condition(sets, NAME, has_all_replicas).await?;
     Ok(())
+}
+
+fn has_all_replicas(set: Option<&ReplicaSet>) -> bool {
+    set.is_some_and(|set| {
+        let ready = set.status.as_ref().and_then(|status| status.ready_replicas);
+        ready == set.spec.replicas
+    })
 }
 
 fn has_rebooted(node: Option<&Node>) -> bool {

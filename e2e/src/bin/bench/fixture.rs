@@ -32,7 +32,10 @@ const STAGES: &str = include_str!("../../../tests/kwok_nodeop/stages.yaml");
 const CONTROLLER: &str = "nodeop-controller";
 /// Label of the nodes, with the value `selected` or `spare`.
 const ROLE_LABEL: &str = "bench";
-const NAME: &str = "bench";
+/// Name of the NodeOp and of each ReplicaSet.
+pub(crate) const NAME: &str = "bench";
+/// Number of workloads in [`Workload::Stuck`].
+pub(crate) const STUCK_WORKLOADS: usize = 10;
 
 /// What runs on each selected node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub(crate) enum Workload {
     Evictable,
     /// One Pod whose PDB allows no disruption, because another replica cannot be scheduled.
     Blocked,
+    /// One Pod each of several workloads in as many namespaces, whose replacements never start.
+    Stuck,
 }
 
 /// Numbers of the controller's requests so far.
@@ -84,13 +89,23 @@ impl Fixture {
             client,
             cluster,
         };
-        fixture.deploy(workload).await?;
+        if workload == Workload::Stuck {
+            for index in 0..STUCK_WORKLOADS {
+                let name = format!("team-{index}");
+                let namespace =
+                    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+                fixture.apply(namespace).await?;
+                fixture.deploy(&name, workload).await?;
+            }
+        } else {
+            fixture.deploy("default", workload).await?;
+        }
         sleep(settle).await;
         Ok(fixture)
     }
 
-    async fn deploy(&self, workload: Workload) -> anyhow::Result<()> {
-        let accounts: Api<ServiceAccount> = Api::default_namespaced(self.client.clone());
+    async fn deploy(&self, namespace: &str, workload: Workload) -> anyhow::Result<()> {
+        let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), namespace);
         let has_account = wait::until(async || accounts.get("default").await.is_ok()).await;
         ensure!(has_account, "the default ServiceAccount was not created");
         let count = self.selected.len();
@@ -98,6 +113,7 @@ impl Fixture {
             Workload::None => return Ok(()),
             Workload::Evictable => (count, "spare"),
             Workload::Blocked => (count + 1, "nowhere"),
+            Workload::Stuck => (count, "nowhere"),
         };
         let labels = json!({"app": NAME});
         let containers = json!([{"name": "app", "image": "app"}]);
@@ -105,14 +121,14 @@ impl Fixture {
         for node in &self.selected {
             self.apply(json!({
                 "apiVersion": "v1", "kind": "Pod",
-                "metadata": {"name": workload_pod(node), "namespace": "default", "labels": labels},
+                "metadata": {"name": workload_pod(node), "namespace": namespace, "labels": labels},
                 "spec": {"nodeName": node, "containers": containers},
             }))
             .await?;
         }
         let spec =
             json!({"nodeSelector": {ROLE_LABEL: replacement_role}, "containers": containers});
-        let metadata = json!({"name": NAME, "namespace": "default"});
+        let metadata = json!({"name": NAME, "namespace": namespace});
         self.apply(json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata,
             "spec": {
@@ -122,7 +138,7 @@ impl Fixture {
             },
         }))
         .await?;
-        let sets: Api<ReplicaSet> = Api::default_namespaced(self.client.clone());
+        let sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), namespace);
         let is_ready = wait::until(async || {
             let status = sets.get(NAME).await.ok().and_then(|set| set.status);
             status.and_then(|status| status.ready_replicas) == i32::try_from(count).ok()

@@ -17,7 +17,7 @@ use e2e::world::has_finished;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use fixture::{Fixture, Workload};
+use fixture::{Fixture, STUCK_WORKLOADS, Workload};
 
 #[derive(Debug, Parser)]
 struct Arguments {
@@ -40,6 +40,7 @@ enum Scenario {
     Rolling,
     BlockedDrain,
     MinReady,
+    Workloads,
 }
 
 /// The dimensions of the scenarios.
@@ -96,6 +97,7 @@ async fn main() -> anyhow::Result<()> {
             Scenario::Rolling => Box::pin(rolling(&scale)).await?,
             Scenario::BlockedDrain => Box::pin(blocked_drain(&scale)).await?,
             Scenario::MinReady => Box::pin(min_ready(&scale)).await?,
+            Scenario::Workloads => Box::pin(workloads(&scale)).await?,
         }
     }
     Ok(())
@@ -149,6 +151,15 @@ async fn min_ready(scale: &Scale) -> anyhow::Result<()> {
     println!("min-ready: one node waiting out minReadySeconds");
     let fixture = Fixture::start(1, 1, Workload::None, scale.settle).await?;
     let spec = json!({"cordon": true, "minReadySeconds": 3600});
+    let rate = request_rate(&fixture, spec, NodeStep::Soaking, scale.window).await?;
+    println!("  {rate:.1} requests per minute");
+    Ok(())
+}
+
+async fn workloads(scale: &Scale) -> anyhow::Result<()> {
+    println!("workloads: one rebooted node waiting for {STUCK_WORKLOADS} workloads");
+    let fixture = Fixture::start(2, 1, Workload::Stuck, scale.settle).await?;
+    let spec = json!({"drainOptions": {"enabled": true}, "rebootOnSuccess": true});
     let rate = request_rate(&fixture, spec, NodeStep::Soaking, scale.window).await?;
     println!("  {rate:.1} requests per minute");
     Ok(())
