@@ -12,6 +12,8 @@ use crate::{
 
 /// Older releases have a QEMU without `openat2`, by which the files of a node are opened.
 const QEMU_RELEASE: &str = "trixie";
+/// This test expects the shell of the machine to have the architecture of the test.
+const NEEDS_REAL_MACHINE: &str = "a_binary_for_this_or_an_unknown_architecture_is_not_reported";
 
 /// Cross-compile the tests of kairos-host and node-agent for arm64, and run them in an emulator.
 ///
@@ -44,7 +46,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         );
     if !arm64.is_native() {
         let qemu = assets::debian_file(QEMU_RELEASE, "qemu-user", "usr/bin/qemu-aarch64")?;
-        test.env(arm64.cargo_variable("RUNNER"), qemu);
+        test.env(arm64.cargo_variable("RUNNER"), qemu)
+            .args(["--", "--skip", NEEDS_REAL_MACHINE]);
+        println!("not run in the emulator: {NEEDS_REAL_MACHINE}");
     }
     let status = test.status().context("failed to start cargo")?;
     Ok(if status.success() {

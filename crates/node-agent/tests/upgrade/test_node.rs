@@ -331,7 +331,9 @@ impl TestNode {
     /// Returns the numbers in the last line that a fake command prints, or `None` without this
     /// fake.
     fn fake(&self, name: &str, args: &[&Path]) -> Option<Vec<u64>> {
-        let mut command = Command::new(self.path("bin").join(name));
+        // In QEMU, starting a file that does not exist is not an error.
+        let file = Some(self.path("bin").join(name)).filter(|file| file.exists())?;
+        let mut command = Command::new(file);
         let output = command.args(args).envs(self.environment()).output().ok()?;
         let text = String::from_utf8(output.stdout).unwrap();
         Some(
