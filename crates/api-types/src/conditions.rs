@@ -1,7 +1,11 @@
 //! Types and reasons of the conditions in our status objects. They must not change, because alerts
 //! and commands such as `kubectl wait --for=condition=Complete` match them.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use crate::nodeop::{NodeStatus, common_wait, main_failure};
 
 /// Condition types. Each condition has the status True, False or Unknown.
 pub mod types {
@@ -16,12 +20,13 @@ pub mod types {
     /// True when an OSArtifact is in phase Ready or Error.
     pub const FINISHED: &str = "Finished";
     /// True when an OSArtifact is built and exported, or a NodeOp or NodeOpUpgrade has succeeded.
+    /// Its reason is the most specific one, which `kubectl get` shows.
     pub const READY: &str = "Ready";
     /// True while a NodeOp or NodeOpUpgrade is in progress or waiting. Otherwise the condition is
     /// absent.
     pub const RECONCILING: &str = "Reconciling";
-    /// True when a NodeOp or NodeOpUpgrade has failed or its spec must be corrected. Otherwise the
-    /// condition is absent.
+    /// True when the object has failed or its spec must be corrected. Otherwise the condition is
+    /// absent.
     pub const STALLED: &str = "Stalled";
     /// True while work is in progress. When False, the reason names the blocker.
     pub const PROGRESSING: &str = "Progressing";
@@ -185,6 +190,27 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
             status: "True".to_owned(),
             ..failed
         });
+    }
+}
+
+/// Replaces a general reason in the conditions of [`add_kstatus`] with that of the nodes: `Running`
+/// with what they wait for, such as `DrainBlocked`, and `Stopped` with its cause, such as
+/// `FellBack`. The other conditions keep the reason of the whole operation.
+pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, NodeStatus>) {
+    for condition in conditions {
+        if ![types::READY, types::RECONCILING, types::STALLED].contains(&&*condition.type_) {
+            continue;
+        }
+        let specific = match condition.reason.as_str() {
+            reasons::RUNNING => common_wait(nodes),
+            reasons::NODE_FAILED | reasons::STOPPED | reasons::TOO_MANY_FAILURES => {
+                main_failure(nodes).and_then(|(_, node)| node.cause())
+            }
+            _ => None,
+        };
+        if let Some(specific) = specific {
+            specific.clone_into(&mut condition.reason);
+        }
     }
 }
 

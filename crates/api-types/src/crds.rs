@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
-use kube::{CustomResourceExt, Resource as _};
+use kube::CustomResourceExt;
 use serde_json::json;
 
 use crate::{NodeOp, NodeOpUpgrade, OSArtifact};
@@ -88,15 +88,14 @@ fn state_default(schema: &mut JSONSchemaProps) {
 
 /// Adapts a derived CRD to the API server.
 fn finish(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
-    let is_operation = crd.spec.group == NodeOp::group(&());
     each_schema(&mut crd, |schema| {
         visit(schema, &mut tidy);
         // Controllers write the status and leave out default values, so the schema must not add
         // them.
         if let Some(status) = property(schema, "status") {
             visit(status, &mut |schema| schema.default = None);
-            // Without a status, Flux would consider a new operation done.
-            status.default = is_operation.then(|| JSON(json!({"observedGeneration": -1})));
+            // Without a status, Flux would consider a new object done.
+            status.default = Some(JSON(json!({"observedGeneration": -1})));
         }
     });
     crd

@@ -11,6 +11,7 @@ use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 use crate::schema::edit::{fixed, fixed_message, once_started};
 
 mod advanced;
+mod cause;
 mod check;
 mod drain;
 mod image;
@@ -21,6 +22,8 @@ mod status;
 pub use crate::concurrency::Concurrency;
 pub use crate::node_reason::NodeReason;
 pub use advanced::Advanced;
+pub(crate) use cause::common_wait;
+pub use cause::main_failure;
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
 pub use image::{ImageSource, PendingLookup, ResolvedImage, digest_in};
@@ -53,6 +56,12 @@ pub use status::{
         description = "The phase of the operation"
     ),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
+        description = "Why it is in this phase; see docs/reasons.md"
+    ),
+    printcolumn(
         name = "Done",
         type_ = "string",
         json_path = ".status.summary.done",
@@ -65,16 +74,17 @@ pub use status::{
         description = "Nodes that failed"
     ),
     printcolumn(
-        name = "Current",
-        type_ = "string",
-        json_path = ".status.current",
-        description = "Nodes that are being worked on"
-    ),
-    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp",
         description = "Time since creation"
+    ),
+    printcolumn(
+        name = "Current",
+        type_ = "string",
+        json_path = ".status.current",
+        description = "Nodes that are being worked on",
+        priority = 1
     ),
     printcolumn(
         name = "Message",

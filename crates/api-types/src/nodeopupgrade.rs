@@ -13,6 +13,7 @@ use crate::rollout::Rollout;
 
 mod drain;
 mod status;
+mod version;
 
 pub use crate::concurrency::Concurrency;
 pub use drain::UpgradeDrainOptions;
@@ -20,6 +21,7 @@ pub use status::{
     AcceptedRequest, HistoryEntry, NodeOpUpgradeStatus, RecoveryNode, RecoveryStatus, UpgradePhase,
     UpgradeResult,
 };
+pub use version::target_version;
 
 /// The image to upgrade to, the nodes to upgrade, and the precautions to take.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,10 +47,16 @@ pub use status::{
         description = "The phase of the upgrade"
     ),
     printcolumn(
-        name = "Image",
+        name = "Reason",
         type_ = "string",
-        json_path = ".spec.image",
-        description = "The image that nodes are brought to"
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
+        description = "Why it is in this phase; see docs/reasons.md"
+    ),
+    printcolumn(
+        name = "Version",
+        type_ = "string",
+        json_path = ".status.targetVersion",
+        description = "The version that nodes are brought to"
     ),
     printcolumn(
         name = "Done",
@@ -63,16 +71,24 @@ pub use status::{
         description = "Nodes that failed"
     ),
     printcolumn(
-        name = "Current",
-        type_ = "string",
-        json_path = ".status.current",
-        description = "Nodes that are being worked on"
-    ),
-    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp",
         description = "Time since creation"
+    ),
+    printcolumn(
+        name = "Current",
+        type_ = "string",
+        json_path = ".status.current",
+        description = "Nodes that are being worked on",
+        priority = 1
+    ),
+    printcolumn(
+        name = "Image",
+        type_ = "string",
+        json_path = ".spec.image",
+        description = "The image that nodes are brought to",
+        priority = 1
     ),
     printcolumn(
         name = "Message",

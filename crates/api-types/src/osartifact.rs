@@ -50,6 +50,12 @@ pub use status::{
         description = "State of the build"
     ),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
+        description = "Why it is in this phase; see docs/reasons.md"
+    ),
+    printcolumn(
         name = "Step",
         type_ = "string",
         json_path = ".status.step",

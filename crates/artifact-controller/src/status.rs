@@ -30,7 +30,7 @@ pub(crate) fn set_phase(
     let is_building = matches!(phase, ArtifactPhase::Pending | ArtifactPhase::Building);
     let is_built = is_ready || is_built(status) && !is_building;
     let built_reason = if is_built { reasons::COMPLETED } else { reason };
-    // Only Ready has a message, so that `kubectl describe` does not repeat it for each condition.
+    // Of these, only Ready has a message, so that `kubectl describe` does not repeat it.
     for (type_, holds, reason, message) in [
         (types::BUILT, is_built, built_reason, ""),
         (types::EXPORTED, is_ready, reason, ""),
@@ -50,6 +50,21 @@ pub(crate) fn set_phase(
             },
             now,
         );
+    }
+    // Flux takes an object for failed if this condition is True, and expects it to be absent
+    // otherwise. <https://github.com/kubernetes-sigs/cli-utils/tree/master/pkg/kstatus>
+    let all = &mut status.conditions;
+    if phase == ArtifactPhase::Error {
+        let stalled = conditions::Update {
+            type_: types::STALLED,
+            is_true: true,
+            reason,
+            message: &summary(&message),
+            observed_generation: status.observed_generation,
+        };
+        conditions::set(all, stalled, now);
+    } else {
+        all.retain(|known| known.type_ != types::STALLED);
     }
     status.phase = Some(phase);
     status.message = Some(truncate(&message, MAX_MESSAGE_BYTES));

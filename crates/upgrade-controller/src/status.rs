@@ -6,12 +6,12 @@ mod transitions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker, code_of};
-use api_types::conditions::{add_kstatus, has_finished, reasons, types};
+use api_types::conditions::{add_kstatus, has_finished, reasons, refine_reason, types};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus, digest_in,
 };
 use api_types::nodeopupgrade::{
-    HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult,
+    HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult, target_version,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -93,6 +93,7 @@ pub(crate) fn mirror(
     let nodes = all_nodes(&before, node_op, node_statuses, is_complete);
     let mut status = NodeOpUpgradeStatus {
         phase: Some(phase.map_or(UpgradePhase::Initializing, UpgradePhase::from)),
+        target_version: Some(target_version(&upgrade.spec.image)),
         node_op_name: upgrade.metadata.name.clone(),
         start_time,
         completion_time,
@@ -303,6 +304,7 @@ pub(crate) fn restarted(status: NodeOpUpgradeStatus) -> NodeOpUpgradeStatus {
     NodeOpUpgradeStatus {
         phase: Some(UpgradePhase::Initializing),
         node_op_name: None,
+        target_version: status.target_version,
         last_updated: status.last_updated,
         node_statuses: status.node_statuses,
         // The next request may have to keep its digest.
@@ -375,6 +377,8 @@ pub(crate) fn set(
         }
     }
     add_kstatus(&mut status.conditions);
+    refine_reason(&mut status.conditions, &status.node_statuses);
+    status.target_version = Some(target_version(&upgrade.spec.image));
     status.observed_generation = generation;
     status.message = Some(message.to_owned());
     status

@@ -197,31 +197,36 @@ async fn manifests_for_the_go_operator_are_accepted() {
 }
 
 #[tokio::test]
-async fn kubectl_get_shows_phase_progress_and_message() {
+async fn kubectl_get_shows_phase_reason_progress_and_message() {
     let cluster = cluster().await;
     let client = cluster.client().unwrap();
     let namespace = cluster.temp_namespace("schema").await.unwrap();
     let namespace = namespace.name();
+    let conditions = [("Progressing", "Running"), ("Ready", "Why")].map(|(name, reason)| {
+        json!({"type": name, "status": "False", "reason": reason, "message": "",
+               "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    });
     let status = json!({"phase": "Running", "message": "busy", "current": "node-b", "step": "iso",
+                        "conditions": conditions, "targetVersion": "v1",
                         "summary": {"total": 5, "completed": 3, "done": "3/5", "failed": 1}});
     let shown = [
         (
             "NodeOp",
             json!({"command": ["true"]}),
             "nop",
-            "Running 3/5 1 node-b AGE busy",
+            "Running Why 3/5 1 AGE node-b busy",
         ),
         (
             "NodeOpUpgrade",
             json!({"image": "kairos:v1"}),
             "nopup",
-            "Running kairos:v1 3/5 1 node-b AGE busy",
+            "Running Why v1 3/5 1 AGE node-b kairos:v1 busy",
         ),
         (
             "OSArtifact",
             json!({"imageName": "kairos:v1"}),
             "osa",
-            "Building iso AGE busy",
+            "Building Why iso AGE busy",
         ),
     ];
     for (kind, spec, short_name, row) in shown {

@@ -296,22 +296,12 @@ fn count_in_progress(status: &NodeOpStatus) -> (usize, usize) {
     (in_progress.count(), soaking)
 }
 
-/// Returns the columns of each line except the last, which is the age. On a busy machine, a
-/// different control-plane node than on the page may start first.
+/// Returns the columns of each line except the last, which is the age.
 fn without_age(table: &str) -> Vec<Vec<&str>> {
     table
         .lines()
         .map(|line| {
-            let mut columns: Vec<&str> = line
-                .split_whitespace()
-                .map(|column| {
-                    if column.starts_with("server-") {
-                        "server"
-                    } else {
-                        column
-                    }
-                })
-                .collect();
+            let mut columns: Vec<&str> = line.split_whitespace().collect();
             columns.pop();
             columns
         })

@@ -313,6 +313,7 @@ fn every_column_of_a_list_shows_a_field_of_its_type() {
             if path.starts_with(".metadata.") {
                 continue;
             }
+            let path = path.replace(r#"[?(@.type=="Ready")]"#, "/items");
             let field = schema.pointer(&path.replace('.', "/properties/"));
             let found = field.map(|field| &field["type"]);
             assert_eq!(found, Some(&column["type"]), "{path}");
@@ -321,12 +322,11 @@ fn every_column_of_a_list_shows_a_field_of_its_type() {
 }
 
 #[test]
-fn flux_waits_for_an_operation_that_no_controller_has_seen() {
+fn flux_waits_for_an_object_that_no_controller_has_seen() {
     let status = |kind| schema_of(kind)["properties"]["status"].clone();
-    for kind in ["NodeOp", "NodeOpUpgrade"] {
+    for kind in ["NodeOp", "NodeOpUpgrade", "OSArtifact"] {
         assert_eq!(status(kind)["default"]["observedGeneration"], -1, "{kind}");
     }
-    assert_eq!(status("OSArtifact").get("default"), None);
 }
 
 #[test]

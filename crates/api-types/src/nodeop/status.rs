@@ -75,7 +75,8 @@ pub struct NodeOpStatus {
     pub preview: Option<Preview>,
 
     /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
-    /// Reconciling and Stalled are derived from them for tools such as Flux.
+    /// Reconciling and Stalled are derived from them for tools such as Flux, and have the most
+    /// specific reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

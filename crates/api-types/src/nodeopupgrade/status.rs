@@ -22,6 +22,11 @@ pub struct NodeOpUpgradeStatus {
     #[schemars(with = "UpgradePhase")]
     pub phase: Option<UpgradePhase>,
 
+    /// A short name for spec.image: the Kairos version in its tag, such as v4.7.0, or else the
+    /// beginning of its tag or digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_version: Option<String>,
+
     /// The NodeOp that carries out the upgrade, in the same namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_op_name: Option<String>,
@@ -84,7 +89,8 @@ pub struct NodeOpUpgradeStatus {
     pub accepted: Option<AcceptedRequest>,
 
     /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
-    /// Reconciling and Stalled are derived from them for tools such as Flux.
+    /// Reconciling and Stalled are derived from them for tools such as Flux, and have the most
+    /// specific reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

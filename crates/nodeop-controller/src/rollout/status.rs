@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use api_types::agent::NodeRole;
-use api_types::conditions::{add_kstatus, has_finished, reasons, types};
+use api_types::conditions::{add_kstatus, has_finished, reasons, refine_reason, types};
 use api_types::finished::{Finished, OperationResult};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_ADVICE};
 use api_types::nodeop::{
@@ -228,6 +228,7 @@ fn set_conditions(status: &mut NodeOpStatus, verdict: &Verdict, now: Timestamp) 
         );
     }
     add_kstatus(known);
+    refine_reason(known, &status.node_statuses);
 }
 
 /// Reports whether both statuses say the same, whenever they were written.

@@ -1,0 +1,156 @@
+//! Names the cause of a wait or a failure in one word. Pure.
+
+use std::collections::BTreeMap;
+
+use super::{NodePhase, NodeReason, NodeState, NodeStatus, NodeStep};
+use crate::agent::{OverridableCheck, UpgradeCode, code_of};
+
+impl NodeStatus {
+    /// Returns the most specific reason for the node's wait or result: the node agent's code if the
+    /// agent has failed the node, such as `FellBack`, and otherwise `reason`. The values are a
+    /// closed set, whatever a command reports, so they may be metric labels.
+    pub fn cause(&self) -> Option<&str> {
+        self.agent_failure().or(self.reason.map(<&str>::from))
+    }
+
+    /// Returns the code in a `report` if it is one with which the node agent fails a node. The
+    /// agent's message then names the next step itself.
+    pub fn failure_code_in(report: &str) -> Option<&str> {
+        let is_failure = match code_of(report) {
+            Some(UpgradeCode::UpToDate | UpgradeCode::WatchdogArmed | UpgradeCode::Upgraded) => {
+                false
+            }
+            Some(_) => true,
+            None => code_of::<OverridableCheck>(report).is_some(),
+        };
+        report.split(' ').next().filter(|_| is_failure)
+    }
+
+    fn agent_failure(&self) -> Option<&str> {
+        let has_exited = matches!(
+            self.reason,
+            Some(
+                NodeReason::PreflightFailed | NodeReason::CommandFailed | NodeReason::VerifyFailed
+            )
+        );
+        Self::failure_code_in(self.report.as_deref()?).filter(|_| has_exited)
+    }
+
+    /// Reports whether a failed node can succeed without an edit of the spec. It cannot if the
+    /// cause is the image.
+    pub fn is_retryable(&self) -> bool {
+        let Some(code) = self.agent_failure() else {
+            return self.reason != Some(NodeReason::WrongArchitecture);
+        };
+        code_of(code) == Some(OverridableCheck::ImageDiskFull)
+            || matches!(
+                code_of(code),
+                Some(
+                    UpgradeCode::NoAdminUser
+                        | UpgradeCode::LiveMedia
+                        | UpgradeCode::UnknownSystem
+                        | UpgradeCode::NotRunning
+                        | UpgradeCode::WrongVersion
+                        | UpgradeCode::NoNetwork
+                        | UpgradeCode::Unproven
+                )
+            )
+    }
+}
+
+/// Returns the failure that explains a failed operation: the first one after a command has run,
+/// because it needs attention soonest, or else the first one.
+pub fn main_failure(nodes: &BTreeMap<String, NodeStatus>) -> Option<(&String, &NodeStatus)> {
+    nodes
+        .iter()
+        .filter(|(_, node)| node.phase == NodePhase::Failed)
+        .min_by_key(|(_, node)| {
+            let is_changed = node.state.is_some_and(NodeState::is_changed);
+            (node.reason == Some(NodeReason::Replaced), !is_changed)
+        })
+}
+
+/// Returns the reason of the first node in progress, if all of them are held up. Until a node has a
+/// slot, those in their preflight count instead.
+pub(crate) fn common_wait(nodes: &BTreeMap<String, NodeStatus>) -> Option<&str> {
+    let has_slot = |node: &NodeStatus| node.step.is_some_and(NodeStep::has_slot);
+    let has_started = nodes.values().any(has_slot);
+    let waits: Option<Vec<NodeReason>> = nodes
+        .values()
+        .filter(|node| has_slot(node) || !has_started && node.step == Some(NodeStep::Preflight))
+        .map(|node| {
+            node.reason
+                .filter(|reason| !matches!(reason, NodeReason::Draining | NodeReason::Checking))
+        })
+        .collect();
+    waits?.first().map(|reason| <&str>::from(*reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn failed(reason: &str, report: &str) -> NodeStatus {
+        let node = json!({"phase": "Failed", "reason": reason, "report": report});
+        serde_json::from_value(node).unwrap()
+    }
+
+    fn nodes(nodes: Value) -> BTreeMap<String, NodeStatus> {
+        serde_json::from_value(nodes).unwrap()
+    }
+
+    #[test]
+    fn only_a_failure_of_the_agent_replaces_the_reason_and_a_bad_image_is_not_retried() {
+        for (reason, report, cause, is_retryable) in [
+            ("VerifyFailed", "FellBack v1", "FellBack", false),
+            ("PreflightFailed", "KubernetesSkew", "KubernetesSkew", false),
+            ("PreflightFailed", "NoAdminUser", "NoAdminUser", true),
+            ("VerifyFailed", "WatchdogArmed", "VerifyFailed", true),
+            ("CommandFailed", "Anything else", "CommandFailed", true),
+            ("RebootTimedOut", "FellBack v1", "RebootTimedOut", true),
+            ("WrongArchitecture", "", "WrongArchitecture", false),
+        ] {
+            let node = failed(reason, report);
+            assert_eq!(
+                (node.cause(), node.is_retryable()),
+                (Some(cause), is_retryable)
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_whose_command_has_run_explains_the_failure() {
+        let nodes = nodes(json!({
+            "a": {"phase": "Failed", "reason": "NodeNotReady", "state": "NotStarted"},
+            "b": {"phase": "Failed", "reason": "Replaced", "state": "NotRebooted"},
+            "c": {"phase": "Failed", "reason": "VerifyFailed", "state": "Unverified"},
+        }));
+        assert_eq!(main_failure(&nodes).unwrap().0, "c");
+    }
+
+    #[test]
+    fn a_wait_counts_only_if_no_node_is_advancing() {
+        let blocked = json!({"step": "Draining", "reason": "DrainBlocked"});
+        let unpullable = json!({"step": "Preflight", "reason": "ImagePullFailed"});
+        for (first, second, expected) in [
+            (&unpullable, blocked.clone(), Some("DrainBlocked")),
+            (
+                &unpullable,
+                json!({"step": "Waiting"}),
+                Some("ImagePullFailed"),
+            ),
+            (&unpullable, json!({"step": "Preflight"}), None),
+            (&blocked, json!({"step": "Rebooting"}), None),
+            (
+                &blocked,
+                json!({"step": "Draining", "reason": "Draining"}),
+                None,
+            ),
+        ] {
+            let nodes = nodes(json!({"a": first, "b": second}));
+            assert_eq!(common_wait(&nodes), expected, "{nodes:?}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Shortens an image to its version. Pure.
+
+use crate::nodeop::digest_in;
+
+/// Maximum length of a version, in characters, so that a row of `kubectl get` fits a terminal.
+const MAX_LENGTH: usize = 19;
+/// The variants in the tags of Kairos, `RELEASE-VARIANT-ARCHITECTURE-MODEL-VERSION[-KUBERNETES]`.
+const VARIANTS: [&str; 2] = ["-standard-", "-core-"];
+/// The beginnings of the part KUBERNETES.
+const DISTRIBUTIONS: [&str; 3] = ["-k3s", "-k0s", "-rke2"];
+
+/// Returns a short name for an image: the Kairos version if its tag has the form that Kairos uses,
+/// such as `v4.7.0`, and otherwise the beginning of its tag or of its digest. It is only for
+/// display: what a node runs is decided by the image's contents.
+pub fn target_version(image: &str) -> String {
+    let name = image.split('@').next().unwrap_or_default();
+    let last = name.rsplit('/').next().unwrap_or_default();
+    let version = match last.split_once(':') {
+        Some((_, tag)) => kairos_version(tag).unwrap_or(tag),
+        None => digest_in(image).unwrap_or("latest"),
+    };
+    version.chars().take(MAX_LENGTH).collect()
+}
+
+fn kairos_version(tag: &str) -> Option<&str> {
+    let (_, rest) = VARIANTS
+        .iter()
+        .find_map(|variant| tag.split_once(variant))?;
+    let version = rest
+        .match_indices("-v")
+        .map(|(start, _)| &rest[start + 1..])
+        .find(|version| version[1..].starts_with(|first: char| first.is_ascii_digit()))?;
+    let end = DISTRIBUTIONS.iter().find_map(|name| version.find(name));
+    Some(&version[..end.unwrap_or(version.len())])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_is_that_of_kairos_or_else_the_tag_or_the_digest() {
+        let digest = format!("sha256:{}", "0123456789abcdef".repeat(4));
+        for (image, expected) in [
+            (
+                "hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
+                "v4.7.0",
+            ),
+            (
+                "opensuse:leap-15.6-standard-amd64-generic-v3.4.2-k3sv1.30.11-k3s1",
+                "v3.4.2",
+            ),
+            (
+                "ubuntu:22.04-core-arm64-nvidia-jetson-agx-orin-v3.5.0-rc1",
+                "v3.5.0-rc1",
+            ),
+            ("registry.example.com:5000/kairos:2026.12", "2026.12"),
+            ("registry.example.com:5000/kairos", "latest"),
+            (
+                "kairos:my-standard-image-with-a-long-tag",
+                "my-standard-image-w",
+            ),
+            (&format!("kairos:v2@{digest}"), "v2"),
+            (&format!("kairos@{digest}"), "sha256:0123456789ab"),
+        ] {
+            assert_eq!(target_version(image), expected, "{image}");
+        }
+    }
+}
