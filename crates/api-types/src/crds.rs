@@ -8,6 +8,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 use serde_json::json;
 
+use crate::nodeop::FIXED_FIELDS;
+use crate::schema::edit::fixed;
 use crate::{NodeOp, NodeOpUpgrade, OSArtifact};
 
 /// Returns all CustomResourceDefinitions in the order NodeOp, NodeOpUpgrade, OSArtifact.
@@ -25,7 +27,13 @@ pub fn all() -> Vec<CustomResourceDefinition> {
 /// Returns the CustomResourceDefinitions with the schema of every field, also of fields that the
 /// API server does not check. For the reference documentation.
 pub fn described() -> Vec<CustomResourceDefinition> {
-    [NodeOp::crd(), NodeOpUpgrade::crd(), OSArtifact::crd()]
+    let mut node_op = NodeOp::crd();
+    // The derive macro takes no list of rules.
+    each_schema(&mut node_op, |schema| {
+        let rules = schema.x_kubernetes_validations.get_or_insert_default();
+        rules.extend(fixed(FIXED_FIELDS));
+    });
+    [node_op, NodeOpUpgrade::crd(), OSArtifact::crd()]
         .map(finish)
         .into()
 }

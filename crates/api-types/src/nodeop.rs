@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::resources::PodResources;
 use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
-use crate::schema::edit::{fixed, fixed_message, once_started};
+use crate::schema::edit::once_started;
 
 mod advanced;
 mod cause;
@@ -93,8 +93,7 @@ pub use status::{
         description = "The current state in a sentence",
         priority = 1
     ),
-    validation = Rule::new(fixed(FIXED_FIELDS)).message(&*fixed_message("NodeOp", FIXED_FIELDS)),
-    validation = Rule::new(once_started(NO_NEW_DRAIN)).message(
+    validation = Rule::new(once_started(NO_NEW_DRAIN)).field_path(".spec.drainOptions").message(
         "this NodeOp has started, and a plain command cannot start draining nodes; create a new \
          NodeOp instead"
     )

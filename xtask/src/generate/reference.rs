@@ -191,13 +191,26 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// Returns the messages of the validation rules of this part of the schema.
+/// Returns the messages of the validation rules of this part of the schema. A message is followed
+/// by the fields for which the API server reports it, if its rules name any.
 fn rules(schema: &Value) -> Vec<String> {
     let rules = schema["x-kubernetes-validations"].as_array();
     rules
-        .into_iter()
-        .flatten()
-        .map(|rule| text(&rule["message"]).to_owned())
+        .map_or(&[][..], Vec::as_slice)
+        .chunk_by(|one, next| one["message"] == next["message"])
+        .map(|rules| {
+            let message = text(&rules[0]["message"]);
+            let fields: Vec<String> = rules
+                .iter()
+                .filter_map(|rule| rule["fieldPath"].as_str())
+                .map(|path| format!("`{}`", path.trim_start_matches('.')))
+                .collect();
+            if fields.is_empty() {
+                message.to_owned()
+            } else {
+                format!("{message} ({})", fields.join(", "))
+            }
+        })
         .filter(|message| !message.is_empty())
         .collect()
 }

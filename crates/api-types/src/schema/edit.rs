@@ -1,6 +1,14 @@
 //! Makes fields immutable once an operation has started. The rules use `has`, because the API
 //! server rejects `self.?field` as too expensive.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
+
+/// The API server puts the field before this message.
+const FIXED_MESSAGE: &str = "this NodeOp has started, so the field cannot change; create a new \
+    NodeOp instead, under another name";
+
 /// True if the operation had started before this change: its status has a start time.
 const STARTED: &str = "has(oldSelf.status) && has(oldSelf.status.startTime)";
 
@@ -9,28 +17,39 @@ pub(crate) fn once_started(condition: &str) -> String {
     format!("!({STARTED}) || ({condition})")
 }
 
-/// Returns a rule that none of these fields of `spec` changes once the operation has started.
-pub(crate) fn fixed(fields: &[&str]) -> String {
-    let conditions: Vec<String> = fields.iter().map(|path| unchanged("spec", path)).collect();
-    once_started(&conditions.join(" && "))
+/// Returns one rule for each of these fields of `spec`, that it does not change once the operation
+/// has started. The API server then names the field that was edited. A field may be nested once,
+/// as in `verify.image`, and its parent then cannot be added or removed.
+pub(crate) fn fixed(fields: &[&str]) -> Vec<ValidationRule> {
+    let conditions: BTreeMap<&str, String> = fields
+        .iter()
+        .flat_map(|&path| match path.split_once('.') {
+            None => vec![(path, unchanged(path))],
+            Some((parent, _)) => {
+                let is = format!("has(self.spec.{parent})");
+                let was = format!("has(oldSelf.spec.{parent})");
+                vec![
+                    (parent, format!("{is} == {was}")),
+                    (path, format!("!{is} || !{was} || {}", unchanged(path))),
+                ]
+            }
+        })
+        .collect();
+    conditions
+        .into_iter()
+        .map(|(path, condition)| ValidationRule {
+            rule: once_started(&condition),
+            field_path: Some(format!(".spec.{path}")),
+            reason: Some("FieldValueForbidden".to_owned()),
+            message: Some(FIXED_MESSAGE.to_owned()),
+            ..ValidationRule::default()
+        })
+        .collect()
 }
 
-/// Returns the message of [`fixed`] for objects of this kind.
-pub(crate) fn fixed_message(kind: &str, fields: &[&str]) -> String {
-    format!(
-        "this {kind} has started, so some fields cannot change any more: {}; create a new {kind} \
-         instead, and delete this one if it still runs (all other fields may be edited)",
-        fields.join(", ")
-    )
-}
-
-/// Returns the condition that the field at `path` below `object` has not changed.
-fn unchanged(object: &str, path: &str) -> String {
-    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-    let field = format!("{object}.{name}");
-    let is_same = match rest {
-        "" => format!("self.{field} == oldSelf.{field}"),
-        _ => unchanged(&field, rest),
-    };
-    format!("has(self.{field}) == has(oldSelf.{field}) && (!has(self.{field}) || ({is_same}))")
+/// Returns the condition that the field at `path` below `spec` has not changed.
+fn unchanged(path: &str) -> String {
+    let new = format!("self.spec.{path}");
+    let old = format!("oldSelf.spec.{path}");
+    format!("has({new}) == has({old}) && (!has({new}) || {new} == {old})")
 }

@@ -246,37 +246,37 @@
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {command: ["false"]}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.command: Forbidden: this NodeOp has started"
 - case: the nodes after the start
   spec: {command: ["true"], nodeSelector: {matchLabels: {a: b}}}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {nodeSelector: {matchLabels: {a: c}}}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.nodeSelector: Forbidden: this NodeOp has started"
 - case: the selector taken away after the start
   spec: {command: ["true"], nodeSelector: {matchLabels: {a: b}}}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {nodeSelector: null}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.nodeSelector: Forbidden: this NodeOp has started"
 - case: an image added after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {image: busybox}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.image: Forbidden: this NodeOp has started"
 - case: pull secrets after the start
   spec: {command: ["true"], imagePullSecrets: [{name: a}]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {imagePullSecrets: [{name: b}]}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.imagePullSecrets: Forbidden: this NodeOp has started"
 - case: the mount path after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {hostMountPath: /other}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.hostMountPath: Forbidden: this NodeOp has started"
 - case: a cordon after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {cordon: true}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.cordon: Forbidden: this NodeOp has started"
 - case: a drain after the start
   spec: {command: ["true"], drainOptions: {timeoutSeconds: 10}}
   status: {startTime: "2026-01-01T00:00:00Z"}
@@ -290,37 +290,37 @@
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {rebootOnSuccess: true}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.rebootOnSuccess: Forbidden: this NodeOp has started"
 - case: the retries after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {backoffLimit: 0}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.backoffLimit: Forbidden: this NodeOp has started"
 - case: control-plane serialization after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {allowControlPlaneParallel: true}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.allowControlPlaneParallel: Forbidden: this NodeOp has started"
 - case: a preflight added after the start
   spec: {command: ["true"]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {preflight: {command: [a]}}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.preflight: Forbidden: this NodeOp has started"
 - case: the preflight's command after the start
   spec: {command: ["true"], preflight: {command: [a]}}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {preflight: {command: [b]}}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.preflight.command: Forbidden: this NodeOp has started"
 - case: the preflight's privileges after the start
   spec: {command: ["true"], preflight: {command: [a]}}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {preflight: {privileged: true}}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.preflight.privileged: Forbidden: this NodeOp has started"
 - case: the verify's image after the start
   spec: {command: ["true"], verify: {command: [a]}}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {verify: {image: busybox}}
-  rejected: create a new NodeOp instead
+  rejected: "is invalid: spec.verify.image: Forbidden: this NodeOp has started"
 - case: no time for the preflight
   spec: {command: ["true"], preflight: {command: ["true"], activeDeadlineSeconds: 0}}
   rejected: spec.preflight.activeDeadlineSeconds in body should be greater than or equal to 1
