@@ -230,6 +230,12 @@ pub struct NodeOpUpgradeSpec {
     #[schemars(range(min = 180))]
     pub verify_timeout_seconds: i32,
 
+    /// Timeout in seconds for writing the image on one node, including retries. An edit applies to
+    /// the nodes that have not started to write it.
+    #[serde(default = "default_active_deadline_seconds")]
+    #[schemars(range(min = 60))]
+    pub active_deadline_seconds: i32,
+
     /// Requests and limits of the containers.
     #[serde(flatten)]
     pub pod_resources: PodResources,
@@ -278,6 +284,10 @@ fn default_fallback_after_seconds() -> i32 {
 
 fn default_verify_timeout_seconds() -> i32 {
     900
+}
+
+fn default_active_deadline_seconds() -> i32 {
+    7200
 }
 
 fn default_true() -> bool {

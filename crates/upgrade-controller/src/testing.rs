@@ -11,7 +11,6 @@ impl Default for BuildSettings {
         Self {
             agent_image: Some("nodeop-controller:1".to_owned()),
             preflight_deadline_seconds: 1800,
-            upgrade_deadline_seconds: 7200,
         }
     }
 }

@@ -159,6 +159,7 @@ fn spec(
         drain_options,
         paused,
         verify_timeout_seconds,
+        active_deadline_seconds,
         pod_resources,
         rollout,
         // Its default depends on another field.
@@ -218,7 +219,7 @@ fn spec(
             active_deadline_seconds: *verify_timeout_seconds,
         }),
         reboot_timeout_seconds: upgrade.reboot_timeout_seconds(),
-        active_deadline_seconds: Some(settings.upgrade_deadline_seconds),
+        active_deadline_seconds: Some(*active_deadline_seconds),
         paused: *paused,
         pod_resources: pod_resources.clone(),
         rollout: rollout.clone(),

@@ -14,10 +14,4 @@ pub struct BuildSettings {
     #[arg(long, env = "PREFLIGHT_DEADLINE_SECONDS", default_value_t = 1800)]
     #[arg(value_parser = clap::value_parser!(i32).range(1..=86_400))]
     pub preflight_deadline_seconds: i32,
-
-    /// Seconds that the upgrade itself may take on one node, including retries. An upgrade that
-    /// hangs fails after this time.
-    #[arg(long, env = "UPGRADE_DEADLINE_SECONDS", default_value_t = 7200)]
-    #[arg(value_parser = clap::value_parser!(i32).range(1..=86_400))]
-    pub upgrade_deadline_seconds: i32,
 }

@@ -23,7 +23,8 @@ const INCLUDE_NEW_NODES: &str = "includeNewNodes";
 const NODE_SELECTOR: &str = "nodeSelector";
 
 /// Fields that are updated in place on a running NodeOp. Both kinds have them.
-const IN_PLACE_FIELDS: [&str; 9] = [
+const IN_PLACE_FIELDS: [&str; 10] = [
+    "activeDeadlineSeconds",
     "concurrency",
     "healthChecks",
     INCLUDE_NEW_NODES,

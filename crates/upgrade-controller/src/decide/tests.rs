@@ -223,7 +223,11 @@ fn a_new_upgrade_gets_a_node_op_and_shows_its_status() {
 }
 
 /// Each row: an edit, and what is copied to the NodeOp.
-const IN_PLACE_FIELDS: [(&str, &str); 8] = [
+const IN_PLACE_FIELDS: [(&str, &str); 9] = [
+    (
+        "activeDeadlineSeconds: 90",
+        r#"{"activeDeadlineSeconds":90}"#,
+    ),
     ("paused: true", r#"{"paused":true}"#),
     ("concurrency: 50%", r#"{"concurrency":"50%"}"#),
     ("stopOnFailure: false", r#"{"stopOnFailure":false}"#),

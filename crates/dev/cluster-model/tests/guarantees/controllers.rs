@@ -37,7 +37,6 @@ pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
         static UPGRADE: UpgradeArgs = UpgradeArgs::parse_from([
             "upgrade-controller",
             "--preflight-deadline-seconds=240",
-            "--upgrade-deadline-seconds=480",
         ]);
     }
     async move {

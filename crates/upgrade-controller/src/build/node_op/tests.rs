@@ -111,6 +111,7 @@ const FIELDS: &str = "
 - [/fallbackAfterSeconds, 0, /options/fallbackAfterSeconds, null]
 - [/rebootTimeoutSeconds, 4000, /rebootTimeoutSeconds, 4000]
 - [/verifyTimeoutSeconds, 2000, /verify/activeDeadlineSeconds, 2000]
+- [/activeDeadlineSeconds, 90, /activeDeadlineSeconds, 90]
 ";
 
 /// Returns a spec in which each field has a value, so that its JSON contains all fields.
@@ -165,15 +166,14 @@ fn every_field_of_the_spec_reaches_the_node_op() {
 }
 
 #[test]
-fn the_deadlines_of_the_controller_apply_to_preflight_and_upgrade() {
+fn the_preflight_and_the_upgrade_have_deadlines() {
     let settings = BuildSettings {
         preflight_deadline_seconds: 60,
-        upgrade_deadline_seconds: 90,
         agent_image: None,
     };
     let spec = node_op(&upgrade("image: i"), &settings).spec;
     assert_eq!(spec.preflight.unwrap().active_deadline_seconds, 60);
-    assert_eq!(spec.active_deadline_seconds, Some(90));
+    assert_eq!(spec.active_deadline_seconds, Some(7200));
 }
 
 #[test]
