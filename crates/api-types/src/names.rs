@@ -98,10 +98,6 @@ pub const ANNOTATION_NEXT_BOOT: &str = "operator.kairos.io/next-boot";
 /// after its command had started. The next upgrade verifies the node even if it runs its image.
 pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
 
-/// Annotation on a NodeOp, set by the controller that owns it: how to retry it. The message of a
-/// failed NodeOp ends with this text instead of the advice to create another one.
-pub const ANNOTATION_RETRY_ADVICE: &str = "operator.kairos.io/retry-advice";
-
 /// Annotation on a Node, set by users: with [`VALUE_TRUE`], the node belongs to the control plane,
 /// although it has no role label that says so.
 pub const ANNOTATION_CONTROL_PLANE: &str = "operator.kairos.io/control-plane";

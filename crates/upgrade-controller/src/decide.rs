@@ -380,8 +380,8 @@ fn wait_for_first_status(
         );
     }
     let message = format!(
-        "the nodeop-controller has not started nodeop/{name} within {} s; check that it runs: \
-         kubectl -n kairos-operator get deployment nodeop-controller",
+        "the nodeop-controller has not started nodeop/{name} within {} s; check that it runs, \
+         or install it with the Helm value nodeop.enabled=true",
         CONTROLLER_TIMEOUT.as_secs()
     );
     let reason = reasons::NODE_OP_CONTROLLER_MISSING;

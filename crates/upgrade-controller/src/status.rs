@@ -32,12 +32,11 @@ const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 
 /// Appended to the message of a node that has not returned from its reboot, if its watchdog is
 /// armed.
-const FALLBACK_FAILED_TOO: &str = "; by now it has booted its previous image too, so the \
-    image is probably not the cause; check its console, power and network";
+const FALLBACK_FAILED_TOO: &str =
+    "; its previous image has not come up either, so the image is probably not the cause";
 /// The remedy if the new system boots but its kubelet does not start, and there is no automatic
 /// fallback. Kairos itself falls back only if the system does not boot.
-const MANUAL_FALLBACK: &str = "; if the new system runs and does not join the cluster, choose \
-    the entry fallback at the console, or run by SSH: ";
+const MANUAL_FALLBACK: &str = "; to boot the previous image, run there ";
 const SELECT_FALLBACK_IN_GRUB: &str = "grub2-editenv /oem/grubenv set next_entry=fallback";
 const SELECT_FALLBACK_IN_SYSTEMD_BOOT: &str = "kairos-agent bootentry --select fallback";
 
@@ -191,7 +190,7 @@ fn all_nodes(
                 Some(WatchdogBlocker::TrustedBoot) => SELECT_FALLBACK_IN_SYSTEMD_BOOT,
                 _ => SELECT_FALLBACK_IN_GRUB,
             };
-            let manual = format!("{MANUAL_FALLBACK}{select} && reboot");
+            let manual = format!("{MANUAL_FALLBACK}`{select} && reboot`");
             let advice = match blocker {
                 Some(blocker) => {
                     format!("; it does not fall back by itself ({blocker}){manual}")

@@ -39,9 +39,14 @@ pub(crate) async fn manifests_with_a_pull_secret_wait_for_it_and_are_carried_out
     let node = NODES[0];
 
     let name = fixture.world.apply(PRIVATE_IMAGE).await;
-    let what = "says why it does not start";
-    let waits =
-        |entry: &NodeStatus| entry.step == Some(NodeStep::Preflight) && reports_failed_pull(entry);
+    let what = "says why it does not start, and which Secret is missing";
+    let missing = "did not find the pull Secret private-registry-secret;";
+    let waits = |entry: &NodeStatus| {
+        let message = entry.message.as_deref().unwrap_or_default();
+        entry.step == Some(NodeStep::Preflight)
+            && reports_failed_pull(entry)
+            && message.contains(missing)
+    };
     fixture.world.entry(&name, node, what, waits).await;
     assert!(!fixture.is_cordoned(node).await);
     fixture.world.delete(&name).await;

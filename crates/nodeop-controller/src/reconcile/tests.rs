@@ -198,7 +198,7 @@ async fn a_pdb_that_can_never_allow_an_eviction_fails_the_node_before_its_cordon
             .count(),
         0
     );
-    assert!(!world.entry("a").message.unwrap().contains("the node is"));
+    assert!(!world.entry("a").message.unwrap().contains("schedulable"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,7 +222,7 @@ async fn a_pdb_of_a_custom_resource_may_be_lifted_after_the_cordon() {
 async fn a_node_that_fails_is_schedulable_again_only_if_no_other_one_is() {
     for (nodes, stays_cordoned, text) in [
         (&["a"][..], false, "the node is schedulable"),
-        (&["a", "b"][..], true, "run kubectl uncordon a"),
+        (&["a", "b"][..], true, "the node stays cordoned"),
     ] {
         let mut world = World::new(&cordon(), nodes);
         world.reach("a", NodeStep::Running).await;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use api_types::agent::NodeRole;
 use api_types::conditions::{add_kstatus, has_finished, reasons, refine_reason, types};
 use api_types::finished::{Finished, OperationResult};
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_ADVICE};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
-    Phase,
+    Phase, main_failure,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -21,8 +21,8 @@ use operator_runtime::names::truncate;
 use crate::rollout::selection::{Selection, Stop};
 use crate::state::blocker::Blocker;
 use crate::state::entry::{is_finished, is_in_progress, is_lost};
-use crate::state::observed::annotation;
-use crate::state::text::{NAMES_SHOWN, first_few};
+use crate::state::observed::label;
+use crate::state::text::first_few;
 
 /// Size of the entries, in bytes, above which those of finished nodes keep only their result. The
 /// API server rejects objects of about 1.5 MiB.
@@ -389,10 +389,11 @@ fn final_verdict(
         left => format!("; {left} nodes were not started"),
     };
     let (reason, why) = why_stopped(selection);
-    let retry = if is_replaced {
-        String::new()
+    let is_retryable = main_failure(entries).is_none_or(|(_, entry)| entry.is_retryable());
+    let retry = if is_retryable && !is_replaced {
+        format!("; to retry, run {}", retry_command(node_op))
     } else {
-        format!("; {}", how_to_retry(node_op))
+        String::new()
     };
     Verdict {
         phase: Phase::Failed,
@@ -424,26 +425,38 @@ fn why_all_were_skipped(
     Some(format!("; {name}: {}", entry.message.as_ref()?))
 }
 
-/// Names the failed nodes with their causes, or counts the completed ones if none has failed.
+/// Explains one failure and names the other failed nodes, or counts the completed ones if none has
+/// failed.
 fn results_of_failed_operation(
     entries: &BTreeMap<String, NodeStatus>,
     counts: &NodeCounts,
 ) -> String {
-    if counts.failed == 0 {
+    let Some((name, entry)) = main_failure(entries) else {
         let completed = of_nodes(counts.completed, counts.total);
         return format!("{completed} completed{}", skips(counts));
-    }
-    let failures: Vec<_> = entries
+    };
+    let others: Vec<&String> = entries
         .iter()
-        .filter(|(_, entry)| entry.phase == NodePhase::Failed)
+        .filter(|(other, entry)| *other != name && entry.phase == NodePhase::Failed)
+        .map(|(other, _)| other)
         .collect();
-    // The message of a single node is not cut, because the remedy is at its end.
-    let max = MAX_CONDITION_BYTES / failures.len().clamp(1, NAMES_SHOWN) - 100;
-    let names = first_few(&failures, "; ", |(name, entry)| {
-        let message = entry.message.as_deref().unwrap_or_default();
-        format!("{name}: {}", truncate(message, max))
-    });
-    format!("{} failed: {names}", of_nodes(counts.failed, counts.total))
+    let others = match others.as_slice() {
+        [] => String::new(),
+        names => format!(
+            "; also failed: {}",
+            first_few(names, ", ", |name| (*name).clone())
+        ),
+    };
+    // Status compaction drops the message.
+    let cause = entry
+        .message
+        .as_deref()
+        .or(entry.cause())
+        .unwrap_or_default();
+    format!(
+        "{} failed: {name}: {cause}{others}",
+        of_nodes(counts.failed, counts.total)
+    )
 }
 
 /// Returns the reason of a failed operation, and the part of its message that says why nodes were
@@ -508,18 +521,13 @@ fn new_nodes(
     pruned.unwrap_or_default()
 }
 
-/// Says how to try again on the nodes that did not succeed.
-fn how_to_retry(node_op: &NodeOp) -> String {
-    if let Some(advice) = annotation(node_op, ANNOTATION_RETRY_ADVICE) {
-        return advice.to_owned();
-    }
-    format!(
-        "to try again on the nodes that did not succeed, run kubectl kairos retry {} --namespace \
-         {}, \
-         or create a new NodeOp that selects them",
-        node_op.name_any(),
-        node_op.namespace().unwrap_or_default()
-    )
+/// Returns the command that tries again on the nodes that did not succeed. The NodeOps of an
+/// upgrade are retried through the upgrade.
+fn retry_command(node_op: &NodeOp) -> String {
+    let name =
+        label(node_op, LABEL_NODEOPUPGRADE).map_or_else(|| node_op.name_any(), str::to_owned);
+    let namespace = node_op.namespace().unwrap_or_default();
+    format!("kubectl kairos retry {name} -n {namespace}")
 }
 
 /// Returns `2 of 3 nodes`, or `0 of 1 node` if there is only one.

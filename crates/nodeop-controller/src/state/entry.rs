@@ -182,7 +182,8 @@ fn activity(entry: &NodeStatus) -> &'static str {
         Some(NodeStep::Running) => "waiting for the command to finish",
         Some(NodeStep::AwaitingReboot) => "checking whether the node may reboot",
         Some(NodeStep::Rebooting) => {
-            "rebooting; waiting until the node is Ready with a new boot ID"
+            "rebooting; waiting until the node is Ready with a new boot ID; a shutdown that hangs \
+             is forced after five minutes"
         }
         Some(NodeStep::Verifying) => "waiting for a new Pod to succeed on the node",
         Some(NodeStep::Soaking) if entry.workloads.is_some() => "waiting for the node's workloads",

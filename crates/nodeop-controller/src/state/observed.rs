@@ -4,6 +4,7 @@ use api_types::names::{
     AGENT_CONTAINER, ANNOTATION_CONTROL_PLANE, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME,
     COPY_AGENT_CONTAINER, VALUE_TRUE,
 };
+use api_types::nodeop::NodeStatus;
 use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
@@ -379,6 +380,11 @@ fn failed_container(pod: &Pod) -> Option<&ContainerStateTerminated> {
 pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<String> {
     let failure = failure(pod)?;
     let output = failed_container(pod).map(output).unwrap_or_default();
+    // The node agent explains a failure in full.
+    let report = NodeStatus::report_in(&output);
+    if report.is_some_and(|report| NodeStatus::failure_code_in(&report).is_some()) {
+        return Some(output);
+    }
     Some(match failure.strip_suffix(&format!(": {output}")) {
         Some(exit) => format!("{output} ({command} {exit})"),
         None => format!("{command} {failure}"),

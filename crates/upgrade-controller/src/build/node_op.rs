@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api_types::agent::{
     OverridableCheck, SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage,
 };
-use api_types::names::{ANNOTATION_RETRY_ADVICE, ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{
     Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
     digest_in, no_node,
@@ -118,13 +118,6 @@ fn metadata(upgrade: &NodeOpUpgrade, node_op_name: String) -> ObjectMeta {
     let name = upgrade.name_any();
     let label = cut_with_hash(&name, MAX_LABEL_VALUE_LENGTH);
     let full_name = (label != name).then(|| (LABEL_NODEOPUPGRADE.to_owned(), name.clone()));
-    let retry_advice = format!(
-        "to try again on the nodes that did not succeed, run kubectl annotate nodeopupgrade {name} \
-         --namespace {} --overwrite {ANNOTATION_RETRY_NODES}=\"$(date +%s)\"",
-        upgrade.metadata.namespace.as_deref().unwrap_or_default()
-    );
-    let mut annotations = BTreeMap::from([(ANNOTATION_RETRY_ADVICE.to_owned(), retry_advice)]);
-    annotations.extend(full_name);
     // A foreground deletion of the upgrade waits until the NodeOp has released its nodes.
     let owner = upgrade
         .controller_owner_ref(&())
@@ -136,7 +129,7 @@ fn metadata(upgrade: &NodeOpUpgrade, node_op_name: String) -> ObjectMeta {
         name: Some(node_op_name),
         namespace: upgrade.metadata.namespace.clone(),
         labels: Some(BTreeMap::from([(LABEL_NODEOPUPGRADE.to_owned(), label)])),
-        annotations: Some(annotations),
+        annotations: full_name.map(|annotation| BTreeMap::from([annotation])),
         owner_references: owner.map(|owner| vec![owner]),
         ..ObjectMeta::default()
     }

@@ -76,12 +76,12 @@ fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
     let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
     let status = mirror(&upgrade("image: i"), &node_op, &reported);
     let message = |node: &str| status.node_statuses[node].message.clone().unwrap();
-    let command = "grub2-editenv /oem/grubenv set next_entry=fallback && reboot";
+    let command = "`grub2-editenv /oem/grubenv set next_entry=fallback && reboot`";
     assert!(message("a").starts_with("x; ") && message("a").ends_with(command));
     assert_eq!(message("b"), "x");
     assert_eq!(message("up"), "x");
     assert!(message("guarded").contains("the image is probably not the cause"));
-    assert!(message("signed").ends_with("SSH: kairos-agent bootentry --select fallback && reboot"));
+    assert!(message("signed").ends_with("`kairos-agent bootentry --select fallback && reboot`"));
     let alpine = message("alpine");
     assert!(
         alpine.contains("(NoSystemd)") && alpine.ends_with(command),

@@ -236,8 +236,18 @@ fn failed(
         // After a deadline, Kubernetes deletes the Pod before the Job reports its failure.
         entry.message.clone().filter(|_| entry.reason.is_some())
     };
-    let cause = cause.unwrap_or_else(|| message.to_owned());
-    let message = format!("{cause}; the Job failed with {reason}");
+    let deadline = job
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.active_deadline_seconds);
+    let message = match deadline.filter(|_| reason == DEADLINE_EXCEEDED && !is_ended(job)) {
+        Some(seconds) => format!(
+            "the command did not finish within {seconds} s{}; if it needs longer, raise \
+             spec.activeDeadlineSeconds",
+            cause.map(|cause| format!(": {cause}")).unwrap_or_default()
+        ),
+        None => cause.unwrap_or_else(|| format!("the Job failed with {reason}: {message}")),
+    };
     StepOutcome::Failed(FailureReason::CommandFailed, message)
 }
 

@@ -99,15 +99,31 @@ pub(super) async fn finish(
         _ => None,
     };
     let describe = |cause: String| {
-        let state = entry.state.filter(|_| node.is_some()).zip(reason);
-        let state = state.and_then(|(state, reason)| advice(state, reason));
+        let state = entry.state.filter(|_| node.is_some());
         let cordon = match entry.cordon {
-            Some(owner) => Some(describe_cordon(name, owner)),
-            None if was_cordoned && entry.state.is_some() => Some("the node is schedulable".into()),
-            None => None,
+            Some(owner) => Some(describe_cordon(owner)),
+            None => (was_cordoned && state.is_some_and(NodeState::is_changed))
+                .then_some("is schedulable"),
+        };
+        let facts: Vec<&str> = [state.and_then(describe_state), cordon]
+            .into_iter()
+            .flatten()
+            .collect();
+        let facts = (!facts.is_empty()).then(|| format!("the node {}", facts.join(" and ")));
+        // The node agent names the next step itself.
+        let agent_code = entry
+            .report
+            .as_deref()
+            .and_then(NodeStatus::failure_code_in);
+        let advice = match state.zip(reason) {
+            Some((state, reason)) => advice(state, reason)
+                .filter(|_| agent_code.is_none())
+                .map(str::to_owned),
+            None => (entry.cordon == Some(CordonOwner::EarlierOperation))
+                .then(|| format!("if it works, run kubectl uncordon {name}")),
         };
         let cause = Some(truncate(&cause, MAX_CAUSE_BYTES)).filter(|cause| !cause.is_empty());
-        let parts = [cause, state.map(str::to_owned), cordon];
+        let parts = [cause, facts, advice];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     };
     Ok(match outcome {
@@ -218,49 +234,42 @@ fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootS
     entry.reboot_status
 }
 
-fn advice(state: NodeState, reason: NodeReason) -> Option<&'static str> {
+/// Completes "the node …". The cause says best what has become of a node whose command has failed.
+fn describe_state(state: NodeState) -> Option<&'static str> {
     match state {
-        NodeState::NotStarted | NodeState::Unchanged | NodeState::Changed => None,
-        NodeState::NotRebooted => Some(match reason {
-            NodeReason::ControlPlaneNotReady => {
-                "the command succeeded but the node has not rebooted, so its next boot is \
-                 unverified; do not reboot it until the other control-plane nodes are Ready, and \
-                 then retry"
-            }
-            NodeReason::NodeNotReady => {
-                "the command succeeded and the node has not been rebooted, so its next boot is \
-                 unverified; check its console, and retry when it is Ready"
-            }
-            NodeReason::RebootTimedOut => {
-                "the command succeeded but the node has not rebooted, so its next boot is \
-                 unverified; retry, or reboot it yourself while it is drained"
-            }
-            _ => {
-                "the command succeeded but the node has not rebooted, so its next boot is \
-                 unverified; it may still have Pods, so remove the cause and retry"
-            }
-        }),
-        NodeState::Down => Some("the node is down; check its console, power and network"),
-        NodeState::Unverified => {
-            Some("repair the node or roll back the change before it takes Pods again")
-        }
+        NodeState::NotStarted | NodeState::Unchanged => Some("is unchanged"),
+        NodeState::Changed | NodeState::Unverified => None,
+        NodeState::NotRebooted => Some("has not rebooted since the command succeeded"),
+        NodeState::Down => Some("is down"),
     }
 }
 
-fn describe_cordon(node: &str, owner: CordonOwner) -> String {
+/// Completes "the node …". docs/reasons.md says what removes each cordon.
+fn describe_cordon(owner: CordonOwner) -> &'static str {
     match owner {
-        CordonOwner::Operation => format!(
-            "the node stays cordoned until a disruptive operation succeeds there or you run \
-             kubectl \
-             uncordon {node}"
-        ),
-        CordonOwner::EarlierOperation => format!(
-            "the node stays cordoned because an earlier operation failed there; when it works, run \
-             kubectl uncordon {node}"
-        ),
-        CordonOwner::Administrator => {
-            "the node stays cordoned because no operation has set this cordon".to_owned()
+        CordonOwner::Operation => "stays cordoned",
+        CordonOwner::EarlierOperation => "stays cordoned after an earlier failure",
+        CordonOwner::Administrator => "stays cordoned, because no operation has set this cordon",
+    }
+}
+
+/// Returns the next step, unless the cause names one.
+fn advice(state: NodeState, reason: NodeReason) -> Option<&'static str> {
+    match (state, reason) {
+        (NodeState::NotRebooted, NodeReason::RebootTimedOut) => {
+            Some("reboot it yourself while it is drained")
         }
+        (NodeState::NotRebooted, NodeReason::ControlPlaneNotReady) => {
+            Some("do not reboot it before the other control-plane nodes are Ready")
+        }
+        (NodeState::NotRebooted, NodeReason::DrainTimedOut) => {
+            Some("do not reboot it, because it still has Pods")
+        }
+        (NodeState::Down, _) => Some("check its console, power and network"),
+        (NodeState::Unverified, NodeReason::VerifyFailed) => {
+            Some("repair it or roll back the change")
+        }
+        _ => None,
     }
 }
 
@@ -308,10 +317,10 @@ mod tests {
         for (reason, expected) in [
             (NodeReason::RebootTimedOut, "reboot it yourself"),
             (NodeReason::ControlPlaneNotReady, "do not reboot it"),
-            (NodeReason::NodeNotReady, "check its console"),
-            (NodeReason::DrainTimedOut, "may still have Pods"),
+            (NodeReason::NodeNotReady, ""),
+            (NodeReason::DrainTimedOut, "still has Pods"),
         ] {
-            let advice = advice(NodeState::NotRebooted, reason).unwrap();
+            let advice = advice(NodeState::NotRebooted, reason).unwrap_or_default();
             assert!(advice.contains(expected), "{advice}");
             let is_manual = advice.contains("yourself");
             assert_eq!(is_manual, reason == NodeReason::RebootTimedOut);

@@ -22,6 +22,10 @@ use crate::state::reason::WaitReason;
 /// Age at which a Pod that does not start is explained, or replaced if the kubelet has given it up.
 pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
+/// Reason of the kubelet's Event that lists missing pull Secrets, in parentheses. Source:
+/// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
+const MISSING_PULL_SECRETS: &str = "FailedToRetrieveImagePullSecret";
+
 /// The result of [`create_pod`].
 pub(super) enum Created {
     /// The Pod exists and belongs to the operation.
@@ -97,12 +101,19 @@ pub(super) async fn not_started(
     pod: &Pod,
 ) -> Result<StepOutcome> {
     if let Progress::Starting(Some(waiting)) = progress(pod) {
-        let reason = if waiting.is_image {
-            WaitReason::ImagePullFailed
-        } else {
-            WaitReason::PodNotStarting
+        let message = unwrapped(&waiting.message);
+        if !waiting.is_image {
+            return Ok(StepOutcome::Wait(WaitReason::PodNotStarting, message));
+        }
+        let message = match missing_pull_secrets(pass, pod).await? {
+            Some(names) => format!(
+                "the kubelet did not find the pull Secret {names}; create it in namespace {}; \
+                 {message}",
+                pass.owner.namespace
+            ),
+            None => message,
         };
-        return Ok(StepOutcome::Wait(reason, unwrapped(&waiting.message)));
+        return Ok(StepOutcome::Wait(WaitReason::ImagePullFailed, message));
     }
     if let Err(cause) = readiness(node) {
         return Ok(node_not_ready(&cause));
@@ -116,13 +127,33 @@ pub(super) async fn not_started(
     }))
 }
 
-/// Returns the last Event about a Pod if it is a warning.
-pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
-    let requests = &pass.context.requests;
+/// Returns the names of the pull Secrets that the kubelet could not read for a Pod. Only its Event
+/// has them: the Pod's status shows the registry's answer to a pull without credentials.
+async fn missing_pull_secrets(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+    let own = pass.node_op.spec.image_pull_secrets.as_ref();
+    if own.is_none_or(Vec::is_empty) && pass.context.settings.image_pull_secrets.is_empty() {
+        return Ok(None);
+    }
+    let events = events_of(pass, pod).await?;
+    Ok(events
+        .iter()
+        .filter(|event| event.reason.as_deref() == Some(MISSING_PULL_SECRETS))
+        .find_map(|event| {
+            let (_, rest) = event.message.as_deref()?.split_once('(')?;
+            Some(rest.split_once(')')?.0.to_owned())
+        }))
+}
+
+async fn events_of(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Vec<Event>> {
     let namespace = pod.namespace().unwrap_or_default();
     let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());
     let params = ListParams::default().fields(&fields);
-    let events = requests.list_in::<Event>(&namespace, &params).await?;
+    pass.context.requests.list_in(&namespace, &params).await
+}
+
+/// Returns the last Event about a Pod if it is a warning.
+pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+    let events = events_of(pass, pod).await?;
     let time = |event: &Event| {
         let series = event.series.as_ref();
         let observed = series.and_then(|series| series.last_observed_time.as_ref());

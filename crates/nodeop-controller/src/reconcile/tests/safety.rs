@@ -1307,7 +1307,7 @@ async fn the_message_of_a_node_has_one_line() {
     world.reconcile().await.unwrap();
     assert_eq!(
         message(&world, "a"),
-        "first | second (preflight exited with 1)"
+        "first | second (preflight exited with 1); the node is unchanged"
     );
 }
 

@@ -166,8 +166,7 @@ fn a_failed_operation_says_what_failed_what_did_not_start_and_how_to_continue() 
     let server = Some(Stop::ControlPlane("s".to_owned()));
     let old = ", because control-plane node s was not changed, and no kubelet may be newer than \
                its API server";
-    let again = "to try again on the nodes that did not succeed, run kubectl kairos retry rollout \
-                 --namespace shop, or create a new NodeOp that selects them";
+    let again = "to retry, run kubectl kairos retry rollout -n shop";
     for (stop, reason, why) in [
         (Some(Stop::Failure), "Stopped", " (stopOnFailure)"),
         (
@@ -202,7 +201,7 @@ fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
         };
         let message = said(&of(&node_op, &entries, &choice));
         assert!(message.starts_with(beginning), "{message}");
-        assert!(!message.contains("try again"), "{message}");
+        assert!(!message.contains("retry"), "{message}");
     }
 }
 
