@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use api_types::nodeop::no_node;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::output::terminal;
 
@@ -90,8 +91,29 @@ impl DryRunFlags {
     pub(crate) fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
         if self.dry_run.is_some() {
             let text = serde_saphyr::to_string(manifest)?;
+            if manifest["spec"]["nodeSelector"] == json!(no_node()) {
+                let comment =
+                    "# The nodeSelector matches no node, so that only includeNodes counts.";
+                terminal::print(&[comment.to_owned()])?;
+            }
             terminal::print(&[text.trim_end().to_owned()])?;
         }
         Ok(self.dry_run.is_some())
+    }
+}
+
+/// The flag for an image in a private registry.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct PullFlags {
+    /// Secret in the namespace with the credentials for the image. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    image_pull_secret: Vec<String>,
+}
+
+impl PullFlags {
+    /// Returns the value of `spec.imagePullSecrets`.
+    pub(crate) fn secrets(&self) -> Option<Value> {
+        let names = &self.image_pull_secret;
+        (!names.is_empty()).then(|| names.iter().map(|name| json!({"name": name})).collect())
     }
 }

@@ -3,6 +3,7 @@
 //! May use `output::text`.
 
 pub(crate) mod artifact;
+pub(crate) mod controller;
 pub(crate) mod inventory;
 pub(crate) mod object;
 pub(crate) mod operation;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use api_types::OSArtifact;
 use api_types::nodeop::{NodeOp, NodeStep};
 use e2e::assets::{self, Tool};
 use e2e::objects;
@@ -14,6 +15,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -286,6 +288,11 @@ async fn a_preview_says_what_it_waits_for_and_why_an_image_cannot_be_pulled() {
     assert!(output.stderr.contains(announcement), "{output:?}");
     // The timeout is no estimate of how long a check takes.
     assert!(!output.stderr.contains("at most"), "{output:?}");
+    // The node has no copy of the image, so there is nothing to wait for.
+    assert!(
+        output.stderr.contains("the image cannot be pulled"),
+        "{output:?}"
+    );
     // The cause is shown at once, and again as the result.
     for shown in [&output.stderr, &output.stdout] {
         assert!(shown.contains("no such image"), "{output:?}");
@@ -391,4 +398,53 @@ async fn a_user_without_permissions_is_shown_a_role_that_suffices() {
     objects::until_permitted(&world.client, &user, request).await;
     let output = kairos_as(&world, &ann, &command).await;
     assert_eq!(output.code, Some(0), "{output:?}");
+}
+
+#[tokio::test]
+async fn the_cluster_role_that_a_health_check_needs_can_be_applied_as_it_is_printed() {
+    let world = World::new(cluster().await, "plugin-health").await;
+    world.nodes(1, &[]).await;
+    let spec = format!(
+        "command: [run]
+healthChecks:
+- {{apiVersion: v1, kind: ServiceAccount, namespace: {}, name: checked, expression: 'true'}}",
+        world.name()
+    );
+    world
+        .kubectl(&["create", "serviceaccount", "checked"])
+        .await;
+    world.node_op("op", &spec).await;
+    world.reason("op", "HealthCheck").await;
+    let output = kairos(&world, &["status", "op"]).await;
+    let (_, rest) = output.stdout.split_once("\n---\n").unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), rest.split("\n\n").next().unwrap()).unwrap();
+    let applied = world
+        .kubectl(&["apply", "-f", file.path().to_str().unwrap()])
+        .await;
+    assert!(applied.ends_with(" created\n"), "{applied}");
+    world.reason("op", "Completed").await;
+}
+
+#[tokio::test]
+async fn a_controller_that_is_not_installed_is_named_with_its_helm_value() {
+    const EXPECTED: &str = "warning: the artifact-controller is not installed; install it with \
+                            the Helm value artifact.enabled=true";
+    let world = World::new(cluster().await, "plugin-missing").await;
+    let build = json!({"metadata": {"name": "my"}, "spec": {"imageName": "a", "iso": true}});
+    world.create::<OSArtifact>(build).await;
+    let output = kairos(&world, &["status", "my"]).await;
+    assert_eq!(output.stderr.trim(), EXPECTED, "{output:?}");
+
+    let mut watch = Command::new(operator::binary("kubectl-kairos").unwrap())
+        .args(["--namespace", world.name(), "status", "my", "--watch"])
+        .env("KUBECONFIG", world.cluster.kubeconfig())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(watch.stderr.take().unwrap()).lines();
+    // The watch gives up after a minute, with another message.
+    while lines.next_line().await.unwrap().unwrap() != EXPECTED {}
 }

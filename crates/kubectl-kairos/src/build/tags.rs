@@ -5,6 +5,7 @@
 //! `v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1`.
 
 use anyhow::{Context as _, ensure};
+use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
@@ -37,10 +38,19 @@ impl System {
             let name = format!("kairos.io/{name}");
             let value = node.labels().get(&name).cloned();
             value.with_context(|| {
-                format!(
-                    "label {name} is missing; check that the node runs Kairos and that the \
-                     node-labeller is running"
-                )
+                let managed = node.labels().get(LABEL_MANAGED);
+                if managed.is_some_and(|value| value == VALUE_TRUE) {
+                    // The node-labeller has read the release file of a core image or a custom one.
+                    format!(
+                        "its release file gives no value for the label {name}, so no published \
+                         image can be matched to it; choose one as docs/images.md describes"
+                    )
+                } else {
+                    format!(
+                        "label {name} is missing; check that the node runs Kairos and that the \
+                         node-labeller is running"
+                    )
+                }
             })
         };
         ensure!(
@@ -230,5 +240,18 @@ pub(crate) mod tests {
         let error = System::new(&Node::default()).unwrap_err().to_string();
         let expected = "label kairos.io/software-version-prefix is missing;";
         assert!(error.starts_with(expected), "{error}");
+    }
+
+    #[test]
+    fn the_labeller_is_not_blamed_for_a_node_that_it_has_labeled() {
+        let mut node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
+        let labels = node.labels_mut();
+        labels.insert(LABEL_MANAGED.to_owned(), VALUE_TRUE.to_owned());
+        labels.remove("kairos.io/software-version-prefix");
+        let error = System::new(&node).unwrap_err().to_string();
+        assert!(
+            error.starts_with("its release file gives no value"),
+            "{error}"
+        );
     }
 }

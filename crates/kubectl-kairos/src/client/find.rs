@@ -1,12 +1,15 @@
 //! Looks up operations and OSArtifacts by NAME or KIND/NAME.
 
 use anyhow::{Context as _, anyhow};
-use kube::api::ListParams;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{ListParams, ObjectList, Request};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 
 use crate::build::explain::Inaccessible;
 use crate::client::connection::Connection;
+use crate::state::controller::{Controller, Installation};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
@@ -81,6 +84,48 @@ pub(crate) async fn object(
 pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
     let found = object(connection, text, ObjectKind::OPERATIONS).await?;
     found.into_operation()
+}
+
+/// Returns what the Deployments of a controller show, in any namespace.
+pub(crate) async fn installation(connection: &Connection, controller: Controller) -> Installation {
+    let api: Api<Deployment> = Api::all(connection.client().clone());
+    let label = format!("app.kubernetes.io/name={}", controller.name());
+    let ours = ListParams::default().labels(&label);
+    let list = untrusted::list(&api, &ours);
+    let Ok(deployments) = connection.call("list deployments", list).await else {
+        return Installation::Unknown;
+    };
+    let is_ready = |deployment: &Deployment| {
+        let status = deployment.status.as_ref();
+        status.and_then(|status| status.ready_replicas) > Some(0)
+    };
+    match deployments.first() {
+        None => Installation::Missing,
+        Some(_) if deployments.iter().any(is_ready) => Installation::Ready,
+        Some(deployment) => Installation::NotReady {
+            namespace: deployment.namespace().unwrap_or_default(),
+        },
+    }
+}
+
+/// Reports whether a node may have its own copy of an image, such as an imported one. Its kubelet
+/// lists the 50 largest images, and that of Kairos is large. True if the Node cannot be read.
+pub(crate) async fn may_have_image(connection: &Connection, node: &str, image: &str) -> bool {
+    // A list, because users of the plugin need no permission to get a node.
+    let named = ListParams::default().fields(&format!("metadata.name={node}"));
+    let request = Request::new("/api/v1/nodes").list(&named);
+    let list = untrusted::request::<ObjectList<Node>>(connection.client(), request);
+    let Ok(nodes) = connection.call("list nodes", list).await else {
+        return true;
+    };
+    nodes
+        .into_iter()
+        .filter_map(|node| node.status?.images)
+        .flatten()
+        .filter_map(|known| known.names)
+        .flatten()
+        // Runtimes put their default registry before a short name.
+        .any(|name| name.ends_with(image))
 }
 
 /// The result of a list.

@@ -10,6 +10,7 @@ use crate::client::connection::Connection;
 use crate::client::find;
 use crate::output::terminal::note;
 use crate::render::progress::{Verbosity, changes, missing_status};
+use crate::state::controller::Controller;
 use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::{Kind, Operation};
 
@@ -18,6 +19,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the API server may be unavailable. Upgrades restart it, and a cluster may have only
 /// one.
 const MAX_OUTAGE: Duration = Duration::from_mins(30);
+
+/// Time after which a controller that has not responded is looked for.
+pub(crate) const CONTROLLER_DELAY: Duration = Duration::from_secs(3);
 
 /// The result of one read.
 pub(crate) enum Poll {
@@ -34,6 +38,15 @@ pub(crate) struct Poller<'a> {
     last_response: Option<Instant>,
     /// When the object last had a status, or else when polling started.
     last_reconciled: Instant,
+    awaited: Option<Awaited>,
+}
+
+/// A controller that has yet to respond to the object.
+struct Awaited {
+    controller: Controller,
+    since: Instant,
+    is_checked: bool,
+    problem: Option<String>,
 }
 
 impl<'a> Poller<'a> {
@@ -44,6 +57,7 @@ impl<'a> Poller<'a> {
             name,
             last_response: None,
             last_reconciled: Instant::now(),
+            awaited: None,
         }
     }
 
@@ -67,15 +81,49 @@ impl<'a> Poller<'a> {
         if object.is_reconciled() {
             self.last_reconciled = Instant::now();
         }
+        self.check_controller(&object).await;
         Ok(Poll::Found(object))
     }
 
-    /// Polls until a read succeeds. Reports an outage once on stderr.
+    /// Looks once for the Deployment of a controller that is late. The wait goes on, because the
+    /// controller may be starting, or run outside the cluster.
+    async fn check_controller(&mut self, object: &Object) {
+        let controller = Controller::awaited_by(object);
+        self.awaited
+            .take_if(|awaited| Some(awaited.controller) != controller);
+        let Some(controller) = controller else {
+            return;
+        };
+        let awaited = self.awaited.get_or_insert_with(|| Awaited {
+            controller,
+            since: Instant::now(),
+            is_checked: false,
+            problem: None,
+        });
+        if !awaited.is_checked && awaited.since.elapsed() >= CONTROLLER_DELAY {
+            awaited.is_checked = true;
+            awaited.problem =
+                controller.explain(&find::installation(self.connection, controller).await);
+        }
+    }
+
+    /// Returns why a controller does not respond to the object, if that is known.
+    pub(crate) fn controller_problem(&self) -> Option<&str> {
+        self.awaited.as_ref()?.problem.as_deref()
+    }
+
+    /// Polls until a read succeeds. Reports an outage or a missing controller once on stderr.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Object> {
+        let knew_problem = self.controller_problem().is_some();
         let mut is_reported = false;
         loop {
             match self.poll().await? {
-                Poll::Found(object) => return Ok(object),
+                Poll::Found(object) => {
+                    if let Some(problem) = self.controller_problem().filter(|_| !knew_problem) {
+                        note(&format!("warning: {problem}"));
+                    }
+                    return Ok(object);
+                }
                 Poll::Unavailable(error) if !is_reported => {
                     note(&format!("{error}; retrying"));
                     is_reported = true;
@@ -126,6 +174,13 @@ impl<'a> Follower<'a> {
         let last = self.last.replace(operation.clone());
         for line in changes(last.as_ref(), &operation, self.verbosity, Timestamp::now()) {
             note(&line);
+        }
+        if self.verbosity != Verbosity::Silent
+            && last.is_none_or(|last| last.manifest != operation.manifest)
+        {
+            for line in &operation.manifest {
+                note(line);
+            }
         }
         progress.map(|()| operation)
     }

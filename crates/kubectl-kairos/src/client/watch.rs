@@ -49,7 +49,7 @@ pub(crate) async fn watch(
         log(poller, &hint.join(" ")).await?
     };
     if let Some(advice) = next_step(connection, &object) {
-        note(&advice);
+        note(&terminal::paragraph(&advice).join("\n"));
     }
     Ok(object.exit_code())
 }
@@ -82,6 +82,11 @@ async fn log(mut poller: Poller<'_>, hint: &str) -> anyhow::Result<Object> {
             (_, Object::Artifact(artifact)) => artifact_changes(None, artifact),
         };
         print(&timestamped(&lines, now))?;
+        if let Object::Operation(operation) = &object
+            && !matches!(&last, Some(Object::Operation(last)) if last.manifest == operation.manifest)
+        {
+            print(&operation.manifest)?;
+        }
         if object.is_finished() {
             print(&match &object {
                 Object::Operation(operation) => groups(operation),
@@ -114,6 +119,15 @@ async fn draw(
     };
     let mut footer = hint;
     let result = loop {
+        let problem = Vec::from_iter(poller.controller_problem().map(str::to_owned));
+        let shown_footer = if problem.is_empty() {
+            footer
+        } else {
+            Footer {
+                severity: Severity::Warning,
+                parts: &problem,
+            }
+        };
         let redraw = |inventory: &Inventory| {
             // The user may resize the terminal at any time.
             let screen = Screen {
@@ -123,7 +137,7 @@ async fn draw(
             live.draw(&view::frame(
                 &object,
                 inventory,
-                footer,
+                shown_footer,
                 screen,
                 Timestamp::now(),
             ));

@@ -14,7 +14,7 @@ use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Mode};
-use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags};
+use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal::note;
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
@@ -46,6 +46,11 @@ pub(crate) struct RunArguments {
     /// Container image. Defaults to the operator's default image, usually busybox.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
+    #[command(flatten)]
+    pull: PullFlags,
+    /// Name of the NodeOp, by which another terminal can pause it or show its status.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
     /// Number of times to retry a failed command on the same node.
     #[arg(long, value_name = "TIMES", default_value_t = 0)]
     retries: u16,
@@ -72,12 +77,17 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         "command": command,
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "image": arguments.image,
+        "imagePullSecrets": arguments.pull.secrets(),
         "concurrency": arguments.rollout.concurrency(),
         "stopOnFailure": arguments.rollout.stop_on_failure,
         "backoffLimit": arguments.retries,
         "nodeReadyTimeoutSeconds": READY_SECONDS,
     });
-    let metadata = json!({"generateName": "run-", "namespace": namespace});
+    let metadata = json!({
+        "name": arguments.name,
+        "generateName": arguments.name.is_none().then_some("run-"),
+        "namespace": namespace,
+    });
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
 }
@@ -160,7 +170,7 @@ mod tests {
     #[test]
     fn a_single_string_runs_in_a_shell_and_flags_map_to_fields() {
         let args = "-l role=worker --chroot --concurrency 25% --stop-on-failure --retries 2 \
-                    --image tools:1";
+                    --image tools:1 --image-pull-secret login --name check";
         insta::assert_snapshot!(render(args, &["systemctl is-active k3s || true"]));
     }
 }

@@ -7,17 +7,18 @@ use k8s_openapi::jiff::Timestamp;
 use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find::{self, Listing};
+use crate::client::follow::CONTROLLER_DELAY;
 use crate::client::watch::{next_step, watch};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{self, note, print};
 use crate::output::text::Wrap;
 use crate::render::overview;
-use crate::render::progress::missing_status;
 use crate::render::view::{self, Viewport};
+use crate::state::controller::{Controller, Installation};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 
-/// RBAC permissions of the command with a name. Listing nodes is optional.
+/// RBAC permissions of the command with a name. Listing nodes and Deployments is optional.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "status",
     rules: &[
@@ -88,14 +89,37 @@ pub(crate) async fn run(
     };
     let now = Timestamp::now();
     let mut lines = view::render(&object, &inventory, viewport, now);
-    let created = object.metadata().creation_timestamp.as_ref();
-    let age = created.map_or(0, |created| now.duration_since(created.0).as_secs());
-    let advice = missing_status(&object, age.try_into().unwrap_or(0));
-    if let Some(advice) = advice.or_else(|| next_step(&connection, &object)) {
-        lines.extend([String::new(), advice]);
+    if let Some(advice) = next_step(&connection, &object) {
+        lines.push(String::new());
+        lines.extend(terminal::paragraph(&advice));
     }
     print(&lines)?;
+    if let Some(problem) = controller_problem(&connection, &object, now).await {
+        note(&terminal::paragraph(&format!("warning: {problem}")).join("\n"));
+    }
     Ok(exit_code)
+}
+
+/// Returns why an unfinished object does not advance, if its controller is the reason. The status
+/// cannot say so, because only that controller writes it.
+async fn controller_problem(
+    connection: &Connection,
+    object: &Object,
+    now: Timestamp,
+) -> Option<String> {
+    if object.is_finished() {
+        return None;
+    }
+    let awaited = Controller::awaited_by(object);
+    let controller = awaited.unwrap_or_else(|| Controller::working_on(object));
+    let installation = find::installation(connection, controller).await;
+    let created = object.metadata().creation_timestamp.as_ref()?;
+    let is_late =
+        awaited.is_some() && now.duration_since(created.0).unsigned_abs() >= CONTROLLER_DELAY;
+    match installation {
+        Installation::Unknown if !is_late => None,
+        _ => controller.explain(&installation),
+    }
 }
 
 /// Prints all operations and builds, and the versions that the nodes run. If a list fails, prints

@@ -16,15 +16,16 @@ use crate::build::manifest::manifest;
 use crate::build::rbac::Permissions;
 use crate::build::selector;
 use crate::client::connection::Connection;
+use crate::client::find;
 use crate::client::follow::Follower;
 use crate::client::watch::watch;
-use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags};
+use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal;
 use crate::output::text::duration;
 use crate::render::preview;
 use crate::render::progress::Verbosity;
 use crate::state::object::ObjectKind;
-use crate::state::operation::Kind;
+use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -47,8 +48,9 @@ const MAX_PREVIEW_TIME: Duration = Duration::from_mins(5);
 /// Time for the preflight to start on its nodes, and for its result to arrive.
 const MAX_PREFLIGHT_DELAY: Duration = Duration::from_mins(1);
 
-/// How long all image pulls may keep failing before the preview gives up.
-const MAX_PULL_FAILURE: Duration = Duration::from_mins(1);
+/// How long pulls may keep failing on nodes that have a copy of the image. The nodeop-controller
+/// turns to those copies after a minute.
+const MAX_PULL_FAILURE: Duration = Duration::from_secs(90);
 
 /// Arguments of `upgrade`.
 #[derive(Debug, clap::Args)]
@@ -59,6 +61,8 @@ pub(crate) struct UpgradeArguments {
     image: String,
     #[command(flatten)]
     rollout: RolloutFlags,
+    #[command(flatten)]
+    pull: PullFlags,
     /// Also upgrade the recovery system, once the active system of all nodes is verified.
     #[arg(long)]
     recovery: bool,
@@ -92,6 +96,7 @@ pub(crate) fn node_op_upgrade(
 ) -> anyhow::Result<Value> {
     let spec = json!({
         "image": arguments.image,
+        "imagePullSecrets": arguments.pull.secrets(),
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "concurrency": arguments.rollout.concurrency().unwrap_or(IntOrString::Int(1)),
         "stopOnFailure": arguments.rollout.stop_on_failure,
@@ -147,12 +152,13 @@ async fn show_preview(
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PREVIEW_PERMISSIONS).await?;
     let work = async |upgrade: &DynamicObject| {
-        let preview = timeout(MAX_PREVIEW_TIME, read_preview(&connection, upgrade))
+        let (preview, to_apply) = timeout(MAX_PREVIEW_TIME, read_preview(&connection, upgrade))
             .await
             .map_err(|_| anyhow!("timed out waiting for the nodeop-controller; check its log"))
             .flatten()
             .context("failed to get a preview")?;
         terminal::print(&preview::lines(&preview))?;
+        terminal::print(&to_apply)?;
         if with_preflight {
             return run_preflight(&connection, upgrade, &preview).await;
         }
@@ -163,14 +169,17 @@ async fn show_preview(
         .await
 }
 
-/// Waits for the preview of the paused upgrade.
-async fn read_preview(connection: &Connection, upgrade: &DynamicObject) -> anyhow::Result<Preview> {
+/// Waits for the preview of the paused upgrade. Also returns the manifest that a blocker asks for.
+async fn read_preview(
+    connection: &Connection,
+    upgrade: &DynamicObject,
+) -> anyhow::Result<(Preview, Vec<String>)> {
     let name = upgrade.name_any();
     let mut follower = Follower::new(connection, Kind::Upgrade, &name, Verbosity::Silent);
     loop {
         let operation = follower.next().await?;
         if let Some(preview) = operation.status.preview {
-            return Ok(preview);
+            return Ok((preview, operation.manifest));
         }
         anyhow::ensure!(!operation.is_finished(), "{}", operation.message());
     }
@@ -199,9 +208,14 @@ async fn run_preflight(
     let mut last_progress = started;
     let checked = loop {
         let checked = follower.next().await?;
-        // An image that does not exist looks like a registry that is briefly unavailable.
         if !preview::is_failing_to_pull(&checked) {
             last_progress = Instant::now();
+        } else if !may_use_copies(connection, &checked).await {
+            terminal::print(&preview::results(&checked))?;
+            terminal::note(
+                "the image cannot be pulled; check its name, or set --image-pull-secret",
+            );
+            return Ok(ExitCode::FAILURE);
         }
         let timed_out =
             started.elapsed() >= check_timeout || last_progress.elapsed() >= MAX_PULL_FAILURE;
@@ -215,6 +229,18 @@ async fn run_preflight(
         terminal::note(&format!("stopped waiting for the check after {waited}"));
     }
     Ok(checked.exit_code())
+}
+
+/// Reports whether a node that cannot pull the image may have a copy of it, as in a cluster without
+/// a registry.
+async fn may_use_copies(connection: &Connection, check: &Operation) -> bool {
+    let image = check.spec["image"].as_str().unwrap_or_default();
+    for (name, node) in &check.status.node_statuses {
+        if !node.phase.is_terminal() && find::may_have_image(connection, name, image).await {
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -253,7 +279,7 @@ mod tests {
     fn flags_map_to_fields() {
         insta::assert_snapshot!(render(
             "image:1 --name to-1 -l site=a --concurrency 3 --stop-on-failure=false --recovery \
-             --force"
+             --force --image-pull-secret first --image-pull-secret second"
         ));
     }
 

@@ -6,6 +6,8 @@ use std::io::{self, Write as _};
 use console::{Term, colors_enabled, colors_enabled_stderr, strip_ansi_codes};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
+use crate::output::text::Wrap;
+
 /// Writes lines to stdout.
 pub(crate) fn print(lines: &[String]) -> io::Result<()> {
     let mut output = io::stdout().lock();
@@ -30,6 +32,18 @@ pub(crate) fn is_interactive() -> bool {
 /// Returns the number of columns of the terminal.
 pub(crate) fn width() -> usize {
     Term::stdout().size().1.into()
+}
+
+/// Returns a paragraph as lines that fit the terminal, or as one line for a pipe.
+pub(crate) fn paragraph(text: &str) -> Vec<String> {
+    if !is_interactive() {
+        return vec![text.to_owned()];
+    }
+    let wrap = Wrap {
+        width: width(),
+        max_lines: None,
+    };
+    wrap.lines(text)
 }
 
 /// Returns the number of rows of the terminal.

@@ -59,13 +59,13 @@ pub(crate) struct Wrap {
 }
 
 impl Wrap {
-    /// Breaks text at spaces. A word that is longer than a line stays whole.
+    /// Breaks text at spaces. A word or a command that is longer than a line stays whole.
     pub(crate) fn lines(self, text: &str) -> Vec<String> {
         let mut lines: Vec<String> = Vec::new();
-        for word in text.split_whitespace() {
+        for word in words(text) {
             let is_last_line = self.max_lines.is_some_and(|max| lines.len() >= max);
             let Some(line) = lines.last_mut() else {
-                lines.push(word.to_owned());
+                lines.push(word);
                 continue;
             };
             let longer = format!("{line} {word}");
@@ -75,11 +75,28 @@ impl Wrap {
                 *line = truncate_str(&longer, self.width, "…").into_owned();
                 break;
             } else {
-                lines.push(word.to_owned());
+                lines.push(word);
             }
         }
         lines
     }
+}
+
+/// Splits text at spaces, except within a command, which could not be copied from two lines. A
+/// command is in backticks, or runs from the word `kubectl` to the end of its clause.
+fn words(text: &str) -> Vec<String> {
+    let mut words: Vec<String> = Vec::new();
+    let mut is_in_command = false;
+    for word in text.split_whitespace() {
+        match words.last_mut() {
+            Some(command) if is_in_command => command.extend([" ", word]),
+            _ => words.push(word.to_owned()),
+        }
+        let starts_command = word.starts_with('`') || word == "kubectl";
+        let ends_command = word.ends_with([';', ',']) || word.trim_start_matches('`').contains('`');
+        is_in_command = (is_in_command || starts_command) && !ends_command;
+    }
+    words
 }
 
 /// Returns a table with one line per row.
@@ -119,7 +136,11 @@ pub(crate) fn wrapped_table(
             continue;
         };
         let available = wrap.width.saturating_sub(offset);
-        let longest_word = last.split(' ').map(measure_text_width).max().unwrap_or(0);
+        let longest_word = words(&last)
+            .iter()
+            .map(|word| measure_text_width(word))
+            .max()
+            .unwrap_or(0);
         let indent = if available >= MIN_WRAPPED_COLUMN.max(longest_word) {
             offset
         } else {
@@ -198,5 +219,24 @@ mod tests {
     fn durations_have_at_most_two_units() {
         let texts = [5, 65, 3700, 90_000, -3].map(duration);
         assert_eq!(texts, ["5s", "1m5s", "1h1m", "1d1h", "0s"]);
+    }
+
+    #[test]
+    fn text_is_wrapped_between_words_and_never_within_a_command() {
+        let wrap = Wrap {
+            width: 24,
+            max_lines: None,
+        };
+        let text =
+            "it has failed, so run kubectl kairos retry to-v4.1.2; or run `sync && reboot` on it";
+        assert_eq!(
+            wrap.lines(text),
+            [
+                "it has failed, so run",
+                "kubectl kairos retry to-v4.1.2;",
+                "or run `sync && reboot`",
+                "on it"
+            ]
+        );
     }
 }

@@ -4,6 +4,7 @@ use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::state::artifact::Artifact;
+use crate::state::controller::{Controller, Installation};
 use crate::state::object::Object;
 use crate::state::operation::{Operation, is_queued, node_message, node_state, node_warnings};
 
@@ -66,6 +67,12 @@ pub(crate) fn changes(
         let position = if after.is_finished() { lines.len() } else { 0 };
         lines.insert(position, format!("{after}: {}", after.phase_label()));
     }
+    let is_paused = |operation: &Operation| operation.spec["paused"] == true;
+    if only_problems && is_paused(after) && !before.is_some_and(is_paused) {
+        lines.push(format!(
+            "{after} is paused, so no further node starts until it is resumed"
+        ));
+    }
     let wait = after.wait_message();
     // Before the first node starts, neither a node nor the output shows this.
     let is_shown = !only_problems || after.status.node_statuses.is_empty();
@@ -111,9 +118,11 @@ pub(crate) fn timestamped(lines: &[String], now: Timestamp) -> Vec<String> {
 
 /// Returns a message if no controller has reconciled the object after waiting for `seconds`.
 pub(crate) fn missing_status(object: &Object, seconds: u64) -> Option<String> {
-    let is_missing = !object.is_reconciled() && seconds >= MAX_SECONDS_WITHOUT_STATUS;
-    is_missing
-        .then(|| format!("{object} has no current status; check that its controller is running"))
+    if object.is_reconciled() || seconds < MAX_SECONDS_WITHOUT_STATUS {
+        return None;
+    }
+    let why = Controller::awaited_by(object)?.explain(&Installation::Unknown)?;
+    Some(format!("{object} has no current status: {why}"))
 }
 
 #[cfg(test)]
@@ -270,7 +279,7 @@ mod tests {
         ] {
             assert_eq!(missing_status(&new, 59), None);
             let message = missing_status(&new, 60).unwrap();
-            assert!(message.contains("its controller is running"), "{message}");
+            assert!(message.ends_with(".enabled=true"), "{message}");
         }
     }
 
@@ -302,5 +311,18 @@ mod tests {
             ]
         );
         assert!(changes(Some(&running), &running, Verbosity::Steps, at(60)).is_empty());
+    }
+
+    #[test]
+    fn the_log_of_a_command_announces_a_pause_once() {
+        let before = running_operation();
+        let mut paused = before.clone();
+        paused.spec["paused"] = true.into();
+        let lines = changes(Some(&before), &paused, Verbosity::Problems, at(0));
+        assert!(
+            lines.concat().starts_with("nodeop/op is paused"),
+            "{lines:?}"
+        );
+        assert!(changes(Some(&paused), &paused, Verbosity::Problems, at(0)).is_empty());
     }
 }

@@ -62,13 +62,12 @@ impl Viewport {
         }
     }
 
-    /// Wraps a message for the live view. Elsewhere the terminal wraps it, which keeps commands in
-    /// the message intact for copying.
+    /// Wraps a message for a terminal.
     fn paragraph(self, text: &str) -> Vec<String> {
-        match (self, self.wrap()) {
-            (Self::Live { .. }, Some(wrap)) => wrap.lines(text),
-            _ if text.is_empty() => Vec::new(),
-            _ => vec![text.to_owned()],
+        match self.wrap() {
+            Some(wrap) => wrap.lines(text),
+            None if text.is_empty() => Vec::new(),
+            None => vec![text.to_owned()],
         }
     }
 }
@@ -215,6 +214,7 @@ fn render_operation(
         lines.push(String::new());
         lines.extend(preview::lines(preview));
     }
+    lines.extend(operation.manifest.iter().cloned());
     let mut rows: Vec<Row<'_>> = operation
         .status
         .node_statuses
@@ -316,32 +316,21 @@ fn new_nodes(operation: &Operation, inventory: &Inventory) -> String {
     )
 }
 
-/// Returns a bar with the completed, failed and running nodes, followed by the percentage of nodes
-/// that are finished. Each segment has its own glyph, so the bar is readable without colors.
+/// Returns the share of the nodes that are done, as a bar and as a percentage. The headline counts
+/// the failures.
 fn progress_bar(operation: &Operation, width: usize) -> String {
     let counts = operation.counts();
-    let scale = |nodes: i64, full: usize| {
-        let [nodes, total] = [nodes, counts.total].map(|count| usize::try_from(count).unwrap_or(0));
-        let scaled = nodes.min(total).saturating_mul(full).checked_div(total);
-        scaled.unwrap_or(0)
+    let [done, total] =
+        [counts.completed, counts.total].map(|count| usize::try_from(count).unwrap_or(0));
+    let scale = |full: usize| {
+        done.min(total)
+            .saturating_mul(full)
+            .checked_div(total)
+            .unwrap_or(0)
     };
-    let finished = counts.completed.saturating_add(counts.failed);
-    let mut bar = String::new();
-    let mut filled = 0;
-    for (end, glyph, severity) in [
-        (scale(counts.completed, width), "█", Severity::Success),
-        (scale(finished, width), "▓", Severity::Error),
-        (
-            scale(finished.saturating_add(counts.running), width),
-            "▒",
-            Severity::Active,
-        ),
-        (width, "░", Severity::Inactive),
-    ] {
-        bar += &severity.paint(&glyph.repeat(end.saturating_sub(filled)));
-        filled = filled.max(end);
-    }
-    format!("{bar} {:3}%", scale(finished, 100))
+    let filled = Severity::Success.paint(&"█".repeat(scale(width)));
+    let empty = Severity::Inactive.paint(&"░".repeat(width - scale(width)));
+    format!("{filled}{empty} {:3}%", scale(100))
 }
 
 /// Returns the table of the first `shown` rows, and a line that counts all other nodes.
@@ -648,7 +637,7 @@ mod tests {
         assert!(shown.starts_with(headline), "{shown}");
         assert_eq!(shown.matches("it did not boot").count(), 1, "{shown}");
         let advice = failed.0.advice("kubectl kairos retry op").unwrap();
-        assert!(advice.ends_with("did not succeed: kubectl kairos retry op"));
+        assert!(advice.ends_with("run kubectl kairos retry op"));
 
         // Without a failed node, only the message says why.
         failed.0.status.summary.get_or_insert_default().failed = 0;
@@ -667,7 +656,7 @@ mod tests {
         upgrade.0.status.recovery = recovery("Running");
         insta::assert_snapshot!(show(&upgrade, viewport), @r"
         nodeop/op: Running, recovery stage, 1 of 2 nodes done
-        ██████████▒▒▒▒▒▒▒▒▒▒  50%  1m10s
+        ██████████░░░░░░░░░░  50%  1m10s
 
         NODE       VERSION   STEP        TIME   MESSAGE
         worker-0   v4.1.2    Completed   -      -
@@ -732,5 +721,16 @@ mod tests {
         let shown = show(&done, Viewport::Final { width: 160 });
         assert!(shown.contains("warning: the host was reset"), "{shown}");
         assert!(shown.ends_with("29 nodes not shown: 29 done"), "{shown}");
+    }
+
+    #[test]
+    fn the_bar_and_its_percentage_show_the_nodes_that_are_done() {
+        for (states, expected) in [
+            ([("Running", ""), ("Running", "")], "░░░░░░░░   0%"),
+            ([("Completed", ""), ("Failed", "")], "██░░░░░░  25%"),
+        ] {
+            let (operation, _) = cluster("Running", &states, 4);
+            assert_eq!(plain(&[progress_bar(&operation, 8)]), expected);
+        }
     }
 }

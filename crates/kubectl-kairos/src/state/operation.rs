@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use api_types::conditions::{reasons, types};
 use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
-use api_types::nodeop::{NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep};
+use api_types::nodeop::{
+    NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
+};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -54,6 +56,9 @@ pub(crate) struct Operation {
     pub spec: Value,
     /// Status of the object. Without a phase, its controller has not reconciled it yet.
     pub status: NodeOpUpgradeStatus,
+    /// The lines of a manifest that a message asks the user to apply, such as a ClusterRole. They
+    /// are never wrapped or prefixed.
+    pub manifest: Vec<String>,
 }
 
 /// Reasons that block an operation until an administrator intervenes.
@@ -188,16 +193,13 @@ impl Operation {
         if self.phase() != Some(UpgradePhase::Failed) {
             return None;
         }
-        Some(match self.counts().failed {
-            0 => self.message().to_owned(),
-            // The status of an upgrade advises the annotation, which works without the plugin.
-            _ if self.kind == Kind::Upgrade || self.parent_upgrade().is_some() => format!(
-                "to retry the nodes that did not succeed, set the annotation \
-                 {ANNOTATION_RETRY_NODES} of the upgrade to a new value, or let the plugin do \
-                 that: {retry}"
-            ),
-            _ => format!("to retry the nodes that did not succeed: {retry}"),
-        })
+        if self.counts().failed == 0 {
+            return Some(self.message().to_owned());
+        }
+        // Otherwise the message of the node names the edit that can help.
+        let failure = main_failure(&self.status.node_statuses);
+        let is_retryable = failure.is_none_or(|(_, node)| node.is_retryable());
+        is_retryable.then(|| format!("once the cause is fixed, run {retry}"))
     }
 
     /// Reports whether the operation is finished.
@@ -557,9 +559,12 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_for_an_upgrade_names_the_command_and_the_annotation() {
-        let advice = failed_upgrade().advice("COMMAND").unwrap();
-        assert!(advice.contains(ANNOTATION_RETRY_NODES), "{advice}");
-        assert!(advice.ends_with("COMMAND"), "{advice}");
+    fn a_retry_is_advised_only_if_it_can_help() {
+        let mut upgrade = failed_upgrade();
+        assert!(upgrade.advice("COMMAND").unwrap().ends_with("run COMMAND"));
+        let node = upgrade.status.node_statuses.get_mut("worker-1").unwrap();
+        node.reason = Some(NodeReason::PreflightFailed);
+        node.report = Some("KubernetesSkew".to_owned());
+        assert_eq!(upgrade.advice("COMMAND"), None);
     }
 }

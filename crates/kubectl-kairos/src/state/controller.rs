@@ -1,0 +1,126 @@
+//! Which controller an object depends on, and what to do if it is missing. Pure.
+
+use api_types::nodeopupgrade::UpgradePhase;
+
+use crate::state::object::{Object, ObjectKind};
+use crate::state::operation::Kind;
+
+/// A controller that can be left out of an installation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Controller {
+    NodeOp,
+    Upgrade,
+    Artifact,
+}
+
+/// What the Deployments of a controller show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Installation {
+    Ready,
+    NotReady {
+        namespace: String,
+    },
+    Missing,
+    /// The Deployments cannot be listed, usually for lack of permission.
+    Unknown,
+}
+
+impl Controller {
+    /// Returns the controller that has yet to respond to the object, if one has.
+    pub(crate) fn awaited_by(object: &Object) -> Option<Self> {
+        if !object.is_reconciled() {
+            return Some(match object.kind() {
+                ObjectKind::Operation(Kind::NodeOp) => Self::NodeOp,
+                ObjectKind::Operation(Kind::Upgrade) => Self::Upgrade,
+                ObjectKind::Artifact => Self::Artifact,
+            });
+        }
+        let Object::Operation(operation) = object else {
+            return None;
+        };
+        (operation.phase() == Some(UpgradePhase::Initializing)).then_some(Self::NodeOp)
+    }
+
+    /// Returns the controller that does the work of an object.
+    pub(crate) fn working_on(object: &Object) -> Self {
+        match object {
+            Object::Operation(_) => Self::NodeOp,
+            Object::Artifact(_) => Self::Artifact,
+        }
+    }
+
+    /// Returns the name of its Deployment, which is also its label `app.kubernetes.io/name`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::NodeOp => "nodeop-controller",
+            Self::Upgrade => "upgrade-controller",
+            Self::Artifact => "artifact-controller",
+        }
+    }
+
+    /// Returns its key in the values of the Helm chart.
+    fn helm_key(self) -> &'static str {
+        match self {
+            Self::NodeOp => "nodeop",
+            Self::Upgrade => "upgrade",
+            Self::Artifact => "artifact",
+        }
+    }
+
+    /// Returns why the controller does nothing, and the next step. `None` if it is ready.
+    pub(crate) fn explain(self, installation: &Installation) -> Option<String> {
+        let name = self.name();
+        let install = format!(
+            "install it with the Helm value {}.enabled=true",
+            self.helm_key()
+        );
+        match installation {
+            Installation::Ready => None,
+            Installation::NotReady { namespace } => Some(format!(
+                "the {name} has no ready Pod; run `kubectl describe deployment {name} -n {namespace}`"
+            )),
+            Installation::Missing => Some(format!("the {name} is not installed; {install}")),
+            Installation::Unknown => Some(format!(
+                "the {name} has not responded; check that it is running, or {install}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{artifact, operation};
+
+    #[test]
+    fn an_upgrade_awaits_its_own_controller_and_then_that_of_its_node_op() {
+        let mut upgrade = operation("Running", &[]);
+        upgrade.kind = Kind::Upgrade;
+        for (phase, expected) in [
+            (None, Some(Controller::Upgrade)),
+            (Some(UpgradePhase::Initializing), Some(Controller::NodeOp)),
+            (Some(UpgradePhase::Pending), None),
+        ] {
+            upgrade.status.phase = phase;
+            let object = Object::Operation(Box::new(upgrade.clone()));
+            assert_eq!(Controller::awaited_by(&object), expected);
+        }
+        let build = Object::Artifact(Box::new(artifact(&json!({}))));
+        assert_eq!(Controller::awaited_by(&build), Some(Controller::Artifact));
+    }
+
+    #[test]
+    fn the_chart_has_the_value_that_installs_each_controller() {
+        let values = include_str!("../../../../charts/kairos-operator/values.yaml");
+        let values: Value = serde_saphyr::from_str(values).unwrap();
+        for controller in [
+            Controller::NodeOp,
+            Controller::Upgrade,
+            Controller::Artifact,
+        ] {
+            assert_eq!(values[controller.helm_key()]["enabled"], true);
+        }
+    }
+}
