@@ -1,20 +1,26 @@
-# Argo CD health checks for NodeOpUpgrade and NodeOp. Merge this into the argocd-cm ConfigMap.
+# Argo CD health checks for the operator's resources. Merge this into the argocd-cm ConfigMap.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: argocd-cm
 data:
   resource.customizations.health.operator.kairos.io_NodeOpUpgrade: &health |
-    hs = {status = "Progressing", message = "waiting for the controller"}
     local status = obj.status
-    if status ~= nil and status.conditions ~= nil and status.observedGeneration == obj.metadata.generation then
-      hs.message = status.message
-      local health = {Complete = "Healthy", Failed = "Degraded", Stalled = "Degraded"}
-      for _, condition in ipairs(status.conditions) do
-        if condition.status == "True" and health[condition.type] ~= nil then
-          hs.status = health[condition.type]
-        end
-      end
+    if status == nil or status.conditions == nil or status.observedGeneration ~= obj.metadata.generation then
+      return {status = "Progressing", message = "waiting for the controller"}
     end
-    return hs
+    local conditions = {Ready = {}, Stalled = {}}
+    for _, condition in ipairs(status.conditions) do
+      conditions[condition.type] = condition
+    end
+    local health = "Progressing"
+    if conditions.Ready.status == "True" then
+      health = "Healthy"
+    elseif conditions.Stalled.status == "True" then
+      health = "Degraded"
+    elseif obj.spec.paused or conditions.Ready.reason == "WindowClosed" then
+      health = "Suspended"
+    end
+    return {status = health, message = status.message}
   resource.customizations.health.operator.kairos.io_NodeOp: *health
+  resource.customizations.health.build.kairos.io_OSArtifact: *health

@@ -5,6 +5,7 @@
 //! - [`cluster`]: the control plane, simulated nodes, namespaces of tests, the audit log.
 //! - [`supervisor`]: starts processes, and stops everything that a run started, even after a panic
 //!   or SIGKILL.
+//! - [`gitops`]: asks Argo CD and the library of Flux what they make of an object.
 //! - [`images`]: container images made on this machine, and the registry that serves them.
 //! - [`machine`]: a cluster whose only node is a virtual machine that boots Kairos.
 //! - [`nodes`]: real nodes that really reboot, each in namespaces of its own.
@@ -20,6 +21,7 @@ pub mod chart;
 pub mod cluster;
 mod dumps;
 mod forwarder;
+pub mod gitops;
 pub mod images;
 pub mod machine;
 pub mod nodes;

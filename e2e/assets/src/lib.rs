@@ -82,7 +82,12 @@ pub fn tool_for(tool: Tool, kubernetes: Option<&str>) -> anyhow::Result<PathBuf>
         }
         _ => {}
     }
-    let package = source.go.context("this binary has no source")?;
+    let package = source.go.with_context(|| {
+        format!(
+            "micromamba is missing, which downloads {}: run {INSTALL_CONDA}",
+            source.binary
+        )
+    })?;
     let module = if package.module == "kubernetes" {
         kubernetes::module(kubernetes.unwrap_or(KUBERNETES_VERSION))?
     } else {
@@ -126,7 +131,9 @@ pub fn get_cluster_binaries() -> anyhow::Result<()> {
     get(&CONTROL_PLANE)?;
     get(&OTHERS)?;
     debian_binary("prometheus", "prometheus")?;
-    faketime().map(drop)
+    faketime()?;
+    // Without conda, only the tests that need it fail.
+    conda::command().map_or(Ok(()), |_| get(&[Tool::ArgoCd]))
 }
 
 /// Gets the additional binaries that tests with real nodes use. Needs no root.

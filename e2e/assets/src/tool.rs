@@ -41,6 +41,10 @@ pub enum Tool {
     CoreDns,
     /// Checks the workflows of this repository.
     Actionlint,
+    /// Evaluates the health checks of Argo CD.
+    ArgoCd,
+    /// Computes the status of an object with the library that Flux uses.
+    Kstatus,
 }
 
 /// The binaries of a control plane.
@@ -59,12 +63,13 @@ pub const NODE: [Tool; 4] = [
 ];
 
 /// The binaries that only tests need.
-pub const OTHERS: [Tool; 5] = [
+pub const OTHERS: [Tool; 6] = [
     Tool::Kwok,
     Tool::Kubectl,
     Tool::Helm,
     Tool::Crane,
     Tool::CoreDns,
+    Tool::Kstatus,
 ];
 
 /// A package that contains a prebuilt binary.
@@ -170,6 +175,8 @@ impl Tool {
                 "github.com/rhysd/actionlint/cmd/actionlint",
                 20,
             ),
+            Self::ArgoCd => conda("argocd", "argocd-cli", "3.4.3"),
+            Self::Kstatus => nowhere("kstatus").or_go("kstatus", ".", 20),
             Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok", 80),
             Self::CoreDns => conda("coredns", "coredns", "1.8.4").or_go("coredns", ".", 60),
         }

@@ -1,6 +1,7 @@
 //! Tests builds from creation to output files.
 
 use api_types::osartifact::ArtifactPhase;
+use e2e::gitops::{self, Table};
 use e2e::objects;
 use e2e::world::condition;
 use k8s_openapi::api::core::v1::Pod;
@@ -137,4 +138,62 @@ async fn a_rejected_pod_is_retried_and_a_deleted_one_is_replaced() {
         })
         .await;
     assert_eq!(status.builder_pod, Some(pod));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubectl_argo_cd_and_flux_show_each_state_of_a_build_as_documented() {
+    let mut table = Table::of_builds();
+    let world = World::new(cluster().await, "gitops").await;
+    volume(&world).await;
+    world.pod_security("baseline").await;
+    build(&world, "{imageName: 'not a reference', cloudImage: true}").await;
+    table.check(&world, "my", "invalid").await;
+    world.edit("my", json!({"imageName": "a"})).await.unwrap();
+    table.check(&world, "my", "blocked").await;
+    world.pod_security("privileged").await;
+    let pod = report(&world, Some("prepare")).await;
+    table.check(&world, "my", "running").await;
+
+    let mut steps = json!(pod.status.as_ref().unwrap().init_container_statuses);
+    steps[0]["state"] = json!({"terminated": {"exitCode": 1, "message": "no space left"}});
+    let failed = json!({"phase": "Failed", "initContainerStatuses": steps});
+    objects::patch_status(&world.api::<Pod>(), &pod.name_any(), failed).await;
+    table.check(&world, "my", "failed").await;
+    let patch = r#"{"spec": {"cloudImage": false, "iso": true}}"#;
+    let edit = ["patch", "RESOURCE", "my", "--type=merge", "-p", patch];
+    table
+        .check_unseen(&world, &edit, "edited, but not yet observed")
+        .await;
+
+    world
+        .edit("my", json!({"cloudImage": false, "iso": true}))
+        .await
+        .unwrap();
+    world
+        .until("my", "another build", |status| {
+            status
+                .builder_pod
+                .as_ref()
+                .is_some_and(|name| *name != pod.name_any())
+        })
+        .await;
+    report(&world, None).await;
+    table.check(&world, "my", "completed").await;
+    table.assert_complete();
+
+    // An object without any status would count as done.
+    let example = e2e::chart::root().join("deploy/examples/osartifact.yaml");
+    let example = example.to_str().unwrap();
+    let create = [
+        "create",
+        "--namespace=default",
+        "--dry-run=server",
+        "-o=json",
+        "-f",
+        example,
+    ];
+    assert_eq!(
+        gitops::flux(&world.kubectl(&create).await).await,
+        "InProgress"
+    );
 }

@@ -9,6 +9,7 @@
 
 mod commands;
 mod control_plane;
+mod gitops;
 mod nodes;
 mod plugin;
 mod rollout;
