@@ -151,6 +151,10 @@ async fn every_command_and_manifest_of_the_documents_works() {
     }
     for example in std::fs::read_dir(chart::root().join("deploy/examples")).unwrap() {
         let path = example.unwrap().path();
+        // A page applies each kustomization.
+        if path.is_dir() {
+            continue;
+        }
         let manifest = std::fs::read_to_string(&path).unwrap();
         shell.apply(&path.display().to_string(), &manifest).await;
     }

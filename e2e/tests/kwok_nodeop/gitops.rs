@@ -1,6 +1,8 @@
 //! Tests operations with Argo CD, Flux and kustomize.
 
-use api_types::nodeop::NodeStep;
+use std::fs;
+
+use api_types::nodeop::{NodeOp, NodeStep};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use e2e::gitops::Table;
 use e2e::objects;
@@ -113,4 +115,42 @@ async fn fall_back(world: &World) {
     });
     let status = json!({"phase": "Failed", "containerStatuses": [container]});
     objects::patch_status(&world.api::<Pod>(), &pod.name_any(), status).await;
+}
+
+#[tokio::test]
+async fn the_example_for_git_runs_again_only_when_its_script_changes() {
+    let world = World::new(cluster().await, "from-git").await;
+    world.nodes(1, &[]).await;
+    let directory = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(e2e::chart::root().join("deploy/examples/from-git")).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
+    }
+    let commit = async |file: &str, old: &str, new: &str| {
+        let path = directory.path().join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(path, text.replace(old, new)).unwrap();
+        let apply = ["apply", "-k", directory.path().to_str().unwrap()];
+        let output = world.kubectl(&apply).await;
+        for node_op in world.list::<NodeOp>().await {
+            world.finished(&node_op.name_any()).await;
+        }
+        output
+    };
+    let own_nodes = format!("{LABEL}: {}", world.name());
+    commit("nodeop.yaml", "kairos.io/managed: \"true\"", &own_nodes).await;
+    let output = commit("nodeop.yaml", "concurrency: 1", "concurrency: 2").await;
+    assert!(output.ends_with(" configured\n"), "{output}");
+    assert_eq!(world.created("jobs"), 1);
+    commit("tune.sh", "platform", "other").await;
+    assert_eq!(world.created("jobs"), 2);
+
+    let output = commit("nodeop.yaml", "[sh, -e,", "[sh, -eu,").await;
+    assert!(
+        output.contains("is invalid: spec.command: Forbidden"),
+        "{output}"
+    );
+    commit("kustomization.yaml", "revision=1", "revision=2").await;
+    assert_eq!(world.created("jobs"), 3);
 }

@@ -1,0 +1,10 @@
+# A NodeOp whose name ends in a hash of its script. See docs/nodeop.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [nodeop.yaml]
+configMapGenerator:
+- name: tune
+  files: [tune.sh]
+  literals: [revision=1]  # raise it to run the script again, or to change the command or selector
+  options: {immutable: true}
+configurations: [names.yaml]

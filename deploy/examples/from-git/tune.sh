@@ -1,0 +1,2 @@
+#!/bin/sh
+echo "maintained by the platform team" > /host/usr/local/motd
