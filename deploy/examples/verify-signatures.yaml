@@ -1,23 +1,28 @@
-apiVersion: kyverno.io/v1
-kind: ClusterPolicy
-metadata:
-  name: verify-kairos-images
-  annotations: {pod-policies.kyverno.io/autogen-controllers: none}  # check Pods, and leave Jobs unchanged
+apiVersion: policies.kyverno.io/v1
+kind: ImageValidatingPolicy
+metadata: {name: verify-kairos-images}
 spec:
-  background: false
-  webhookConfiguration: {failurePolicy: Fail, timeoutSeconds: 30}
-  rules:
-  - name: require-signature
-    match:
-      any:
-      - resources: {kinds: [Pod], namespaces: [kairos-operations]}
-    verifyImages:
-    - imageReferences: ["*"]  # includes the operator's node agent image
-      failureAction: Enforce
-      required: true
-      mutateDigest: true      # the kubelet pulls the digest that was verified
-      verifyDigest: true
-      attestors:
-      - entries:
-        - keys:
-            secret: {name: kairos-signing-key, namespace: kyverno}  # has the key cosign.pub
+  validationActions: [Deny]
+  failurePolicy: Fail
+  webhookConfiguration: {timeoutSeconds: 30}
+  evaluation: {background: {enabled: false}}
+  autogen: {podControllers: {controllers: []}}  # check Pods, and leave Jobs unchanged
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: kairos-operations}
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [pods]}
+  matchImageReferences: [{glob: "*"}]  # includes the operator's node agent image
+  attestors:
+  - name: owner
+    cosign:
+      key:
+        data: |
+          -----BEGIN PUBLIC KEY-----
+          replace this with your cosign.pub
+          -----END PUBLIC KEY-----
+  validations:
+  - expression: >-
+      (images.containers + images.?initContainers.orValue([]))
+      .all(image, verifyImageSignatures(image, [attestors.owner]) > 0)
+    message: every image must be signed with the key of this cluster

@@ -34,7 +34,7 @@ const PREFIXES: [(&str, Suite); 9] = [
 ];
 
 /// The test files that run only if `--only` names them, because they are slow or need large tools.
-const ON_REQUEST: [&str; 1] = ["kairos_build"];
+const ON_REQUEST: [&str; 2] = ["api_recipes", "kairos_build"];
 
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";

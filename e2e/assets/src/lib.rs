@@ -35,6 +35,7 @@ mod k3s;
 mod kairos;
 mod kubernetes;
 mod progress;
+mod renovate;
 pub mod root_file_system;
 mod supported;
 mod tool;
@@ -52,6 +53,7 @@ pub use host::is_root;
 pub use k3s::{K3S_VARIABLE, K3s};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
 pub use progress::{Progress, Visibility, print, progress, set_progress, with_progress};
+pub use renovate::renovate;
 pub use supported::{Reason, real_nodes_possible, supported};
 pub use tool::{CONTROL_PLANE, KUBERNETES_VERSION, NEWEST_KUBERNETES, NODE, OTHERS, Tool};
 

@@ -45,6 +45,10 @@ pub enum Tool {
     ArgoCd,
     /// Computes the status of an object with the library that Flux uses.
     Kstatus,
+    /// Evaluates admission policies of Kyverno.
+    Kyverno,
+    /// Signs images.
+    Cosign,
 }
 
 /// The binaries of a control plane.
@@ -177,6 +181,8 @@ impl Tool {
             ),
             Self::ArgoCd => conda("argocd", "argocd-cli", "3.4.3"),
             Self::Kstatus => nowhere("kstatus").or_go("kstatus", ".", 20),
+            Self::Kyverno => conda("kyverno", "kyverno-cli", "1.17.1"),
+            Self::Cosign => conda("cosign", "cosign", "3.0.4"),
             Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok", 80),
             Self::CoreDns => conda("coredns", "coredns", "1.8.4").or_go("coredns", ".", 60),
         }

@@ -188,42 +188,14 @@ spec:
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: clusterpolicies.kyverno.io}
+metadata: {name: imagevalidatingpolicies.policies.kyverno.io}
 spec:
-  group: kyverno.io
-  names: {kind: ClusterPolicy, listKind: ClusterPolicyList, plural: clusterpolicies, singular: clusterpolicy}
+  group: policies.kyverno.io
+  names: {kind: ImageValidatingPolicy, plural: imagevalidatingpolicies}
   scope: Cluster
   versions:
   - name: v1
     served: true
     storage: true
-    schema:
-      openAPIV3Schema:
-        type: object
-        properties:
-          spec:
-            type: object
-            properties:
-              background: {type: boolean}
-              webhookConfiguration:
-                type: object
-                properties: {failurePolicy: {type: string}, timeoutSeconds: {type: integer}}
-              rules:
-                type: array
-                items:
-                  type: object
-                  required: [match, name]
-                  properties:
-                    name: {type: string}
-                    match: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    verifyImages:
-                      type: array
-                      items:
-                        type: object
-                        properties:
-                          imageReferences: {type: array, items: {type: string}}
-                          failureAction: {type: string}
-                          required: {type: boolean}
-                          mutateDigest: {type: boolean}
-                          verifyDigest: {type: boolean}
-                          attestors: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+    # The Kyverno CLI checks the fields, in api_recipes.
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}

@@ -1,0 +1,74 @@
+//! Renovate from npm, with the Node.js of conda-forge that it needs. Only an opt-in test uses it,
+//! because it takes 300 MB.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use crate::cache::cache_directory;
+use crate::progress::with_progress;
+use crate::{INSTALL_CONDA, build, conda};
+
+const VERSION: &str = "44.121.2";
+const NODE_JS: &str = "nodejs=24";
+/// npm takes no dependency that is newer than this, so that every run installs the same ones.
+const PUBLISHED_BEFORE: &str = "2026-12-27";
+
+/// Returns the command that starts Renovate. Installs it the first time.
+pub fn renovate() -> anyhow::Result<Command> {
+    let cache = cache_directory()?;
+    // Not renamed when it is complete, because conda writes the path into the files.
+    let directory = cache.join(format!("renovate-{VERSION}"));
+    let _lock = build::lock(&cache.join("renovate.lock"), "renovate", 90)?;
+    let complete = directory.join("complete");
+    if !complete.exists() {
+        with_progress("installing Renovate", 90, || install(&directory))?;
+        fs::write(complete, "")?;
+    }
+    let mut command = Command::new(directory.join("bin/node"));
+    command.arg(directory.join("node_modules/renovate/dist/renovate.js"));
+    Ok(command)
+}
+
+fn install(directory: &Path) -> anyhow::Result<()> {
+    let conda = conda::command().with_context(|| {
+        format!("micromamba is missing, which downloads Node.js: run {INSTALL_CONDA}")
+    })?;
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
+    }
+    run(Command::new(conda)
+        .args([
+            "create",
+            "--yes",
+            "--quiet",
+            "--override-channels",
+            "--channel=conda-forge",
+        ])
+        .args([NODE_JS, "--prefix"])
+        .arg(directory)
+        .env("CONDA_PKGS_DIRS", cache_directory()?.join("conda/packages")))?;
+    run(Command::new(directory.join("bin/node"))
+        .arg(directory.join("bin/npm"))
+        .args([
+            "install",
+            "--ignore-scripts",
+            "--omit=optional",
+            "--no-audit",
+        ])
+        .args(["--before", PUBLISHED_BEFORE, "--prefix"])
+        .arg(directory)
+        .arg(format!("renovate@{VERSION}")))
+}
+
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command.output().context("failed to install Renovate")?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "failed to install Renovate:\n{errors}"
+    );
+    Ok(())
+}
