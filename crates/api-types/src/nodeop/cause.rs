@@ -48,6 +48,9 @@ impl NodeStatus {
                 Some(
                     UpgradeCode::NoAdminUser
                         | UpgradeCode::LiveMedia
+                        | UpgradeCode::NoReleaseFile
+                        | UpgradeCode::Redirected
+                        | UpgradeCode::NotInstalled
                         | UpgradeCode::UnknownSystem
                         | UpgradeCode::NotRunning
                         | UpgradeCode::WrongVersion
