@@ -39,6 +39,17 @@ jobs:
     - run: >-
         sudo --preserve-env=HOME env PATH="$PATH"
         cargo xtask test nodes --only node_agent --kubernetes v1.36.3
+  recipes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - uses: ./.github/actions/setup
+    - run: cargo xtask test api --only api_recipes
   demo:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
