@@ -25,6 +25,11 @@ spec:
      name: Phase
      type: string
     - 
+     description: Why it is in this phase; see docs/reasons.md
+     jsonPath: .status.conditions[?(@.type=="Ready")].reason
+     name: Reason
+     type: string
+    - 
      description: Nodes that are done, of all that are selected
      jsonPath: .status.summary.done
      name: Done
@@ -35,15 +40,16 @@ spec:
      name: Failed
      type: integer
     - 
-     description: Nodes that are being worked on
-     jsonPath: .status.current
-     name: Current
-     type: string
-    - 
      description: Time since creation
      jsonPath: .metadata.creationTimestamp
      name: Age
      type: date
+    - 
+     description: Nodes that are being worked on
+     jsonPath: .status.current
+     name: Current
+     priority: 1
+     type: string
     - 
      description: The current state in a sentence
      jsonPath: .status.message
@@ -750,6 +756,11 @@ spec:
             rule: has(self.configMap) != has(self.secret)
          maxItems: 64
          type: array
+        workloadTimeoutSeconds:
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If a DaemonSet is not, the node fails; otherwise the rollout continues. If not set, it is 600. 0 turns these waits off.
+         format: int32
+         minimum: 0.0
+         type: integer
        required:
         - command
        type: object
@@ -770,7 +781,7 @@ spec:
          format: date-time
          type: string
         conditions:
-         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux.
+         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux, and have the most specific reason.
          items:
           properties:
            lastTransitionTime:
@@ -843,7 +854,7 @@ spec:
          description: A human-readable summary of the current state, or of what failed and where.
          type: string
         nodeStatuses:
-         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nverifiedBootID: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Time until which the node is in progress again if it goes down or reboots after its success."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nverifiedBootID: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Time until which the node is in progress again if it goes down or reboots after its success.\n\nworkloads: The wait for the node's workloads after its reboot. Not set once they are back."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -867,15 +878,15 @@ spec:
            format: int64
            type: integer
           blockers:
-           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
+           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order."
            items:
-            description: A blocker that would keep nodes from starting, or Pods from being evicted.
+            description: A blocker that would keep nodes from starting or Pods from being evicted, or a warning.
             properties:
              message:
-              description: A human-readable description of the blocker and its remedy.
+              description: A human-readable description of the problem and its remedy.
               type: string
              node:
-              description: The name of the node. Not set if the blocker affects the whole operation.
+              description: The name of the node. Not set if this affects the whole operation.
               type: string
              reason:
               description: A machine-readable reason, such as DrainBlocked or WindowClosed.
@@ -909,6 +920,26 @@ spec:
            description: Time at which the cluster was read. The preview is refreshed while the operation is paused.
            format: date-time
            type: string
+          warningCount:
+           description: Number of warnings that were found.
+           format: int64
+           type: integer
+          warnings:
+           description: "The first 20 warnings, which block nothing: those about the whole cluster, then workloads that will have no Ready Pod while a node reboots, then Pods that restart in place."
+           items:
+            description: A blocker that would keep nodes from starting or Pods from being evicted, or a warning.
+            properties:
+             message:
+              description: A human-readable description of the problem and its remedy.
+              type: string
+             node:
+              description: The name of the node. Not set if this affects the whole operation.
+              type: string
+             reason:
+              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
+              type: string
+            type: object
+           type: array
          type: object
         rollout:
          description: The next maintenance window, the state of the pre-rollout Job, and why new nodes are not included. Not set if there is nothing to report.
@@ -991,11 +1022,144 @@ spec:
      type: object
      x-kubernetes-validations:
       - 
-       message: "this NodeOp has started, so some fields cannot change any more: nodeSelector, includeNodes, excludeNodes, image, imagePullSecrets, command, env, envFrom, volumes, volumeMounts, idempotent, advanced.agentImage, advanced.mountAgent, advanced.preflightNeedsImageDigest, hostMountPath, cordon, rebootOnSuccess, backoffLimit, allowControlPlaneParallel, preflight.command, preflight.image, preflight.privileged, verify.command, verify.image; create a new NodeOp instead, and delete this one if it still runs (all other fields may be edited)"
-       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || (self.spec.nodeSelector == oldSelf.spec.nodeSelector)) && has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || (self.spec.includeNodes == oldSelf.spec.includeNodes)) && has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || (self.spec.excludeNodes == oldSelf.spec.excludeNodes)) && has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || (self.spec.image == oldSelf.spec.image)) && has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || (self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets)) && has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || (self.spec.command == oldSelf.spec.command)) && has(self.spec.env) == has(oldSelf.spec.env) && (!has(self.spec.env) || (self.spec.env == oldSelf.spec.env)) && has(self.spec.envFrom) == has(oldSelf.spec.envFrom) && (!has(self.spec.envFrom) || (self.spec.envFrom == oldSelf.spec.envFrom)) && has(self.spec.volumes) == has(oldSelf.spec.volumes) && (!has(self.spec.volumes) || (self.spec.volumes == oldSelf.spec.volumes)) && has(self.spec.volumeMounts) == has(oldSelf.spec.volumeMounts) && (!has(self.spec.volumeMounts) || (self.spec.volumeMounts == oldSelf.spec.volumeMounts)) && has(self.spec.idempotent) == has(oldSelf.spec.idempotent) && (!has(self.spec.idempotent) || (self.spec.idempotent == oldSelf.spec.idempotent)) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.agentImage) == has(oldSelf.spec.advanced.agentImage) && (!has(self.spec.advanced.agentImage) || (self.spec.advanced.agentImage == oldSelf.spec.advanced.agentImage)))) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.mountAgent) == has(oldSelf.spec.advanced.mountAgent) && (!has(self.spec.advanced.mountAgent) || (self.spec.advanced.mountAgent == oldSelf.spec.advanced.mountAgent)))) && has(self.spec.advanced) == has(oldSelf.spec.advanced) && (!has(self.spec.advanced) || (has(self.spec.advanced.preflightNeedsImageDigest) == has(oldSelf.spec.advanced.preflightNeedsImageDigest) && (!has(self.spec.advanced.preflightNeedsImageDigest) || (self.spec.advanced.preflightNeedsImageDigest == oldSelf.spec.advanced.preflightNeedsImageDigest)))) && has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || (self.spec.hostMountPath == oldSelf.spec.hostMountPath)) && has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || (self.spec.cordon == oldSelf.spec.cordon)) && has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || (self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess)) && has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || (self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || (self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel)) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || (self.spec.preflight.command == oldSelf.spec.preflight.command)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || (self.spec.preflight.image == oldSelf.spec.preflight.image)))) && has(self.spec.preflight) == has(oldSelf.spec.preflight) && (!has(self.spec.preflight) || (has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || (self.spec.preflight.privileged == oldSelf.spec.preflight.privileged)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || (self.spec.verify.command == oldSelf.spec.verify.command)))) && has(self.spec.verify) == has(oldSelf.spec.verify) && (!has(self.spec.verify) || (has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || (self.spec.verify.image == oldSelf.spec.verify.image)))))"
-      - 
+       fieldPath: .spec.drainOptions
        message: this NodeOp has started, and a plain command cannot start draining nodes; create a new NodeOp instead
        rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (self.spec.cordon || self.spec.rebootOnSuccess || !has(self.spec.drainOptions) || !self.spec.drainOptions.enabled || (has(oldSelf.spec.drainOptions) && oldSelf.spec.drainOptions.enabled))"
+      - 
+       fieldPath: .spec.advanced
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.advanced) == has(oldSelf.spec.advanced))"
+      - 
+       fieldPath: .spec.advanced.agentImage
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.advanced) || !has(oldSelf.spec.advanced) || has(self.spec.advanced.agentImage) == has(oldSelf.spec.advanced.agentImage) && (!has(self.spec.advanced.agentImage) || self.spec.advanced.agentImage == oldSelf.spec.advanced.agentImage))"
+      - 
+       fieldPath: .spec.advanced.mountAgent
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.advanced) || !has(oldSelf.spec.advanced) || has(self.spec.advanced.mountAgent) == has(oldSelf.spec.advanced.mountAgent) && (!has(self.spec.advanced.mountAgent) || self.spec.advanced.mountAgent == oldSelf.spec.advanced.mountAgent))"
+      - 
+       fieldPath: .spec.advanced.preflightNeedsImageDigest
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.advanced) || !has(oldSelf.spec.advanced) || has(self.spec.advanced.preflightNeedsImageDigest) == has(oldSelf.spec.advanced.preflightNeedsImageDigest) && (!has(self.spec.advanced.preflightNeedsImageDigest) || self.spec.advanced.preflightNeedsImageDigest == oldSelf.spec.advanced.preflightNeedsImageDigest))"
+      - 
+       fieldPath: .spec.allowControlPlaneParallel
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.allowControlPlaneParallel) == has(oldSelf.spec.allowControlPlaneParallel) && (!has(self.spec.allowControlPlaneParallel) || self.spec.allowControlPlaneParallel == oldSelf.spec.allowControlPlaneParallel))"
+      - 
+       fieldPath: .spec.backoffLimit
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit == oldSelf.spec.backoffLimit))"
+      - 
+       fieldPath: .spec.command
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.command) == has(oldSelf.spec.command) && (!has(self.spec.command) || self.spec.command == oldSelf.spec.command))"
+      - 
+       fieldPath: .spec.cordon
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.cordon) == has(oldSelf.spec.cordon) && (!has(self.spec.cordon) || self.spec.cordon == oldSelf.spec.cordon))"
+      - 
+       fieldPath: .spec.env
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.env) == has(oldSelf.spec.env) && (!has(self.spec.env) || self.spec.env == oldSelf.spec.env))"
+      - 
+       fieldPath: .spec.envFrom
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.envFrom) == has(oldSelf.spec.envFrom) && (!has(self.spec.envFrom) || self.spec.envFrom == oldSelf.spec.envFrom))"
+      - 
+       fieldPath: .spec.excludeNodes
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || self.spec.excludeNodes == oldSelf.spec.excludeNodes))"
+      - 
+       fieldPath: .spec.hostMountPath
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.hostMountPath) == has(oldSelf.spec.hostMountPath) && (!has(self.spec.hostMountPath) || self.spec.hostMountPath == oldSelf.spec.hostMountPath))"
+      - 
+       fieldPath: .spec.idempotent
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.idempotent) == has(oldSelf.spec.idempotent) && (!has(self.spec.idempotent) || self.spec.idempotent == oldSelf.spec.idempotent))"
+      - 
+       fieldPath: .spec.image
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))"
+      - 
+       fieldPath: .spec.imagePullSecrets
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.imagePullSecrets) == has(oldSelf.spec.imagePullSecrets) && (!has(self.spec.imagePullSecrets) || self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets))"
+      - 
+       fieldPath: .spec.includeNodes
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.includeNodes) == has(oldSelf.spec.includeNodes) && (!has(self.spec.includeNodes) || self.spec.includeNodes == oldSelf.spec.includeNodes))"
+      - 
+       fieldPath: .spec.nodeSelector
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.nodeSelector) == has(oldSelf.spec.nodeSelector) && (!has(self.spec.nodeSelector) || self.spec.nodeSelector == oldSelf.spec.nodeSelector))"
+      - 
+       fieldPath: .spec.preflight
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.preflight) == has(oldSelf.spec.preflight))"
+      - 
+       fieldPath: .spec.preflight.command
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.preflight) || !has(oldSelf.spec.preflight) || has(self.spec.preflight.command) == has(oldSelf.spec.preflight.command) && (!has(self.spec.preflight.command) || self.spec.preflight.command == oldSelf.spec.preflight.command))"
+      - 
+       fieldPath: .spec.preflight.image
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.preflight) || !has(oldSelf.spec.preflight) || has(self.spec.preflight.image) == has(oldSelf.spec.preflight.image) && (!has(self.spec.preflight.image) || self.spec.preflight.image == oldSelf.spec.preflight.image))"
+      - 
+       fieldPath: .spec.preflight.privileged
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.preflight) || !has(oldSelf.spec.preflight) || has(self.spec.preflight.privileged) == has(oldSelf.spec.preflight.privileged) && (!has(self.spec.preflight.privileged) || self.spec.preflight.privileged == oldSelf.spec.preflight.privileged))"
+      - 
+       fieldPath: .spec.rebootOnSuccess
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.rebootOnSuccess) == has(oldSelf.spec.rebootOnSuccess) && (!has(self.spec.rebootOnSuccess) || self.spec.rebootOnSuccess == oldSelf.spec.rebootOnSuccess))"
+      - 
+       fieldPath: .spec.verify
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.verify) == has(oldSelf.spec.verify))"
+      - 
+       fieldPath: .spec.verify.command
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.verify) || !has(oldSelf.spec.verify) || has(self.spec.verify.command) == has(oldSelf.spec.verify.command) && (!has(self.spec.verify.command) || self.spec.verify.command == oldSelf.spec.verify.command))"
+      - 
+       fieldPath: .spec.verify.image
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (!has(self.spec.verify) || !has(oldSelf.spec.verify) || has(self.spec.verify.image) == has(oldSelf.spec.verify.image) && (!has(self.spec.verify.image) || self.spec.verify.image == oldSelf.spec.verify.image))"
+      - 
+       fieldPath: .spec.volumeMounts
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.volumeMounts) == has(oldSelf.spec.volumeMounts) && (!has(self.spec.volumeMounts) || self.spec.volumeMounts == oldSelf.spec.volumeMounts))"
+      - 
+       fieldPath: .spec.volumes
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.volumes) == has(oldSelf.spec.volumes) && (!has(self.spec.volumes) || self.spec.volumes == oldSelf.spec.volumes))"
    served: true
    storage: true
    subresources:

@@ -25,9 +25,14 @@ spec:
      name: Phase
      type: string
     - 
-     description: The image that nodes are brought to
-     jsonPath: .spec.image
-     name: Image
+     description: Why it is in this phase; see docs/reasons.md
+     jsonPath: .status.conditions[?(@.type=="Ready")].reason
+     name: Reason
+     type: string
+    - 
+     description: The version that nodes are brought to
+     jsonPath: .status.targetVersion
+     name: Version
      type: string
     - 
      description: Nodes that are done, of all that are selected
@@ -40,15 +45,22 @@ spec:
      name: Failed
      type: integer
     - 
-     description: Nodes that are being worked on
-     jsonPath: .status.current
-     name: Current
-     type: string
-    - 
      description: Time since creation
      jsonPath: .metadata.creationTimestamp
      name: Age
      type: date
+    - 
+     description: Nodes that are being worked on
+     jsonPath: .status.current
+     name: Current
+     priority: 1
+     type: string
+    - 
+     description: The image that nodes are brought to
+     jsonPath: .spec.image
+     name: Image
+     priority: 1
+     type: string
     - 
      description: The current state in a sentence
      jsonPath: .status.message
@@ -63,6 +75,12 @@ spec:
       spec:
        description: The image to upgrade to, the nodes to upgrade, and the precautions to take.
        properties:
+        activeDeadlineSeconds:
+         default: 7200
+         description: Timeout in seconds for writing the image on one node, including retries. An edit applies to the nodes that have not started to write it. Defaults to 7200.
+         format: int32
+         minimum: 60.0
+         type: integer
         allow:
          description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade."
          items:
@@ -431,6 +449,11 @@ spec:
          format: int32
          minimum: 180.0
          type: integer
+        workloadTimeoutSeconds:
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If a DaemonSet is not, the node fails; otherwise the rollout continues. If not set, it is 600. 0 turns these waits off.
+         format: int32
+         minimum: 0.0
+         type: integer
        required:
         - image
        type: object
@@ -487,7 +510,7 @@ spec:
          format: date-time
          type: string
         conditions:
-         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux.
+         description: The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready, Reconciling and Stalled are derived from them for tools such as Flux, and have the most specific reason.
          items:
           properties:
            lastTransitionTime:
@@ -596,7 +619,7 @@ spec:
          description: The NodeOp that carries out the upgrade, in the same namespace.
          type: string
         nodeStatuses:
-         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nverifiedBootID: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Time until which the node is in progress again if it goes down or reboots after its success."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: The period for which the node has been continuously Ready, for minReadySeconds.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Time that has counted against each timeout so far.\n\nverifiedBootID: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Time until which the node is in progress again if it goes down or reboots after its success.\n\nworkloads: The wait for the node's workloads after its reboot. Not set once they are back."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -621,15 +644,15 @@ spec:
            format: int64
            type: integer
           blockers:
-           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order. Pods that merely restart in place when their node reboots come last."
+           description: "The first 20 blockers: those of the whole operation, then those of nodes in starting order."
            items:
-            description: A blocker that would keep nodes from starting, or Pods from being evicted.
+            description: A blocker that would keep nodes from starting or Pods from being evicted, or a warning.
             properties:
              message:
-              description: A human-readable description of the blocker and its remedy.
+              description: A human-readable description of the problem and its remedy.
               type: string
              node:
-              description: The name of the node. Not set if the blocker affects the whole operation.
+              description: The name of the node. Not set if this affects the whole operation.
               type: string
              reason:
               description: A machine-readable reason, such as DrainBlocked or WindowClosed.
@@ -663,6 +686,26 @@ spec:
            description: Time at which the cluster was read. The preview is refreshed while the operation is paused.
            format: date-time
            type: string
+          warningCount:
+           description: Number of warnings that were found.
+           format: int64
+           type: integer
+          warnings:
+           description: "The first 20 warnings, which block nothing: those about the whole cluster, then workloads that will have no Ready Pod while a node reboots, then Pods that restart in place."
+           items:
+            description: A blocker that would keep nodes from starting or Pods from being evicted, or a warning.
+            properties:
+             message:
+              description: A human-readable description of the problem and its remedy.
+              type: string
+             node:
+              description: The name of the node. Not set if this affects the whole operation.
+              type: string
+             reason:
+              description: A machine-readable reason, such as DrainBlocked or WindowClosed.
+              type: string
+            type: object
+           type: array
          type: object
         recovery:
          description: The upgrade of the recovery system that follows that of the active system. Not set before all nodes have completed the latter.
@@ -753,6 +796,9 @@ spec:
            format: int64
            type: integer
          type: object
+        targetVersion:
+         description: "A short name for spec.image: the Kairos version in its tag, such as v4.7.0, or else the beginning of its tag or digest."
+         type: string
        type: object
      required:
       - spec

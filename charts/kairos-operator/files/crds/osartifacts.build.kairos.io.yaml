@@ -25,6 +25,11 @@ spec:
      name: Phase
      type: string
     - 
+     description: Why it is in this phase; see docs/reasons.md
+     jsonPath: .status.conditions[?(@.type=="Ready")].reason
+     name: Reason
+     type: string
+    - 
      description: Current step
      jsonPath: .status.step
      name: Step
@@ -6559,6 +6564,8 @@ spec:
          message: volumeBindings names a volume that is not in spec.volumes; add the volume there, or correct the name
          rule: "!has(self.volumeBindings) || [self.volumeBindings.?buildContext, self.volumeBindings.?overlayISO, self.volumeBindings.?overlayRootfs].all(binding, !binding.hasValue() || (has(self.volumes) && self.volumes.exists(volume, volume.name == binding.value())))"
       status:
+       default:
+        observedGeneration: -1
        description: The state of the build.
        properties:
         artifacts:
@@ -6594,7 +6601,7 @@ spec:
          description: The PersistentVolumeClaim that holds the built files. Not set if artifacts.volume names another kind of volume.
          type: string
         conditions:
-         description: Built, Exported, Ready and Finished. Finished is True in the phases Ready and Error, so that kubectl wait --for=condition=Finished also returns when the build fails.
+         description: Built, Exported, Ready and Finished. Finished is True in the phases Ready and Error, so that kubectl wait --for=condition=Finished also returns when the build fails. Stalled is present in the phase Error, for tools such as Flux.
          items:
           properties:
            lastTransitionTime:
