@@ -167,7 +167,7 @@ artifact:
     # Image with buildah, which builds Dockerfiles.
     buildah: quay.io/containers/buildah:v1.43.1
     # Image with kairos-init, which converts other images to Kairos images.
-    kairosInit: quay.io/kairos/kairos-init:v4.4.0
+    kairosInit: quay.io/kairos/kairos-init:v4.7.0
   # Kairos version of converted images whose OSArtifact sets none. If empty, see
   # `artifact-controller --help`.
   defaultKairosVersion: ""

@@ -62,7 +62,7 @@ spec:
         - "--log-level=info"
         - "--auroraboot-image=quay.io/kairos/auroraboot:v4.7.0"
         - "--buildah-image=quay.io/containers/buildah:v1.43.1"
-        - "--kairos-init-image=quay.io/kairos/kairos-init:v4.4.0"
+        - "--kairos-init-image=quay.io/kairos/kairos-init:v4.7.0"
         env:
         # The image of the controller also contains the worker, which runs in builder Pods.
         - name: WORKER_IMAGE

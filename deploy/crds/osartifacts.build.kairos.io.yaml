@@ -529,11 +529,11 @@ spec:
            description: "Build a disk image for QEMU: NAME.qcow2. It is the raw disk image without its empty blocks. nameOverride.cloudImage and resources.cloudImage apply to it too."
            type: boolean
           rootfsVolume:
-           description: Name of a volume in spec.volumes that holds the unpacked root file system and the build's temporary files, instead of the node's disk. Each build first empties the directories "rootfs" and "kairos-scratch" of this volume.
+           description: "Name of a volume in spec.volumes that holds the unpacked root file system and the build's temporary files, instead of the node's disk. Builds can share it: each uses a directory of its own, and removes it at its end."
            maxLength: 63
            type: string
           uki:
-           description: Build signed images for Trusted Boot.
+           description: Build signed images for Trusted Boot. With image.push, the pushed image also has the signed files in /trusted-boot, so that a NodeOpUpgrade can install it.
            properties:
             container:
              description: "Build a container image for kairos-agent upgrade, not for a NodeOpUpgrade: NAME-uki.tar."
@@ -625,7 +625,7 @@ spec:
           - name
          type: object
         exporters:
-         description: Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a read-only volume named "artifacts" with the files, which its containers can mount.
+         description: Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a read-only volume named "artifacts" with the files, which its containers can mount, and after a push the variable PUSHED_IMAGE with status.image. The default backoffLimit is 0.
          items:
           properties:
            activeDeadlineSeconds:
@@ -4464,7 +4464,7 @@ spec:
              description: Build a system for Trusted Boot. It boots only from the signed images in artifacts.uki.
              type: boolean
             version:
-             description: The version of the new system, such as "v3.6.0". "latest" means the controller's default.
+             description: "The version that the new system reports, such as \"v3.6.0\". It is only a label: kairosInitImage decides which Kairos is installed. \"latest\" means the controller's default."
              maxLength: 128
              type: string
            required:
@@ -4495,8 +4495,12 @@ spec:
              description: Name of a volume in spec.volumes with the build context, from which COPY and ADD read.
              maxLength: 63
              type: string
+            inline:
+             description: The Dockerfile itself, instead of ref. An edit of it starts a build.
+             maxLength: 32768
+             type: string
             ref:
-             description: The Secret with the Dockerfile. The default key is "ociSpec".
+             description: The Secret with the Dockerfile. The default key is "ociSpec". An edit of the Secret starts no build.
              properties:
               key:
                description: The key in the Secret.
@@ -4509,6 +4513,29 @@ spec:
              required:
               - name
              type: object
+            secrets:
+             description: Entries of Secrets that instructions can read with RUN --mount=type=secret,id=ID. Their values are not part of the image or its history, and are replaced in the log.
+             items:
+              description: An entry of a Secret in the OSArtifact's namespace that a Dockerfile can mount.
+              properties:
+               id:
+                description: The ID in the Dockerfile. By default, the instruction finds the value in /run/secrets/ID.
+                maxLength: 128
+                type: string
+               key:
+                description: "The key in the Secret. If not set: the ID."
+                maxLength: 253
+                type: string
+               name:
+                description: The name of the Secret.
+                maxLength: 253
+                type: string
+              required:
+               - id
+               - name
+              type: object
+             maxItems: 32
+             type: array
             templateValues:
              additionalProperties:
               type: string
@@ -4533,7 +4560,7 @@ spec:
            description: Also pull from registries without TLS or with certificates that cannot be verified.
            type: boolean
           push:
-           description: Push the built image to the registry in buildImage. It replaces an image with the same tag. status.image shows the digest.
+           description: Push the built image to the registry in buildImage. This is the last step of a build, and replaces an image with the same tag. status.image shows the digest.
            type: boolean
           pushInsecureRegistry:
            description: Also push to a registry without TLS or with a certificate that cannot be verified.
@@ -4543,7 +4570,7 @@ spec:
            maxLength: 1024
            type: string
           storageVolume:
-           description: Name of a volume in spec.volumes for buildah's image storage, instead of the node's disk. Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Each build first empties the directories "containers" and "kairos-scratch" of this volume.
+           description: "Name of a volume in spec.volumes for buildah's image storage, instead of the node's disk. Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Builds can share it: each uses a directory of its own, and removes it at its end."
            maxLength: 63
            type: string
          type: object
@@ -6725,12 +6752,13 @@ spec:
             description: The problem, followed by what to do.
             type: string
            reason:
-            description: "The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput or ClaimNotUpdated."
+            description: "The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput, ClaimNotUpdated or ImageReused."
             enum:
              - DefaultPassword
              - DiskTooSmall
              - SuspiciousInput
              - ClaimNotUpdated
+             - ImageReused
             type: string
           required:
            - message

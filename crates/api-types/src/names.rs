@@ -54,6 +54,9 @@ pub const CONTAINER_NAME: &str = "nodeop";
 /// is mounted.
 pub const ENV_HOST_DIR: &str = "HOST_DIR";
 
+/// Environment variable of exporters: the pushed image as `REGISTRY/REPOSITORY@DIGEST`.
+pub const ENV_PUSHED_IMAGE: &str = "PUSHED_IMAGE";
+
 /// Leader election Leases of the Go operator: as its manifests install it, and in the controller's
 /// own namespace. By default, no controller leads while one of them is held.
 pub const LEASES_OF_GO_OPERATOR: [&str; 2] =

@@ -18,7 +18,7 @@ mod source;
 mod status;
 
 pub use artifacts::{ArtifactsSpec, FORMATS, UKI_FORMATS, UkiSpec};
-pub use image::{BuildImage, BuildOptions, ImageSpec, OciSpec};
+pub use image::{BuildImage, BuildOptions, BuildSecret, ImageSpec, OciSpec};
 pub use pod::{NameOverride, StepResources};
 pub use schema::{NO_FORMAT, NO_SOURCE};
 pub use source::{Architecture, SecretKeySelector, VolumeBindings};
@@ -118,7 +118,8 @@ pub struct OSArtifactSpec {
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
     /// Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a
-    /// read-only volume named "artifacts" with the files, which its containers can mount.
+    /// read-only volume named "artifacts" with the files, which its containers can mount, and
+    /// after a push the variable PUSHED_IMAGE with status.image. The default backoffLimit is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<JobSpec>>")]
     pub exporters: Option<Vec<JobSpec>>,

@@ -89,7 +89,7 @@ pub struct Settings {
     #[arg(
         long,
         env = "KAIROS_INIT_IMAGE",
-        default_value = "quay.io/kairos/kairos-init:v4.4.0"
+        default_value = "quay.io/kairos/kairos-init:v4.7.0"
     )]
     pub kairos_init_image: String,
 
@@ -97,7 +97,7 @@ pub struct Settings {
     #[arg(
         long = "default-kairos-version",
         env = "DEFAULT_KAIROS_VERSION",
-        default_value = "v4.4.0",
+        default_value = "v4.7.0",
         value_parser = version
     )]
     pub default_version: String,
@@ -129,8 +129,8 @@ pub struct Settings {
     #[arg(long, env = "PRIORITY_CLASS_NAME")]
     pub priority_class_name: Option<String>,
 
-    /// Label that a node needs to run builds, as KEY=VALUE. Repeat the flag, or separate labels
-    /// with commas.
+    /// Label that a node needs to run builds and exporters, as KEY=VALUE. Repeat the flag, or
+    /// separate labels with commas.
     #[arg(
         long = "builder-node-selector",
         env = "BUILDER_NODE_SELECTOR",
@@ -149,7 +149,7 @@ pub struct Settings {
     pub tolerations: Option<Tolerations>,
 
     /// Affinity of builder Pods: a JSON object as in spec.affinity of a Pod. It replaces that of an
-    /// OSArtifact.
+    /// OSArtifact, and its node affinity replaces that of an exporter.
     #[arg(long = "builder-affinity", env = "BUILDER_AFFINITY", value_parser = json::<Affinity>)]
     pub affinity: Option<Affinity>,
 
@@ -171,6 +171,13 @@ pub struct Settings {
         value_parser = clap::value_parser!(i64).range(1..=604_800)
     )]
     pub progress_deadline_seconds: i64,
+}
+
+impl Settings {
+    /// Reports whether only some nodes may run the Pods of an OSArtifact.
+    pub(crate) fn restricts_nodes(&self) -> bool {
+        !self.node_selector.is_empty() || self.affinity.is_some()
+    }
 }
 
 fn version(text: &str) -> Result<String, &'static str> {

@@ -13,7 +13,8 @@ use std::str::FromStr as _;
 use api_types::names::{ANNOTATION_RETAIN, ANNOTATION_VOLUME_HASH, VALUE_TRUE};
 use api_types::osartifact::{OSArtifact, claim_name};
 use k8s_openapi::api::core::v1::{
-    Container, LocalObjectReference, NodeSelectorTerm, PersistentVolumeClaim, Pod, PodSpec,
+    Affinity, Container, LocalObjectReference, NodeAffinity, NodeSelectorTerm,
+    PersistentVolumeClaim, Pod, PodSpec,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -27,7 +28,7 @@ use crate::step_name::StepName;
 use crate::steps::steps;
 use container::container;
 use metadata::{MAX_PREFIX_LENGTH, add_label, metadata};
-use scheduling::{equals, preferred_affinity, tolerations};
+use scheduling::{equals, prefer, tolerations};
 use volumes::volumes;
 
 /// Fields of the spec that change no file. An edit of them does not start a build.
@@ -104,7 +105,8 @@ pub(crate) fn is_retained(artifact: &OSArtifact) -> bool {
     value.is_some_and(|value| value == VALUE_TRUE)
 }
 
-/// Returns the builder Pod: importers, then one init container per step, then the collector.
+/// Returns the builder Pod: importers, then one container per step. Only the last one is not an
+/// init container.
 pub(crate) fn builder_pod(
     artifact: &OSArtifact,
     plan: &Plan,
@@ -116,9 +118,8 @@ pub(crate) fn builder_pod(
         .iter()
         .map(|step| container(plan, step, settings, spec.resources.as_ref()))
         .collect();
-    let collector = step_containers
-        .pop()
-        .map(|collector| with_storage(collector, &step_containers, plan));
+    request_storage(&mut step_containers, plan);
+    let last_step = step_containers.pop();
     let mut init_containers = spec.importers.clone().unwrap_or_default();
     for importer in &mut init_containers {
         // The Go operator allows names such as `prepare`.
@@ -149,11 +150,16 @@ pub(crate) fn builder_pod(
     labels.extend(settings.node_selector.iter().cloned());
     // An image that turns out not to be a Kairos image is converted, which runs its binaries.
     let prefer_arch = || {
+        let mut nodes = NodeAffinity::default();
         let term = NodeSelectorTerm {
             match_expressions: Some(equals(ARCH, &arch?.1)),
             match_fields: None,
         };
-        Some(preferred_affinity(term))
+        prefer(&mut nodes, term);
+        Some(Affinity {
+            node_affinity: Some(nodes),
+            ..Affinity::default()
+        })
     };
     let affinity = settings.affinity.clone().or(spec.affinity.clone());
     Pod {
@@ -163,8 +169,9 @@ pub(crate) fn builder_pod(
             active_deadline_seconds: spec.active_deadline_seconds,
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
-            // A build that is stopped has nothing to save.
-            termination_grace_period_seconds: Some(10),
+            // A build that is stopped has nothing to save, but removes its files from a scratch
+            // volume.
+            termination_grace_period_seconds: Some(plan.scratch_volume().map_or(10, |_| 45)),
             priority_class_name: settings.priority_class_name.clone(),
             image_pull_secrets: Some(pull_secrets.collect()),
             resources: spec
@@ -172,7 +179,7 @@ pub(crate) fn builder_pod(
                 .as_ref()
                 .and_then(|resources| resources.pod.clone()),
             init_containers: Some(init_containers),
-            containers: collector.into_iter().collect(),
+            containers: last_step.into_iter().collect(),
             volumes: Some(volumes(artifact, plan, settings)),
             node_selector: Some(labels).filter(|labels: &BTreeMap<_, _>| !labels.is_empty()),
             affinity: affinity.or_else(prefer_arch),
@@ -183,27 +190,30 @@ pub(crate) fn builder_pod(
     }
 }
 
-/// Requests the ephemeral storage of the whole build in the main container. All containers share
-/// one emptyDir, and Kubernetes takes the larger request of init containers and main containers.
-fn with_storage(mut collector: Container, others: &[Container], plan: &Plan) -> Container {
+/// Requests the ephemeral storage of the whole build in the step `collect`. All containers share
+/// one emptyDir, and Kubernetes takes the largest request of containers that run in sequence.
+fn request_storage(containers: &mut [Container], plan: &Plan) {
     let needs_storage = |container: &&Container| match StepName::from_str(&container.name) {
         Ok(StepName::UnpackImage | StepName::UnpackConverted) => plan.files.rootfs_volume.is_none(),
         Ok(StepName::BuildImage | StepName::ConvertImage) => plan.image.storage_volume.is_none(),
+        Ok(StepName::PushImage) => plan.packs() && plan.image.storage_volume.is_none(),
         Ok(StepName::PackImage | StepName::BuildIso | StepName::BuildCloudImage) => {
             plan.scratch_volume().is_none()
         }
         _ => false,
     };
-    let count = others.iter().filter(needs_storage).count();
+    let count = containers.iter().filter(needs_storage).count();
     let temporary = match plan.scratch_volume() {
         Some(_) => MEBIBYTES_FOR_SMALL_FILES,
         None => MEBIBYTES_PER_STEP,
     };
     let size = Quantity(format!("{}Mi", count * MEBIBYTES_PER_STEP + temporary));
-    let resources = collector.resources.get_or_insert_default();
-    let requests = resources.requests.get_or_insert_default();
-    requests.insert("ephemeral-storage".to_owned(), size);
-    collector
+    let is_collector = |container: &&mut Container| container.name == StepName::Collect.name();
+    if let Some(collector) = containers.iter_mut().find(is_collector) {
+        let resources = collector.resources.get_or_insert_default();
+        let requests = resources.requests.get_or_insert_default();
+        requests.insert("ephemeral-storage".to_owned(), size);
+    }
 }
 
 #[cfg(test)]

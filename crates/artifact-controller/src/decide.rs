@@ -61,6 +61,11 @@ pub(crate) fn decide<'a>(observed: &'a Observed<'_>, settings: &Settings) -> Dec
     if status::is_built(&decision.status) {
         exporters::decide(&mut decision, observed, settings);
     }
+    // Only once the result is stored, because the Pods and Jobs are its only other record.
+    let is_stored = observed.artifact.status.as_ref() == Some(&decision.status);
+    if is_stored && decision.activity == Activity::Finished {
+        claim::release(&mut decision, observed, &plan);
+    }
     decision.status.rebuild = plan.rebuild;
     if let Some(retry) = observed.retry() {
         decision.status.last_handled_retry = Some(retry.clone());

@@ -42,6 +42,8 @@ pub(crate) enum Action<'a> {
 pub(crate) enum Activity {
     /// Nothing happens until the user changes something.
     Finished,
+    /// Finished, with Pods that would block the deletion of the claim.
+    HoldingClaim,
     /// A container is running.
     Running,
     /// The API server has rejected an object, which is tried again.

@@ -47,12 +47,14 @@ pub(crate) fn convert_dockerfile(
 
 /// Returns the iPXE script that boots the files of `name` at `url`, which the plan has validated.
 /// AuroraBoot has `nodepair.enable`, which would wait for pairing, instead of `install-mode`. The
-/// root file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`.
+/// root file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`. As in the ISO,
+/// `selinux=0` and `net.ifnames=1` keep Fedora from hanging (kairos#1867, kairos#2573).
 pub(crate) fn ipxe(url: &str, name: &str) -> String {
     format!(
         "#!ipxe\nkernel {url}/{name}-kernel initrd={name}-initrd rd.live.overlay.overlayfs \
          rd.neednet=1 ip=dhcp rd.cos.disable root=live:{url}/{name}.squashfs netboot install-mode \
-         console=tty1 console=ttyS0\ninitrd {url}/{name}-initrd\nboot\n"
+         selinux=0 net.ifnames=1 console=tty1 console=ttyS0\n\
+         initrd {url}/{name}-initrd\nboot\n"
     )
 }
 

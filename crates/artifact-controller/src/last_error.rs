@@ -1,34 +1,140 @@
 //! Picks the cause of a failure from a command's output. Pure.
 
+use std::collections::VecDeque;
+
 use console::strip_ansi_codes;
 
 /// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
-/// equal share of 12 KiB, which is about 900 bytes for the largest build.
+/// equal share of 12 KiB, which is about 870 bytes for the largest build.
 const MAX_BYTES: usize = 600;
+/// Maximum length of buildah's error, and of each line, if the output of an instruction follows.
+const MAX_PART_BYTES: usize = 200;
+/// Enough lines to reach an error that a usage text follows.
+const MAX_LINES: usize = 200;
 const ELLIPSIS: &str = " … ";
+const SEPARATOR: &str = " | ";
+/// What precedes the instruction in buildah's error.
+const FAILED_INSTRUCTION: &str = "building at STEP \"";
+
+/// Whether an error may quote the instruction of a Dockerfile.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Instruction {
+    #[default]
+    Quoted,
+    /// It may contain a value from a Secret in a form that the filter does not know.
+    Omitted,
+}
+
+/// The last lines of a tool's output that say anything, since the current instruction began.
+#[derive(Debug, Default)]
+pub(crate) struct Tail(VecDeque<String>);
+
+impl Tail {
+    /// Adds a line of the output.
+    pub(crate) fn push(&mut self, line: &str) {
+        let line = strip_ansi_codes(line);
+        // A progress bar overwrites its line.
+        let Some(line) = line.rsplit('\r').find(|part| says_anything(part.trim())) else {
+            return;
+        };
+        if begins_instruction(line) {
+            return self.0.clear();
+        }
+        if self.0.len() == MAX_LINES {
+            self.0.pop_front();
+        }
+        self.0.push_back(shorten(line.trim_end(), MAX_BYTES));
+    }
+
+    /// Returns the cause of the tool's failure as one line: its last line, followed by the last
+    /// output of the instruction, if the tool is buildah and an instruction has failed.
+    pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
+        let error = self.0.pop_back()?;
+        let error = error.trim_start();
+        let Some((before, quoted)) = error.split_once(FAILED_INSTRUCTION) else {
+            return Some(error.to_owned());
+        };
+        let error = match instruction {
+            Instruction::Quoted => error.to_owned(),
+            Instruction::Omitted => {
+                let (_, cause) = quoted.rsplit_once("\": ").unwrap_or_default();
+                format!("{before}an instruction failed: {cause}")
+            }
+        };
+        let lines = without_usage(&self.0);
+        if lines.is_empty() {
+            return Some(error);
+        }
+        let error = shorten(&error, MAX_PART_BYTES) + ", after the output: ";
+        let mut length = error.len();
+        let mut last: Vec<String> = lines
+            .iter()
+            .rev()
+            .map(|line| shorten(line, MAX_PART_BYTES))
+            .take_while(|line| {
+                length += line.len() + SEPARATOR.len();
+                length <= MAX_BYTES
+            })
+            .collect();
+        last.reverse();
+        Some(error + &last.join(SEPARATOR))
+    }
+}
 
 /// Returns the last line of `output` that says anything, which is where tools print their error.
-/// A long line loses its middle, because Go errors start with the action and end with the cause.
 pub(crate) fn last_error(output: &str) -> Option<String> {
     let output = strip_ansi_codes(output);
     let line = output
         .split(['\n', '\r'])
         .map(str::trim)
-        .rfind(|line| !line.is_empty() && !is_bare_exit_status(line))?;
-    if line.len() <= MAX_BYTES {
-        return Some(line.to_owned());
-    }
-    let kept = (MAX_BYTES - ELLIPSIS.len()) / 2;
-    let head = &line[..line.floor_char_boundary(kept)];
-    let tail = &line[line.ceil_char_boundary(line.len() - kept)..];
-    Some(format!("{head}{ELLIPSIS}{tail}"))
+        .rfind(|line| says_anything(line))?;
+    Some(shorten(line, MAX_BYTES))
 }
 
-/// Reports whether the line only repeats an exit status, as buildah does after its error.
-fn is_bare_exit_status(line: &str) -> bool {
+/// Removes the middle of a long line, because Go errors start with the action and end with the
+/// cause.
+fn shorten(line: &str, max_bytes: usize) -> String {
+    if line.len() <= max_bytes {
+        return line.to_owned();
+    }
+    let kept = (max_bytes - ELLIPSIS.len()) / 2;
+    let head = &line[..line.floor_char_boundary(kept)];
+    let tail = &line[line.ceil_char_boundary(line.len() - kept)..];
+    format!("{head}{ELLIPSIS}{tail}")
+}
+
+/// Reports whether the line has more than an exit status, which buildah repeats around its error.
+fn says_anything(line: &str) -> bool {
     let text = line.rsplit_once("msg=").map_or(line, |(_, text)| text);
-    let code = text.trim_matches('"').strip_prefix("exit status ");
-    code.is_some_and(|code| code.parse::<u8>().is_ok())
+    let is_exit_status = ["exit status ", "subprocess exited with status "]
+        .iter()
+        .filter_map(|prefix| text.trim_matches('"').strip_prefix(prefix))
+        .any(|code| code.parse::<u8>().is_ok());
+    !line.is_empty() && !is_exit_status
+}
+
+/// Reports whether buildah announces an instruction: `STEP 2/3: …`, or `[1/2] STEP 2/3: …`.
+fn begins_instruction(line: &str) -> bool {
+    line.split_once("STEP ").is_some_and(|(stage, rest)| {
+        stage.chars().all(|sign| "[0123456789/] ".contains(sign))
+            && rest.starts_with(|digit: char| digit.is_ascii_digit())
+    })
+}
+
+/// Returns the trimmed lines without the usage text that many commands print after their error
+/// (kairos#3703). It consists of headings and indented lines.
+fn without_usage(lines: &VecDeque<String>) -> Vec<&str> {
+    let mut is_usage = false;
+    lines
+        .iter()
+        .filter(|line| {
+            let continues =
+                line.starts_with([' ', '\t']) || line.ends_with(':') || line.starts_with("Use \"");
+            is_usage = line.to_ascii_lowercase().starts_with("usage:") || is_usage && continues;
+            !is_usage
+        })
+        .map(|line| line.trim_start())
+        .collect()
 }
 
 #[cfg(test)]
@@ -45,6 +151,7 @@ mod tests {
             format!("{step}\ntime=\"12:00\" level=error msg=\"exit status 1\"\n"),
         ] {
             assert_eq!(last_error(&output).as_deref(), Some(step), "{output}");
+            assert_eq!(cause(&output), step, "{output}");
         }
         assert_eq!(last_error(" \n"), None);
     }
@@ -54,5 +161,26 @@ mod tests {
         let error = last_error(&format!("writing {}: no space left", "é".repeat(3000))).unwrap();
         assert!(error.starts_with("writing é") && error.ends_with("é: no space left"));
         assert!(error.len() <= MAX_BYTES);
+    }
+
+    fn cause(output: &str) -> String {
+        let mut tail = Tail::default();
+        output.split('\n').for_each(|line| tail.push(line));
+        tail.cause(Instruction::Quoted).unwrap()
+    }
+
+    #[test]
+    fn long_output_of_an_instruction_loses_its_beginning_and_passes_the_controller_unchanged() {
+        let error = format!(
+            "Error: building at STEP \"RUN {}\": exit status 9",
+            "é".repeat(900)
+        );
+        let cause = cause(&format!(
+            "{}E: disk full\n{error}",
+            "Unpacking a\n".repeat(900)
+        ));
+        assert!(cause.contains("exit status 9, after the output: Unpacking a | "));
+        assert!(cause.ends_with("Unpacking a | E: disk full"), "{cause}");
+        assert_eq!(last_error(&cause), Some(cause));
     }
 }

@@ -21,16 +21,24 @@ pub(crate) const SECRET_VALUES: &str = "/build/dockerfiles/secret-values.json";
 /// The directory for large temporary files. It is on the user's volume, if the spec names one.
 pub(crate) const SCRATCH: &str = "/build/scratch";
 /// The directories in [`SCRATCH`] that the tools expect to exist.
-pub(crate) const SCRATCH_DIRECTORIES: [&str; 6] = [IMAGES, ISO, NETBOOT, DISK, UKI, TMP];
+pub(crate) const SCRATCH_DIRECTORIES: [&str; 7] = [IMAGES, ISO, NETBOOT, DISK, UKI, SIGNED, TMP];
 /// Image archives between the steps: as built, as converted, as packed.
 pub(crate) const IMAGES: &str = "/build/scratch/images";
 /// The image that the Dockerfile built.
 pub(crate) const BUILT_ARCHIVE: &str = "/build/scratch/images/built.tar";
 /// The image after its conversion.
 pub(crate) const CONVERTED_ARCHIVE: &str = "/build/scratch/images/converted.tar";
-/// The image that consists of the root file system.
+/// The image with the root file system after all changes.
 pub(crate) const PACKED_ARCHIVE: &str = "/build/scratch/images/packed.tar";
-/// A hash of what the image is built from.
+/// The files of [`ROOT`] that differ from the image, each followed by a null byte.
+pub(crate) const CHANGED_FILES: &str = "/build/scratch/images/changed";
+/// The files of all bundles.
+pub(crate) const BUNDLES: &str = "/build/scratch/bundles";
+/// A writable copy of the build context.
+pub(crate) const CONTEXT_COPY: &str = "/build/scratch/context";
+/// [`IMAGE_SOURCES`] and the base images, as JSON, once the image is built.
+pub(crate) const IMAGE_ORIGIN: &str = "/build/image-origin.json";
+/// A hash of what the image is built from, apart from its base images.
 pub(crate) const IMAGE_SOURCES: &str = "/build/image-sources";
 /// The images and layers of buildah.
 pub(crate) const STORAGE: &str = "/build/storage";
@@ -56,8 +64,10 @@ pub(crate) const DISK: &str = "/build/scratch/disk";
 pub(crate) const UKI: &str = "/build/scratch/uki";
 /// Name of the signed ISO in [`UKI`], without its extension.
 pub(crate) const UKI_NAME: &str = "signed";
-/// The directory with the signed EFI files.
-pub(crate) const UKI_EFI: &str = "/build/scratch/uki/efi";
+/// The files that make an image an upgrade image for Trusted Boot: only [`UKI_EFI`].
+pub(crate) const SIGNED: &str = "/build/scratch/signed";
+/// The directory with the signed EFI files, under the name that the node agent expects.
+pub(crate) const UKI_EFI: &str = "/build/scratch/signed/trusted-boot";
 /// Files to add to the signed ISO, with the cloud config.
 pub(crate) const UKI_OVERLAY: &str = "/build/scratch/overlay-uki";
 /// The digest of the image that was pushed.
@@ -80,6 +90,12 @@ pub(crate) const ARTIFACTS: &str = "/artifacts";
 pub(crate) const DOCKERFILE_SECRET: &str = "/kairos/dockerfile";
 /// The Secret with template values, one file per value.
 pub(crate) const VALUES_SECRET: &str = "/kairos/values";
+/// The Secrets that the Dockerfile may mount, one file per ID.
+pub(crate) const BUILD_SECRETS: &str = "/kairos/build-secrets";
+/// The whole volume of `image.storageVolume`, for removing the build's directory.
+pub(crate) const STORAGE_VOLUME: &str = "/kairos/storage-volume";
+/// The same for `artifacts.rootfsVolume`.
+pub(crate) const ROOTFS_VOLUME: &str = "/kairos/rootfs-volume";
 /// The Secret with the cloud config, mounted as the file `cloud-config.yaml`.
 pub(crate) const CLOUD_CONFIG_SECRET: &str = "/kairos/cloud-config";
 /// Secrets with registry credentials, one directory each.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::names::{ANNOTATION_DISK_PREFIX, ANNOTATION_REBUILD};
 use api_types::osartifact::{
-    Architecture, ArtifactsSpec, BuildOptions, ImageSpec, NO_FORMAT, NO_SOURCE, OSArtifact,
-    OSArtifactSpec, OciSpec, SecretKeySelector,
+    Architecture, ArtifactsSpec, BuildOptions, BuildSecret, ImageSpec, NO_FORMAT, NO_SOURCE,
+    OSArtifact, OSArtifactSpec, OciSpec, SecretKeySelector,
 };
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
@@ -62,9 +62,6 @@ pub(crate) struct Plan {
     pub(crate) conversion: BuildOptions,
     /// Name of the image in its archive, if the image itself is an output.
     pub(crate) archive: Option<String>,
-    /// True if bundles, overlays and release file changes are part of the archived image, as in the
-    /// legacy form.
-    pub(crate) archive_has_changes: bool,
     /// Registry credentials. The first Secret with an entry for a registry wins.
     /// `image.imageCredentialsSecretRef` comes first, and the build waits for it to exist.
     pub(crate) pull_secrets: Vec<SecretKeySelector>,
@@ -78,6 +75,8 @@ pub(crate) struct Plan {
     pub(crate) rebuild: Option<String>,
     /// Files of the previous build, which are removed unless this build has them too.
     pub(crate) previous_files: Vec<String>,
+    /// The directory of this OSArtifact in the user's scratch volumes, which others may share.
+    pub(crate) scratch_directory: String,
 }
 
 impl Plan {
@@ -86,19 +85,46 @@ impl Plan {
         !matches!(self.source, Source::Image(_))
     }
 
-    /// Reports whether bundles, overlays or release file changes are part of the archived image.
-    pub(crate) fn archive_is_changed(&self) -> bool {
+    /// Reports whether bundles, an overlay or release file changes alter the root file system.
+    pub(crate) fn has_changes(&self) -> bool {
         let files = &self.files;
-        let is_changed = files.bundles.iter().flatten().next().is_some()
+        !self.bundles().is_empty()
             || files.overlay_rootfs_volume.is_some()
             || files.os_release.is_some()
-            || files.kairos_release.is_some();
-        self.archive_has_changes && is_changed
+            || files.kairos_release.is_some()
     }
 
-    /// Reports whether the archived image is made from the root file system.
+    /// Returns the images of the bundles.
+    pub(crate) fn bundles(&self) -> &[String] {
+        self.files.bundles.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the Secrets that the instructions of the Dockerfile may mount.
+    pub(crate) fn build_secrets(&self) -> &[BuildSecret] {
+        self.dockerfile
+            .as_ref()
+            .and_then(|dockerfile| dockerfile.secrets.as_deref())
+            .unwrap_or_default()
+    }
+
+    /// Reports whether the image gets the signed files, so that it upgrades Trusted Boot nodes.
+    pub(crate) fn pushes_signed_files(&self) -> bool {
+        self.image.push && self.is_signed()
+    }
+
+    /// Returns the step whose success ends the build.
+    pub(crate) fn last_step(&self) -> StepName {
+        if self.image.push {
+            StepName::PushImage
+        } else {
+            StepName::Collect
+        }
+    }
+
+    /// Reports whether the archived image has files that buildah has not put there.
     pub(crate) fn packs(&self) -> bool {
-        self.archive.is_some() && (!self.builds_image() || self.archive_is_changed())
+        self.archive.is_some()
+            && (!self.builds_image() || self.has_changes() || self.pushes_signed_files())
     }
 
     /// Reports whether any output is made from the root file system.
@@ -154,8 +180,8 @@ impl Plan {
     }
 
     /// Reports whether the step's errors may quote values from a Secret: buildah quotes the
-    /// instruction that failed. Redaction misses a value that was transformed, so they stay out of
-    /// the status.
+    /// instruction that failed. Redaction misses a value that was transformed, so the instruction
+    /// stays out of the status.
     pub(crate) fn may_quote_secrets(&self, step: StepName) -> bool {
         let dockerfile = self.dockerfile.as_ref();
         dockerfile.is_some_and(|dockerfile| dockerfile.template_values_from.is_some())
@@ -225,6 +251,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
             .get_or_insert_with(|| KEYS_VOLUME.to_owned());
     }
     validate_strings(&mut files)?;
+    validate_exporters(spec, settings)?;
 
     let credentials = image.image_credentials_secret_ref.take();
     let names = spec
@@ -264,7 +291,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         dockerfile,
         conversion,
         archive,
-        archive_has_changes: !is_nested,
+        scratch_directory: format!("kairos-scratch-{}", artifact.uid().unwrap_or_default()),
         pull_secrets,
         disk_settings: disk_settings(artifact, files.disk_size.as_deref())?,
         image,
@@ -303,6 +330,7 @@ fn nested_form(spec: &OSArtifactSpec) -> (ImageSpec, ArtifactsSpec, Option<Strin
             template_values_from: spec.dockerfile_template_values_from.clone(),
             template_values: spec.dockerfile_template_values.clone(),
             build_context_volume: bindings.build_context,
+            ..OciSpec::default()
         });
     } else if spec.base_image_name.is_some() {
         image.build_options = Some(BuildOptions {
@@ -362,14 +390,12 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
         let existing = reference("image.ref", &existing)?;
         return Ok((Source::Image(existing), None));
     }
-    let mut dockerfile = image.oci_spec.take();
-    dockerfile.take_if(|dockerfile| dockerfile.reference.is_none());
-    if let Some(file) = dockerfile
-        .as_mut()
-        .and_then(|dockerfile| dockerfile.reference.as_mut())
-    {
-        set_key(file, "ociSpec");
-    }
+    let dockerfile = image
+        .oci_spec
+        .take()
+        .filter(|dockerfile| dockerfile.reference.is_some() || dockerfile.inline.is_some())
+        .map(validate_dockerfile)
+        .transpose()?;
     let Some(options) = &image.build_options else {
         return match dockerfile {
             Some(_) => Ok((Source::Dockerfile, dockerfile)),
@@ -384,6 +410,41 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
     };
     let base = reference("image.buildOptions.baseImage", base)?;
     Ok((Source::Base(base), dockerfile))
+}
+
+/// Validates `image.ociSpec`, and sets its default key.
+fn validate_dockerfile(mut dockerfile: OciSpec) -> Result<OciSpec, InvalidSpec> {
+    if let Some(file) = &mut dockerfile.reference {
+        if dockerfile.inline.is_some() {
+            return invalid("image.ociSpec has both inline and ref; remove one of them");
+        }
+        set_key(file, "ociSpec");
+    }
+    let mut known = BTreeSet::new();
+    for BuildSecret { id, .. } in dockerfile.secrets.iter().flatten() {
+        if !is_word(id) || !known.insert(id) {
+            return invalid(format!(
+                "image.ociSpec.secrets cannot have the ID {id:?}; give each entry its own word of \
+                 letters, digits and . _ + -"
+            ));
+        }
+    }
+    Ok(dockerfile)
+}
+
+/// Rejects `nodeName`, which bypasses the scheduler, if only some nodes may run exporters.
+fn validate_exporters(spec: &OSArtifactSpec, settings: &Settings) -> Result<(), InvalidSpec> {
+    let with_node = spec.exporters.iter().flatten().position(|exporter| {
+        let pod = exporter.template.spec.as_ref();
+        pod.is_some_and(|pod| pod.node_name.is_some())
+    });
+    match with_node {
+        Some(index) if settings.restricts_nodes() => invalid(format!(
+            "exporter {index} names its node, but exporters may run only on the nodes that build; \
+             remove nodeName, or use nodeSelector"
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn reference(field: &str, text: &str) -> Result<String, InvalidSpec> {
@@ -455,7 +516,10 @@ fn conversion(
             let word = || Some(text.trim().to_owned()).filter(|text| !text.contains('='));
             in_release_text(text, "KAIROS_VERSION").or_else(word)
         });
-        options.version = from_release.unwrap_or_else(|| settings.default_version.clone());
+        // kairos-init needs a semantic version. Any other word replaces it after the conversion.
+        options.version = from_release
+            .filter(|version| is_version(version))
+            .unwrap_or_else(|| settings.default_version.clone());
     }
     if !is_version(&options.version) {
         return invalid(format!(
@@ -474,12 +538,7 @@ fn conversion(
             ));
         }
     }
-    if options.kubernetes_version.is_some() && options.kubernetes_distro.is_none() {
-        return invalid(
-            "image.buildOptions.kubernetesVersion has no distribution; set kubernetesDistro to \
-             k3s or k0s",
-        );
-    }
+    validate_kubernetes_version(&options)?;
     if options.model.as_ref().is_some_and(|model| model != GENERIC) {
         // All boards that Kairos has images for are arm64.
         files.arch.get_or_insert(Architecture::Arm64);
@@ -505,6 +564,33 @@ fn conversion(
     }
     options.trusted_boot |= only_signed;
     Ok(options)
+}
+
+/// Rejects a version that the distribution has no release of. Its installer would fail only after
+/// all packages are installed (kairos#3977).
+fn validate_kubernetes_version(options: &BuildOptions) -> Result<(), InvalidSpec> {
+    let Some(version) = &options.kubernetes_version else {
+        return Ok(());
+    };
+    let (suffix, first_release) = match options.kubernetes_distro.as_deref() {
+        Some("k3s") => ("+k3s", "1"),
+        Some("k0s") => ("+k0s.", "0"),
+        Some(_) => return Ok(()),
+        None => {
+            return invalid(
+                "image.buildOptions.kubernetesVersion has no distribution; set kubernetesDistro \
+                 to k3s or k0s",
+            );
+        }
+    };
+    if version.contains(suffix) || !is_version(version) {
+        return Ok(());
+    }
+    let numbers = version.split(['+', '-']).next().unwrap_or_default();
+    invalid(format!(
+        "image.buildOptions.kubernetesVersion {version:?} lacks the suffix of its distribution; \
+         write, for example, {numbers}{suffix}{first_release}"
+    ))
 }
 
 /// Validates the strings that later become arguments or lines of files.

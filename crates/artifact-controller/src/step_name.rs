@@ -8,6 +8,8 @@ use strum::{EnumString, IntoStaticStr};
 pub(crate) enum StepName {
     /// Writes the files that later steps read.
     Prepare,
+    /// Pulls and unpacks the bundles, early, so that a wrong name costs no time.
+    UnpackBundles,
     /// Builds the user's Dockerfile.
     BuildImage,
     /// Unpacks the image to the root file system.
@@ -16,14 +18,8 @@ pub(crate) enum StepName {
     ConvertImage,
     /// Unpacks the converted image.
     UnpackConverted,
-    /// Pushes the image that was built.
-    PushImage,
-    /// Unpacks bundles over the root file system.
-    UnpackBundles,
-    /// Copies the overlay and the release file changes onto the root file system.
+    /// Copies the bundles, the overlay and the release file changes onto the root file system.
     Customize,
-    /// Creates an image from the root file system.
-    PackImage,
     /// Builds an ISO.
     BuildIso,
     /// Extracts the files for network boot from the ISO.
@@ -32,8 +28,12 @@ pub(crate) enum StepName {
     BuildCloudImage,
     /// Builds signed images.
     BuildUki,
+    /// Creates the image with that root file system.
+    PackImage,
     /// Moves the finished files to the volume, and reports them in its termination message.
     Collect,
+    /// Pushes the image from the volume, and reports its digest in its termination message.
+    PushImage,
 }
 
 /// The tool whose image a step runs in.

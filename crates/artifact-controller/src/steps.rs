@@ -36,42 +36,34 @@ fn worker_command(subcommand: &str) -> Argv {
 /// Returns the steps of `plan`. The user's importers are not included; they run before.
 pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = vec![step(StepName::Prepare, &[], Vec::new())];
+    steps.extend(plan.unpack_bundles());
     plan.add_source(&mut steps);
+    if plan.has_changes() {
+        let customize = worker_command("customize");
+        steps.push(step(StepName::Customize, &[], vec![customize]));
+    }
     if let Some(first_tool) = steps.get_mut(1).filter(|_| plan.scratch_volume().is_some()) {
-        // A failed build leaves files there, which this build would mistake for its own.
+        // A build that was killed leaves files there, which this build would mistake for its own.
         let clear = ["--clear", paths::SCRATCH].map(str::to_owned);
         first_tool.options.extend(clear);
     }
-    if let Some(name) = plan.archive.as_ref().filter(|_| plan.image.push) {
-        let insecure = plan.image.push_insecure_registry;
-        let push = buildah::push(LOCAL_TAG, name, plan.auth_file(), insecure);
-        steps.push(step(StepName::PushImage, &[], vec![push]));
+    if let Some(completes_system) = steps.last_mut() {
+        completes_system.options.push("--check-kernels".to_owned());
     }
-    let pack = plan.packs().then(|| {
+    let outputs = output_steps(&plan.formats);
+    steps.extend(outputs.into_iter().map(|name| plan.output(name)));
+    if plan.packs() {
         let pack = plan.worker("pack", &[plan.archive_name()]);
-        step(StepName::PackImage, &[], vec![pack])
-    });
-    let (before, after) = if plan.archive_has_changes {
-        (None, pack)
-    } else {
-        (pack, None)
-    };
-    steps.extend(before);
-    if plan.needs_root() {
-        plan.add_changes(&mut steps);
+        steps.push(step(StepName::PackImage, &[], vec![pack]));
     }
-    steps.extend(after);
-    steps.extend(
-        output_steps(&plan.formats)
-            .into_iter()
-            .map(|name| plan.output(name)),
-    );
     steps.push(step(StepName::Collect, &[], Vec::new()));
+    steps.extend(plan.image.push.then(|| plan.push()));
     steps
 }
 
 impl Plan {
-    fn pull(&self) -> Pull<'static> {
+    /// Returns the options for pulling images.
+    pub(crate) fn pull(&self) -> Pull<'static> {
         Pull {
             arch: self.arch(),
             insecure: self.image.pull_insecure_registry,
@@ -84,7 +76,7 @@ impl Plan {
     }
 
     /// Returns the name of the image inside archives between the steps.
-    fn archive_name(&self) -> &str {
+    pub(crate) fn archive_name(&self) -> &str {
         self.archive.as_deref().unwrap_or(LOCAL_TAG)
     }
 
@@ -100,15 +92,18 @@ impl Plan {
         self.source == Source::Dockerfile && !self.needs_root()
     }
 
-    /// Returns the step that may reuse the image of the previous build. Its archive must hold
-    /// nothing but this image. Files of a build context are not compared.
-    pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
-        let is_plain = self.archive.is_some() && !self.archive_is_changed();
-        let builds = match self.source {
+    /// Returns the step that runs the user's instructions, or else the only one that builds.
+    pub(crate) fn first_build(&self) -> StepName {
+        match self.source {
             Source::Dockerfile => StepName::BuildImage,
             Source::Image(_) | Source::Base(_) => StepName::ConvertImage,
-        };
-        (is_plain && !self.has_context()).then_some(builds)
+        }
+    }
+
+    /// Returns the step that may reuse the image of the previous build. Files of a build context
+    /// are not compared.
+    pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
+        (self.archive.is_some() && !self.has_context()).then(|| self.first_build())
     }
 
     /// Returns the step that builds an image from a Dockerfile, under these conditions.
@@ -117,34 +112,43 @@ impl Plan {
             StepName::BuildImage => (paths::DOCKERFILE, paths::BUILT_ARCHIVE),
             _ => (paths::CONVERT_DOCKERFILE, paths::CONVERTED_ARCHIVE),
         };
-        let is_first = name == StepName::BuildImage || self.source != Source::Dockerfile;
+        let is_first = name == self.first_build();
+        let secrets: Vec<&str> = self
+            .build_secrets()
+            .iter()
+            .filter(|_| is_first)
+            .map(|secret| &*secret.id)
+            .collect();
         let context = if self.has_context() && is_first {
             paths::CONTEXT_VOLUME
         } else {
             paths::EMPTY_CONTEXT
         };
         let commands = vec![
-            buildah::build(dockerfile, context, LOCAL_TAG, &self.pull()),
+            buildah::build(dockerfile, context, LOCAL_TAG, &secrets, &self.pull()),
             buildah::archive(LOCAL_TAG, file, self.archive_name()),
         ];
         let mut step = step(name, conditions, commands);
         if self.image.storage_volume.is_some() && is_first {
-            // Layers of earlier builds would fill the volume, and hide newer base images.
+            // Layers of a build that was killed would hide newer base images.
             step.options
                 .extend(["--clear", paths::STORAGE].map(str::to_owned));
         }
         if self.reuses_image_in() == Some(name) {
-            step.options.push("--reuse".to_owned());
+            step.options.extend(["--reuse", file].map(str::to_owned));
+        }
+        if self.reuses_image_in().is_some() {
+            step.options.push("--record-origin".to_owned());
         }
         if self.may_quote_secrets(name) {
-            step.options.push("--withhold-error".to_owned());
+            step.options.push("--omit-instruction".to_owned());
         }
         step
     }
 
     /// Returns the step that unpacks an image to the root file system, under these conditions.
     fn unpack(&self, name: StepName, image: &str, conditions: &[&str]) -> Step {
-        let mut commands = vec![auroraboot::unpack(image, &self.pull())];
+        let mut commands = vec![auroraboot::unpack(image, paths::ROOT, &self.pull())];
         // Without `arch`, AuroraBoot finds out the image's architecture, but signs for the node's.
         if self.files.arch.is_some() || self.is_signed() {
             commands.push(self.worker("check-architecture", &[]));
@@ -179,25 +183,32 @@ impl Plan {
         steps.push(self.unpack(StepName::UnpackConverted, &converted, &condition));
     }
 
-    /// Adds the steps that change the root file system.
-    fn add_changes(&self, steps: &mut Vec<Step>) {
-        let unpack = |bundle| auroraboot::unpack(&auroraboot::registry(bundle), &self.pull());
-        let unpacks: Vec<Argv> = self
-            .files
-            .bundles
+    /// Returns the step that unpacks the bundles, if there are any.
+    fn unpack_bundles(&self) -> Option<Step> {
+        let commands: Vec<Argv> = self
+            .bundles()
             .iter()
-            .flatten()
-            .map(|bundle| unpack(bundle))
+            .map(|bundle| auroraboot::registry(bundle))
+            .map(|bundle| auroraboot::unpack(&bundle, paths::BUNDLES, &self.pull()))
             .collect();
-        if !unpacks.is_empty() {
-            steps.push(step(StepName::UnpackBundles, &[], unpacks));
-        }
-        let changes_release =
-            self.files.os_release.is_some() || self.files.kairos_release.is_some();
-        if changes_release || self.files.overlay_rootfs_volume.is_some() {
-            let customize = worker_command("customize");
-            steps.push(step(StepName::Customize, &[], vec![customize]));
-        }
+        (!commands.is_empty()).then(|| step(StepName::UnpackBundles, &[], commands))
+    }
+
+    /// Returns the step that pushes the finished archive, so that both have the same image.
+    fn push(&self) -> Step {
+        let name = self.archive_name();
+        let archive = format!("docker-archive:{}/{}", paths::ARTIFACTS, self.image_file());
+        let load = Pull {
+            arch: self.arch(),
+            ..Pull::default()
+        };
+        let insecure = self.image.push_insecure_registry;
+        let commands = vec![
+            buildah::pull(&archive, &load),
+            buildah::push(name, name, self.auth_file(), insecure),
+        ];
+        let options = ["--finish-with", paths::PUSHED_DIGEST];
+        step(StepName::PushImage, &options, commands)
     }
 
     /// Returns a worker command with the architecture of the output.
@@ -242,13 +253,17 @@ impl Plan {
                         Some(auroraboot::uki("iso", paths::UKI, overlay))
                     }
                     Format::UkiContainer => Some(auroraboot::uki("container", paths::UKI, None)),
-                    Format::UkiEfi => Some(auroraboot::uki("uki", paths::UKI_EFI, None)),
+
                     _ => None,
                 };
                 let has_iso = self.formats.contains(&Format::UkiIso);
-                let overlay = has_iso.then(|| worker_command("signed-iso-overlay"));
-                let builds = self.formats.iter().filter_map(signed);
-                overlay.into_iter().chain(builds).collect()
+                let has_efi = self.formats.contains(&Format::UkiEfi) || self.pushes_signed_files();
+                has_iso
+                    .then(|| worker_command("signed-iso-overlay"))
+                    .into_iter()
+                    .chain(self.formats.iter().filter_map(signed))
+                    .chain(has_efi.then(|| auroraboot::uki("uki", paths::UKI_EFI, None)))
+                    .collect()
             }
             _ => {
                 vec![auroraboot::netboot()]

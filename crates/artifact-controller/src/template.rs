@@ -1,12 +1,12 @@
 //! Renders Dockerfile templates: the text/template of Go, by the crate gotmpl, with string values.
 //! docs/templates.md says what differs from Go.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
-use gotmpl::parse::{ListNode, Node, Parser, TextNode};
+use gotmpl::parse::{CommandNode, Expr, ListNode, Node, Parser, TextNode};
 use gotmpl::{MissingKey, Template, TemplateError, Value};
 
 /// Maximum total number of loop iterations.
@@ -20,15 +20,21 @@ const NAME: &str = "Dockerfile";
 const END: &str = "\0end";
 /// Prefix of a marker that is not printed. It holds the line number of the next node.
 const LINE: &str = "\0line ";
+/// The function through which the value of each `range` passes, see [`only_defined`].
+const DEFINED: &str = "\0defined";
 
 /// Renders a template: `{{ .KEY }}` becomes the value of the key, or nothing if there is none. An
 /// error names the line, and may quote values.
 pub(crate) fn render(source: &str, values: &BTreeMap<String, String>) -> Result<String> {
+    let defined: BTreeSet<String> = values.keys().cloned().collect();
     let template = Template::new(NAME)
         .add_parse_tree(NAME, parse(source)?)
         .missing_key(MissingKey::Error)
         .max_range_iters(MAX_ITERATIONS)
-        .func("index", index);
+        .func("index", index)
+        .func(DEFINED, move |arguments| {
+            Ok(only_defined(arguments, &defined))
+        });
     let text = |text: &str| Value::String(text.into());
     let mut values: BTreeMap<Arc<str>, Value> = values
         .iter()
@@ -79,21 +85,24 @@ fn parse(source: &str) -> Result<ListNode> {
             return Err(at_line(line, reason));
         }
     }
-    insert_line_markers(&mut tree)?;
+    instrument(&mut tree)?;
     Ok(tree)
 }
 
-/// Inserts a line marker before each node, because gotmpl's execution errors have no position.
-fn insert_line_markers(list: &mut ListNode) -> Result<()> {
+/// Inserts a line marker before each node, because gotmpl's execution errors have no position, and
+/// [`DEFINED`] into each `range`.
+fn instrument(list: &mut ListNode) -> Result<()> {
     for mut node in std::mem::take(&mut list.nodes) {
         let line = line(&node);
+        if let Node::Range(range) = &mut node {
+            let pos = range.pos;
+            let args = vec![Expr::Identifier(pos, DEFINED.into())];
+            range.pipe.commands.push(CommandNode { pos, args });
+        }
         match &mut node {
             Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
-                insert_line_markers(&mut branch.body)?;
-                branch
-                    .else_body
-                    .as_mut()
-                    .map_or(Ok(()), insert_line_markers)?;
+                instrument(&mut branch.body)?;
+                branch.else_body.as_mut().map_or(Ok(()), instrument)?;
             }
             Node::Template(_) => return Err(unsupported(line)),
             _ => {}
@@ -122,6 +131,18 @@ fn line(node: &Node) -> usize {
 fn unsupported(line: usize) -> anyhow::Error {
     let reason = "define, template and block are not supported; write the text where it is used";
     at_line(line, reason)
+}
+
+/// Returns its argument, but a map without the keys that [`render`] has added for missing values.
+fn only_defined(arguments: &[Value], defined: &BTreeSet<String>) -> Value {
+    match arguments.first() {
+        Some(Value::Map(values)) => {
+            let mut values = BTreeMap::clone(values);
+            values.retain(|key, _| defined.contains(&**key));
+            Value::Map(Arc::new(values))
+        }
+        other => other.cloned().unwrap_or(Value::Nil),
+    }
 }
 
 /// The function `index` of Go, in which a missing value is an empty string too.
@@ -236,6 +257,10 @@ mod tests {
             "01201",
         ),
         ("{{ range 0 }}a{{ else }}none{{ end }}", "none"),
+        (
+            "{{ .Missing }}{{ range $name, $value := . }}{{ slice $name 0 1 }}{{ end }}",
+            "ABCEPTm",
+        ),
         (
             "{{ range 5 }}{{ if eq . 1 }}{{ continue }}{{ end }}{{ if eq . 3 }}{{ break }}{{ end \
              }}{{ . }}{{ end }}",

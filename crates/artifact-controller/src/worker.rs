@@ -3,20 +3,25 @@
 //! container's termination message.
 
 mod architecture;
+mod archive;
 mod auth;
+mod cloud_config;
 mod collect;
 mod customize;
 mod disk;
 mod encode;
 mod fs;
+mod kernels;
 mod overlay;
 mod pack;
 mod prepare;
 mod process;
 mod redact;
 pub(crate) mod report;
+mod reuse;
 mod root;
 mod run;
+mod scratch;
 
 use std::io;
 use std::path::Path;
@@ -29,6 +34,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::last_error::last_error;
 use crate::paths;
+use crate::step_name::StepName;
 use fs::{Layout, write};
 
 use architecture::ExpectedArchitecture;
@@ -53,7 +59,7 @@ const TERMINATED: i32 = 143;
 enum StepArgs {
     /// Renders the Dockerfile and writes the files that later steps read.
     Prepare,
-    /// Copies the overlay and the release file changes onto the root file system.
+    /// Copies the bundles, the overlay and the release file changes onto the root file system.
     Customize,
     /// Assembles the files to add to the ISO.
     IsoOverlay,
@@ -61,7 +67,7 @@ enum StepArgs {
     SignedIsoOverlay,
     /// Moves the finished files to the volume, and reports their sizes and checksums.
     Collect,
-    /// Creates an image from the root file system.
+    /// Creates the image with that root file system.
     Pack(Pack),
     /// Checks the architecture of the root file system.
     CheckArchitecture(ExpectedArchitecture),
@@ -73,7 +79,7 @@ enum StepArgs {
 /// termination message, which the status of the OSArtifact shows.
 pub fn main() -> ExitCode {
     std::thread::spawn(exit_on_sigterm);
-    let (message, code) = match run(StepArgs::parse()) {
+    let (message, code) = match run_and_clean_up(&Layout::under("/"), StepArgs::parse()) {
         Ok(message) => (message, ExitCode::SUCCESS),
         Err(error) => match error.downcast::<ToolError>() {
             // The log has the tool's error already.
@@ -100,26 +106,40 @@ fn exit_on_sigterm() -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
         signal(SignalKind::terminate())?.recv().await;
+        let _lock = scratch::remove_all(&Layout::under("/"));
         std::process::exit(TERMINATED)
     })
 }
 
+/// Runs one step. If no other step follows, removes the build's files from the scratch volumes.
+fn run_and_clean_up(layout: &Layout, step: StepArgs) -> Result<String> {
+    let is_last = match &step {
+        StepArgs::Collect => layout.plan()?.last_step() == StepName::Collect,
+        StepArgs::Run(run) => run.is_last(),
+        _ => false,
+    };
+    let result = run(layout, step);
+    if is_last || result.is_err() {
+        drop(scratch::remove_all(layout));
+    }
+    result
+}
+
 /// Runs one step. Returns the termination message, which is empty if it has nothing to report.
-fn run(step: StepArgs) -> Result<String> {
-    let layout = Layout::under("/");
+fn run(layout: &Layout, step: StepArgs) -> Result<String> {
     let done = match step {
         StepArgs::Prepare => {
             let plan = std::env::var(PLAN).unwrap_or_default();
             write(&layout.path(paths::PLAN), plan)?;
-            return prepare::prepare(&layout, &layout.plan()?);
+            return prepare::prepare(layout, &layout.plan()?);
         }
-        StepArgs::Collect => return collect::collect(&layout, &layout.plan()?),
-        StepArgs::Customize => customize::customize(&layout, &layout.plan()?),
-        StepArgs::IsoOverlay => overlay::iso(&layout, &layout.plan()?),
-        StepArgs::SignedIsoOverlay => overlay::signed_iso(&layout, &layout.plan()?),
-        StepArgs::Pack(pack) => pack.run(&layout),
-        StepArgs::CheckArchitecture(expected) => expected.check(&layout),
-        StepArgs::Run(run) => run.run(&layout, &mut io::stdout()),
+        StepArgs::Collect => return collect::collect(layout, &layout.plan()?),
+        StepArgs::Run(run) => return run.run(layout, &mut io::stdout()),
+        StepArgs::Customize => customize::customize(layout, &layout.plan()?),
+        StepArgs::IsoOverlay => overlay::iso(layout, &layout.plan()?),
+        StepArgs::SignedIsoOverlay => overlay::signed_iso(layout, &layout.plan()?),
+        StepArgs::Pack(pack) => pack.run(layout, &layout.plan()?),
+        StepArgs::CheckArchitecture(expected) => expected.check(layout),
     };
     done.map(|()| String::new())
 }

@@ -41,7 +41,8 @@ pub struct ArtifactsSpec {
     #[schemars(length(max = 2048))]
     pub netboot_url: Option<String>,
 
-    /// Build signed images for Trusted Boot.
+    /// Build signed images for Trusted Boot. With image.push, the pushed image also has the signed
+    /// files in /trusted-boot, so that a NodeOpUpgrade can install it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uki: Option<UkiSpec>,
 
@@ -92,8 +93,8 @@ pub struct ArtifactsSpec {
     pub overlay_rootfs_volume: Option<String>,
 
     /// Name of a volume in spec.volumes that holds the unpacked root file system and the build's
-    /// temporary files, instead of the node's disk. Each build first empties the directories
-    /// "rootfs" and "kairos-scratch" of this volume.
+    /// temporary files, instead of the node's disk. Builds can share it: each uses a directory of
+    /// its own, and removes it at its end.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub rootfs_volume: Option<String>,
@@ -105,35 +106,18 @@ pub struct ArtifactsSpec {
     pub volume: Option<String>,
 }
 
-/// The fields of [`ArtifactsSpec`] that request a format, each with a short name and with what is
-/// built.
-pub const FORMATS: [(&str, &str, &str); 6] = [
-    ("iso", "iso", "an ISO"),
-    ("cloudImage", "cloud-image", "a raw disk image"),
-    ("qcow2", "qcow2", "a disk image for QEMU"),
-    ("azureImage", "azure-image", "a disk image for Azure"),
-    ("gceImage", "gce-image", "a disk image for Google Cloud"),
-    (
-        "netboot",
-        "netboot",
-        "kernel, initrd and root file system for network boot",
-    ),
+/// The fields of [`ArtifactsSpec`] that request a format.
+pub const FORMATS: [&str; 6] = [
+    "iso",
+    "cloudImage",
+    "qcow2",
+    "azureImage",
+    "gceImage",
+    "netboot",
 ];
 
-/// The same for the fields of [`UkiSpec`].
-pub const UKI_FORMATS: [(&str, &str, &str); 3] = [
-    ("iso", "uki-iso", "a signed ISO for Trusted Boot"),
-    (
-        "container",
-        "uki-container",
-        "a signed container image that upgrades systems with Trusted Boot",
-    ),
-    (
-        "efi",
-        "uki-efi",
-        "a directory with signed EFI files for Trusted Boot",
-    ),
-];
+/// The fields of [`UkiSpec`] that request a format.
+pub const UKI_FORMATS: [&str; 3] = ["iso", "container", "efi"];
 
 /// Returns the validation rule that rejects `image.ref` without an output format. `arch` alone
 /// passes: the official web UI sends it, and only shows errors that the controller reports.
@@ -145,8 +129,8 @@ pub(super) fn format_rule() -> String {
             .collect::<Vec<_>>()
             .join(" || ")
     };
-    let formats = any("self.artifacts", &FORMATS.map(|(field, ..)| field));
-    let signed = any("self.artifacts.uki", &UKI_FORMATS.map(|(field, ..)| field));
+    let formats = any("self.artifacts", &FORMATS);
+    let signed = any("self.artifacts.uki", &UKI_FORMATS);
     format!(
         "!(has(self.image) && has(self.image.ref) && self.image.ref != '') || \
          has(self.artifacts) && (has(self.artifacts.arch) || {formats} || \

@@ -30,8 +30,8 @@ pub struct ImageSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build_image: Option<BuildImage>,
 
-    /// Push the built image to the registry in buildImage. It replaces an image with the same tag.
-    /// status.image shows the digest.
+    /// Push the built image to the registry in buildImage. This is the last step of a build, and
+    /// replaces an image with the same tag. status.image shows the digest.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub push: bool,
 
@@ -52,8 +52,8 @@ pub struct ImageSpec {
     pub ca_certificates_volume: Option<String>,
 
     /// Name of a volume in spec.volumes for buildah's image storage, instead of the node's disk.
-    /// Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Each build
-    /// first empties the directories "containers" and "kairos-scratch" of this volume.
+    /// Unless artifacts.rootfsVolume is set, it also holds the build's temporary files. Builds can
+    /// share it: each uses a directory of its own, and removes it at its end.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub storage_volume: Option<String>,
@@ -71,7 +71,8 @@ pub struct ImageSpec {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BuildOptions {
-    /// The version of the new system, such as "v3.6.0". "latest" means the controller's default.
+    /// The version that the new system reports, such as "v3.6.0". It is only a label:
+    /// kairosInitImage decides which Kairos is installed. "latest" means the controller's default.
     #[schemars(length(max = 128))]
     pub version: String,
 
@@ -110,11 +111,17 @@ pub struct BuildOptions {
     pub kairos_init_image: Option<String>,
 }
 
-/// A Dockerfile in a Secret. It may be a Go template.
+/// A Dockerfile, in the spec or in a Secret. It may be a Go template.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OciSpec {
-    /// The Secret with the Dockerfile. The default key is "ociSpec".
+    /// The Dockerfile itself, instead of ref. An edit of it starts a build.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32_768))]
+    pub inline: Option<String>,
+
+    /// The Secret with the Dockerfile. The default key is "ociSpec". An edit of the Secret starts
+    /// no build.
     #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
     pub reference: Option<SecretKeySelector>,
 
@@ -132,6 +139,30 @@ pub struct OciSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub build_context_volume: Option<String>,
+
+    /// Entries of Secrets that instructions can read with RUN --mount=type=secret,id=ID. Their
+    /// values are not part of the image or its history, and are replaced in the log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32))]
+    pub secrets: Option<Vec<BuildSecret>>,
+}
+
+/// An entry of a Secret in the OSArtifact's namespace that a Dockerfile can mount.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BuildSecret {
+    /// The ID in the Dockerfile. By default, the instruction finds the value in /run/secrets/ID.
+    #[schemars(length(max = 128))]
+    pub id: String,
+
+    /// The name of the Secret.
+    #[schemars(length(max = 253))]
+    pub name: String,
+
+    /// The key in the Secret. If not set: the ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub key: Option<String>,
 }
 
 /// The name of an image: REGISTRY/REPOSITORY:TAG.

@@ -113,7 +113,8 @@ pub enum ArtifactPhase {
 /// A problem that does not fail the build.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildWarning {
-    /// The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput or ClaimNotUpdated.
+    /// The kind of problem: DefaultPassword, DiskTooSmall, SuspiciousInput, ClaimNotUpdated or
+    /// ImageReused.
     pub reason: WarningReason,
 
     /// The problem, followed by what to do.
@@ -127,10 +128,12 @@ pub enum WarningReason {
     DefaultPassword,
     /// The disk images must be enlarged before their first boot.
     DiskTooSmall,
-    /// A pull Secret or the cloud config is probably not what the user intended.
+    /// A pull Secret, the cloud config or the image is probably not what the user intended.
     SuspiciousInput,
     /// spec.volume was edited after the claim was bound.
     ClaimNotUpdated,
+    /// The image of the previous build was used again, so it has no newer packages.
+    ImageReused,
 }
 
 /// One step of a build.

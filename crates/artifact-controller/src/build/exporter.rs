@@ -1,16 +1,16 @@
 //! Builds the Jobs that export the built files. They come from the spec, and get the volume with
 //! the files.
 
-use api_types::names::{ANNOTATION_EXPORT_HASH, ANNOTATION_EXPORT_INDEX};
+use api_types::names::{ANNOTATION_EXPORT_HASH, ANNOTATION_EXPORT_INDEX, ENV_PUSHED_IMAGE};
 use api_types::osartifact::{ExporterStatus, OSArtifact};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{NodeSelectorTerm, PodSpec, Volume};
+use k8s_openapi::api::core::v1::{EnvVar, NodeSelectorTerm, PodSpec, Volume};
 use kube::ResourceExt as _;
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
 
 use super::metadata::{MAX_PREFIX_LENGTH, add_label, metadata};
-use super::scheduling::{equals, preferred_affinity, required_affinity, tolerations};
+use super::scheduling::{equals, prefer, require, tolerations};
 use crate::args::Settings;
 
 /// Returns the name of the Job for the exporter at this index.
@@ -42,25 +42,18 @@ pub(crate) fn exporter_job(
     mesh::keep_out(pod_metadata);
     let pod = spec.template.spec.get_or_insert_default();
     pod.restart_policy.get_or_insert_with(|| "Never".to_owned());
+    if spec.backoff_limit.is_none() && spec.backoff_limit_per_index.is_none() {
+        // One attempt, as in the Go operator. With OnFailure, the kubelet would start a second one,
+        // and the Job controller would delete the Pod that has the cause.
+        spec.backoff_limit = Some(0);
+        pod.restart_policy = Some("Never".to_owned());
+    }
     mount(pod, artifact.read_only_files_volume());
-    // The files may be only on the node that built.
-    if let Some(inherited) = tolerations(artifact, settings) {
-        pod.tolerations.get_or_insert_default().extend(inherited);
-    }
     let status = artifact.status.as_ref();
-    if let Some(node) = status.and_then(|status| status.builder_node.as_ref())
-        && pod.affinity.is_none()
-        && pod.node_name.is_none()
-    {
-        let term = NodeSelectorTerm {
-            match_fields: Some(equals("metadata.name", node)),
-            match_expressions: None,
-        };
-        pod.affinity = Some(match artifact.spec.own_volume() {
-            Some(volume) if volume.host_path.is_some() => required_affinity(term),
-            _ => preferred_affinity(term),
-        });
+    if let Some(image) = status.and_then(|status| status.image.as_ref()) {
+        set_pushed_image(pod, image);
     }
+    schedule(pod, artifact, settings);
     let index = usize::try_from(run.index).unwrap_or_default();
     let mut metadata = metadata(artifact, exporter_name(&artifact.name_any(), index));
     metadata.annotations.get_or_insert_default().extend([
@@ -71,6 +64,58 @@ pub(crate) fn exporter_job(
         metadata,
         spec: Some(spec),
         status: None,
+    }
+}
+
+/// Confines the Pod to the nodes that may build, and steers it to the one that has built, because
+/// the files may be only there.
+fn schedule(pod: &mut PodSpec, artifact: &OSArtifact, settings: &Settings) {
+    if let Some(inherited) = tolerations(artifact, settings) {
+        pod.tolerations.get_or_insert_default().extend(inherited);
+    }
+    if !settings.node_selector.is_empty() {
+        let labels = pod.node_selector.get_or_insert_default();
+        labels.extend(settings.node_selector.iter().cloned());
+    }
+    let affinity = settings.affinity.as_ref();
+    let allowed = affinity.and_then(|affinity| affinity.node_affinity.clone());
+    let chooses_node = pod.affinity.is_some() || pod.node_name.is_some();
+    if allowed.is_none() && chooses_node {
+        return;
+    }
+    let mut nodes = allowed.unwrap_or_default();
+    let status = artifact.status.as_ref();
+    if let Some(node) = status.and_then(|status| status.builder_node.as_ref()) {
+        let fields = equals("metadata.name", node);
+        match artifact.spec.own_volume() {
+            Some(volume) if volume.host_path.is_some() => require(&mut nodes, &fields),
+            _ => {
+                let term = NodeSelectorTerm {
+                    match_fields: Some(fields),
+                    match_expressions: None,
+                };
+                prefer(&mut nodes, term);
+            }
+        }
+    }
+    pod.affinity.get_or_insert_default().node_affinity = Some(nodes);
+}
+
+/// Adds the variable as the first one of each container, so that the others can refer to it.
+fn set_pushed_image(pod: &mut PodSpec, image: &str) {
+    let variable = EnvVar {
+        name: ENV_PUSHED_IMAGE.to_owned(),
+        value: Some(image.to_owned()),
+        value_from: None,
+    };
+    for container in pod
+        .init_containers
+        .iter_mut()
+        .flatten()
+        .chain(&mut pod.containers)
+    {
+        let variables = container.env.get_or_insert_default();
+        variables.insert(0, variable.clone());
     }
 }
 

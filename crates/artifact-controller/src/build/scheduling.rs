@@ -2,8 +2,7 @@
 
 use api_types::osartifact::OSArtifact;
 use k8s_openapi::api::core::v1::{
-    Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
-    PreferredSchedulingTerm, Toleration,
+    NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm, PreferredSchedulingTerm, Toleration,
 };
 
 use crate::args::Settings;
@@ -12,7 +11,7 @@ use crate::args::Settings;
 /// restrict the nodes that build.
 pub(super) fn tolerations(artifact: &OSArtifact, settings: &Settings) -> Option<Vec<Toleration>> {
     let mut tolerations = settings.tolerations.clone().unwrap_or_default();
-    if !settings.node_selector.is_empty() || settings.affinity.is_some() {
+    if settings.restricts_nodes() {
         tolerations.extend(artifact.spec.tolerations.iter().flatten().cloned());
     }
     Some(tolerations).filter(|tolerations| !tolerations.is_empty())
@@ -27,30 +26,27 @@ pub(super) fn equals(key: &str, value: &str) -> Vec<NodeSelectorRequirement> {
     }]
 }
 
-/// Returns an affinity that requires a node that matches `term`.
-pub(super) fn required_affinity(term: NodeSelectorTerm) -> Affinity {
-    node_affinity(NodeAffinity {
-        required_during_scheduling_ignored_during_execution: Some(NodeSelector {
-            node_selector_terms: vec![term],
-        }),
-        ..NodeAffinity::default()
-    })
+/// Narrows the allowed nodes to those with these fields. A node has to match only one term, so
+/// each term gets them.
+pub(super) fn require(nodes: &mut NodeAffinity, fields: &[NodeSelectorRequirement]) {
+    let required = &mut nodes.required_during_scheduling_ignored_during_execution;
+    let terms = &mut required.get_or_insert_default().node_selector_terms;
+    if terms.is_empty() {
+        terms.push(NodeSelectorTerm::default());
+    }
+    for term in terms {
+        let own = term.match_fields.get_or_insert_default();
+        own.extend_from_slice(fields);
+    }
 }
 
-/// Returns an affinity that prefers a node that matches `term`.
-pub(super) fn preferred_affinity(term: NodeSelectorTerm) -> Affinity {
-    node_affinity(NodeAffinity {
-        preferred_during_scheduling_ignored_during_execution: Some(vec![PreferredSchedulingTerm {
+/// Adds a preference for nodes that match `term`.
+pub(super) fn prefer(nodes: &mut NodeAffinity, term: NodeSelectorTerm) {
+    let preferred = &mut nodes.preferred_during_scheduling_ignored_during_execution;
+    preferred
+        .get_or_insert_default()
+        .push(PreferredSchedulingTerm {
             preference: term,
             weight: 100,
-        }]),
-        ..NodeAffinity::default()
-    })
-}
-
-fn node_affinity(nodes: NodeAffinity) -> Affinity {
-    Affinity {
-        node_affinity: Some(nodes),
-        ..Affinity::default()
-    }
+        });
 }

@@ -72,6 +72,7 @@ fn containers(pod: &Pod) -> Vec<&Container> {
 fn job(mut artifact: OSArtifact, settings: &Settings) -> Job {
     artifact.status = Some(OSArtifactStatus {
         builder_node: Some("node-1".into()),
+        image: artifact.status.and_then(|status| status.image),
         ..OSArtifactStatus::default()
     });
     let exporter = artifact.spec.exporters.as_ref().unwrap()[0].clone();
@@ -177,7 +178,7 @@ fn credentials_proxies_and_certificates_reach_every_pull() {
         })
         .map(|container| &*container.name)
         .collect();
-    assert_eq!(names, ["unpack-image", "convert-image", "unpack-bundles"]);
+    assert_eq!(names, ["unpack-bundles", "unpack-image", "convert-image"]);
 }
 
 #[test]
@@ -207,6 +208,7 @@ fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
 #[test]
 fn an_exporter_keeps_its_own_fields_and_gets_the_files_read_only() {
     let exporter = "{imageName: a, exporters: [{completions: 3, ttlSecondsAfterFinished: 60,
+        backoffLimit: 2,
         template: {
         metadata: {labels: {app: upload}}, spec: {restartPolicy: OnFailure,
         serviceAccountName: copier,
@@ -379,4 +381,62 @@ fn every_step_that_creates_files_hides_the_cloud_config() {
         let names: Vec<&str> = hiding.iter().map(|it| &*it.name).collect();
         assert_eq!(names, steps);
     }
+}
+
+#[test]
+fn two_artifacts_share_no_directory_of_a_scratch_volume() {
+    let spec = "{image: {ociSpec: {ref: {name: d}}, storageVolume: big},
+        artifacts: {iso: true, rootfsVolume: big}}";
+    let [first, second] = ["uid-1", "uid-2"].map(|uid| {
+        let mut artifact = artifact("my", spec);
+        artifact.metadata.uid = Some(uid.to_owned());
+        containers(&pod(&artifact))
+            .iter()
+            .flat_map(|container| container.volume_mounts.iter().flatten())
+            .filter_map(|mount| mount.sub_path.clone())
+            .collect::<BTreeSet<_>>()
+    });
+    assert_eq!(first.len(), 3);
+    assert!(first.is_disjoint(&second), "{first:?}");
+}
+
+#[test]
+fn an_exporter_is_confined_to_the_nodes_that_build() {
+    let spec = "{image: {ref: a}, artifacts: {iso: true, volume: v},
+        volumes: [{name: v, hostPath: {path: /a}}],
+        exporters: [{template: {spec: {containers: [], nodeSelector: {pool: control, zone: a},
+            affinity: {nodeAffinity: {}, podAffinity: {}}}}}]}";
+    let pools = json!([{"key": "pool", "operator": "Exists"}]);
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let mut settings = settings();
+    settings.node_selector = [("pool".into(), "build".into())].into();
+    let nodes = json!({required: {"nodeSelectorTerms": [{"matchExpressions": pools}]}});
+    settings.affinity = serde_json::from_value(json!({"nodeAffinity": nodes})).unwrap();
+    let pod = json!(job(artifact("my", spec), &settings))["spec"]["template"]["spec"].take();
+    assert_eq!(pod["nodeSelector"], json!({"pool": "build", "zone": "a"}));
+    let builder = json!([{"key": "metadata.name", "operator": "In", "values": ["node-1"]}]);
+    assert_eq!(
+        pod["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"],
+        json!([{"matchExpressions": pools, "matchFields": builder}])
+    );
+    assert_eq!(pod["affinity"]["podAffinity"], json!({}));
+}
+
+#[test]
+fn an_exporter_has_one_attempt_by_default_and_gets_the_pushed_image() {
+    let container = "{name: a, env: [{name: OWN, value: $(PUSHED_IMAGE)}]}";
+    let template = format!("{{spec: {{restartPolicy: OnFailure, containers: [{container}]}}}}");
+    let mut artifact = artifact(
+        "my",
+        &format!("{{imageName: a, exporters: [{{template: {template}}}]}}"),
+    );
+    artifact.status = Some(yaml("image: r.io/a@sha256:01"));
+    let spec = json!(job(artifact, &settings()))["spec"].take();
+    assert_eq!(spec["backoffLimit"], 0);
+    let pod = &spec["template"]["spec"];
+    assert_eq!(pod["restartPolicy"], "Never");
+    assert_eq!(
+        pod["containers"][0]["env"][0],
+        json!({"name": "PUSHED_IMAGE", "value": "r.io/a@sha256:01"})
+    );
 }

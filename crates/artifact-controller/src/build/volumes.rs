@@ -1,7 +1,7 @@
 //! Builds the volumes of the builder Pod, and the mounts of each container. Pull Secrets are
 //! optional, so that the worker can report a missing one. All other Secrets must exist.
 
-use api_types::osartifact::{OSArtifact, SecretKeySelector};
+use api_types::osartifact::{BuildSecret, OSArtifact, SecretKeySelector};
 use k8s_openapi::api::core::v1::{
     EmptyDirVolumeSource, KeyToPath, ProjectedVolumeSource, SecretProjection, SecretVolumeSource,
     Volume, VolumeMount, VolumeProjection,
@@ -19,6 +19,7 @@ const CLOUD_CONFIG: &str = "cloudconfig";
 /// Other volume names. Their prefix keeps them apart from the volumes in the spec.
 const DOCKERFILE: &str = "kairos-build-dockerfile";
 const VALUES: &str = "kairos-build-values";
+const BUILD_SECRETS: &str = "kairos-build-secrets";
 const PULL_SECRETS: &str = "kairos-build-pull-secrets";
 const REGISTRY_AUTH: &str = "kairos-build-registry-auth";
 
@@ -30,6 +31,9 @@ pub(super) fn volumes(artifact: &OSArtifact, plan: &Plan, settings: &Settings) -
         volumes.extend(file.map(|file| secret(DOCKERFILE, file, "Dockerfile")));
         let values = source.template_values_from.as_ref();
         volumes.extend(values.map(|values| whole_secret(VALUES, &values.name)));
+    }
+    if !plan.build_secrets().is_empty() {
+        volumes.push(build_secrets(plan.build_secrets()));
     }
     if let Some(cloud_config) = &plan.files.cloud_config_ref {
         volumes.push(secret(CLOUD_CONFIG, cloud_config, "cloud-config.yaml"));
@@ -110,12 +114,35 @@ fn pull_secrets(secrets: &[SecretKeySelector], required: Option<&SecretKeySelect
             ..VolumeProjection::default()
         }
     };
+    projected(
+        PULL_SECRETS,
+        secrets.iter().enumerate().map(source).collect(),
+    )
+}
+
+/// Returns a volume with the Secrets that a Dockerfile may mount, each as a file named by its ID.
+fn build_secrets(secrets: &[BuildSecret]) -> Volume {
+    let source = |secret: &BuildSecret| {
+        let key = secret.key.as_ref().filter(|key| !key.is_empty());
+        VolumeProjection {
+            secret: Some(SecretProjection {
+                name: secret.name.clone(),
+                items: Some(vec![item(key.unwrap_or(&secret.id), &secret.id)]),
+                optional: None,
+            }),
+            ..VolumeProjection::default()
+        }
+    };
+    projected(BUILD_SECRETS, secrets.iter().map(source).collect())
+}
+
+fn projected(name: &str, sources: Vec<VolumeProjection>) -> Volume {
     Volume {
         projected: Some(ProjectedVolumeSource {
-            sources: Some(secrets.iter().enumerate().map(source).collect()),
+            sources: Some(sources),
             ..ProjectedVolumeSource::default()
         }),
-        ..named(PULL_SECRETS)
+        ..named(name)
     }
 }
 
@@ -129,31 +156,16 @@ pub(super) fn uses_pull_secrets(plan: &Plan, step: StepName) -> bool {
 /// step needs.
 pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
     let mut mounts = vec![writable(BUILD, paths::BUILD)];
-    let subdirectory = |name: &String, sub_path: &str, path: &str| VolumeMount {
-        sub_path: Some(sub_path.to_owned()),
-        ..writable(name, path)
-    };
-    if let Some(name) = &plan.image.storage_volume
-        && step.tool() == Tool::Buildah
-    {
-        mounts.push(subdirectory(name, "containers", paths::STORAGE));
-    }
-    if let Some(name) = &plan.files.rootfs_volume
-        && !matches!(step, StepName::Prepare | StepName::Collect)
-    {
-        mounts.push(subdirectory(name, "rootfs", paths::ROOT));
-    }
-    if let Some(name) = plan.scratch_volume()
-        && step != StepName::Prepare
-    {
-        mounts.push(subdirectory(name, "kairos-scratch", paths::SCRATCH));
+    if step != StepName::Prepare {
+        mounts.extend(scratch_mounts(plan, step));
     }
     let files = &plan.files;
     let dockerfile = plan.dockerfile.as_ref();
     match step {
         StepName::Prepare => {
             if let Some(dockerfile) = dockerfile {
-                mounts.push(read_only(DOCKERFILE, paths::DOCKERFILE_SECRET));
+                let file = dockerfile.reference.as_ref();
+                mounts.extend(file.map(|_| read_only(DOCKERFILE, paths::DOCKERFILE_SECRET)));
                 let values = dockerfile.template_values_from.as_ref();
                 mounts.extend(values.map(|_| read_only(VALUES, paths::VALUES_SECRET)));
             }
@@ -182,7 +194,10 @@ pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
         let overlay = files.overlay_iso_volume.as_deref();
         mounts.extend(user_mount(overlay, paths::ISO_OVERLAY_VOLUME));
     }
-    if plan.reuses_image_in() == Some(step) {
+    if step == plan.first_build() && !plan.build_secrets().is_empty() {
+        mounts.push(read_only(BUILD_SECRETS, paths::BUILD_SECRETS));
+    }
+    if plan.reuses_image_in() == Some(step) || step == StepName::PushImage {
         mounts.push(read_only(ARTIFACTS, paths::ARTIFACTS));
     }
     if uses_pull_secrets(plan, step) {
@@ -192,6 +207,33 @@ pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
         let certificates = plan.image.ca_certificates_volume.as_deref();
         mounts.extend(user_mount(certificates, paths::CERTIFICATES));
     }
+    mounts
+}
+
+/// Returns the mounts of the user's scratch volumes: the parts of the build's own directory, and
+/// the whole volumes, because any step may be the last one and remove that directory.
+fn scratch_mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
+    let part = |name: &String, part: &str, path: &str| VolumeMount {
+        sub_path: Some(format!("{}/{part}", plan.scratch_directory)),
+        ..writable(name, path)
+    };
+    let mut mounts = Vec::new();
+    if let Some(name) = &plan.image.storage_volume {
+        mounts.push(writable(name, paths::STORAGE_VOLUME));
+        if step.tool() == Tool::Buildah {
+            mounts.push(part(name, "containers", paths::STORAGE));
+        }
+    }
+    if let Some(name) = &plan.files.rootfs_volume {
+        mounts.push(writable(name, paths::ROOTFS_VOLUME));
+        if step != StepName::Collect {
+            mounts.push(part(name, "rootfs", paths::ROOT));
+        }
+    }
+    mounts.extend(
+        plan.scratch_volume()
+            .map(|name| part(name, "files", paths::SCRATCH)),
+    );
     mounts
 }
 

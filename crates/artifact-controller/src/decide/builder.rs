@@ -1,7 +1,9 @@
 //! Creates the builder Pod, and follows it until the files exist or the build has failed.
 
+use std::str::FromStr as _;
+
 use api_types::conditions::reasons;
-use api_types::osartifact::{ArtifactFile, ArtifactPhase, WarningReason};
+use api_types::osartifact::{ArtifactFile, ArtifactPhase, BuildWarning, WarningReason};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
@@ -14,7 +16,7 @@ use crate::observed::{Observed, Rejection};
 use crate::plan::Plan;
 use crate::step_name::StepName;
 use crate::syntax::mebibytes;
-use crate::worker::report::BuildReport;
+use crate::worker::report::{BuildReport, parse_warnings};
 use crate::{pod_status, status};
 
 /// How often a build is restarted. There is a limit, because the build may be what fills its node.
@@ -96,8 +98,21 @@ fn follow_pod<'a>(
     let has_timed_out = wait
         .as_ref()
         .is_some_and(|wait| wait.severity == Severity::TimedOut);
-    if let Some(report) = pod_status::success_message(pod, StepName::Collect.name()) {
-        record_files(decision, observed, plan, report);
+    let collected = pod_status::success_message(pod, StepName::Collect.name());
+    if let Some(report) = collected {
+        let count = plan.output_files().len();
+        let Some(report) = BuildReport::parse(report).filter(|report| report.files.len() == count)
+        else {
+            let cause = "the files were built, but their report was truncated; use fewer importers";
+            return decision.fail(reasons::BUILD_FAILED, cause);
+        };
+        record_files(decision, observed, plan, &report);
+    }
+    let last_step = plan.last_step().name();
+    if let Some(message) = pod_status::success_message(pod, last_step) {
+        decision.status.image = pushed_image(plan, message);
+        decision.status.step = None;
+        status::set_built(&mut decision.status, observed.now);
     } else if let Some(cause) = pod_status::interruption(pod, observed.now) {
         if has_timed_out {
             let message = format!("{cause}, but its node has not confirmed that it has stopped");
@@ -107,11 +122,10 @@ fn follow_pod<'a>(
         decision.activity = Activity::Waiting;
         let message = format!("{cause}; the build restarts");
         decision.set_phase(phase, reasons::INTERRUPTED, &message);
-    } else if pod_status::has_failed(pod, StepName::Collect.name()) {
-        decision.fail(
-            reasons::BUILD_FAILED,
-            &pod_status::failure_with_log_command(pod),
-        );
+    } else if pod_status::has_failed(pod, last_step) {
+        let cause = pod_status::failure_with_log_command(pod);
+        let kept = collected.map_or("", |_| "; the image and all other files are in the volume");
+        decision.fail(reasons::BUILD_FAILED, &format!("{cause}{kept}"));
     } else if needs_replacement(observed, plan, pod) {
         decision.actions.push(Action::DeletePod(pod));
         forget_pod(decision);
@@ -143,9 +157,21 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     status.builder_node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     status.steps = pod_status::started_steps(pod);
     status.step = pod_status::current_step(pod).filter(|_| !status.steps.is_empty());
-    let warnings = pod_status::success_message(pod, StepName::Prepare.name());
-    let warnings = warnings.unwrap_or_default().lines();
-    status::set_warnings(status, WarningReason::SuspiciousInput, warnings);
+    let warnings: Vec<BuildWarning> = status
+        .steps
+        .iter()
+        // The messages of importers are not ours.
+        .filter(|step| StepName::from_str(&step.name).is_ok())
+        .filter_map(|step| pod_status::success_message(pod, &step.name))
+        .flat_map(parse_warnings)
+        .collect();
+    for reason in [WarningReason::SuspiciousInput, WarningReason::ImageReused] {
+        let messages = warnings
+            .iter()
+            .filter(|warning| warning.reason == reason)
+            .map(|warning| &warning.message);
+        status::set_warnings(status, reason, messages);
+    }
     if status.steps.is_empty() {
         ArtifactPhase::Pending
     } else {
@@ -211,16 +237,22 @@ fn report_rejection(decision: &mut Decision<'_>, rejection: &Rejection) {
     }
 }
 
-/// Records the report of the step `collect`, and marks the files as built.
-fn record_files(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Plan, report: &str) {
-    let planned = plan.output_files();
-    let report = BuildReport::parse(report).filter(|report| report.files.len() == planned.len());
-    let Some(report) = report else {
-        let cause = "the builder Pod succeeded, but its report was truncated; use fewer importers";
-        return decision.fail(reasons::BUILD_FAILED, cause);
-    };
+/// Returns the name of the pushed image with the digest that the step `push-image` has reported.
+fn pushed_image(plan: &Plan, digest: &str) -> Option<String> {
+    let (name, _tag) = plan.archive.as_ref()?.rsplit_once(':')?;
+    plan.image.push.then(|| format!("{name}@{digest}"))
+}
+
+/// Records the report of the step `collect`. The files are in the volume even if the push fails.
+fn record_files(
+    decision: &mut Decision<'_>,
+    observed: &Observed<'_>,
+    plan: &Plan,
+    report: &BuildReport,
+) {
     let status = &mut decision.status;
-    status.artifacts = planned
+    status.artifacts = plan
+        .output_files()
         .into_iter()
         .zip(&report.files)
         .map(|(file, digest)| ArtifactFile {
@@ -231,12 +263,7 @@ fn record_files(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Pla
         })
         .collect();
     status.claim_name = claim::name(observed.artifact);
-    let name = plan.archive.as_ref().and_then(|name| name.rsplit_once(':'));
-    status.image = name
-        .zip(report.pushed)
-        .map(|((name, _tag), digest)| format!("{name}@{digest}"));
     status.min_disk_size = report.min_disk.map(|size| format!("{size}Gi"));
-    status.step = None;
     let disk_size = plan.files.disk_size.as_deref().and_then(mebibytes);
     let needed = report
         .min_disk
@@ -248,5 +275,4 @@ fn record_files(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Pla
         )
     });
     status::set_warnings(status, WarningReason::DiskTooSmall, warning);
-    status::set_built(status, observed.now);
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::build::metadata::label_value;
 use crate::build::{self, is_retained};
-use crate::decision::{Action, Decision};
+use crate::decision::{Action, Activity, Decision};
 use crate::observed::Observed;
 use crate::plan::Plan;
 use crate::status;
@@ -62,6 +62,22 @@ pub(super) fn maintain<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'
     ) {
         decision.status.claim_name = None;
         decision.status.artifacts.clear();
+    }
+}
+
+/// Lets the deletion of a finished build's claim complete. Kubernetes keeps a claim for as long as
+/// any Pod names it, even one that has completed.
+pub(super) fn release<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>, plan: &Plan) {
+    match state(observed, plan) {
+        ClaimState::Terminating(_) => {
+            let pods = observed.builder_pods().map(Action::DeletePod);
+            let jobs = observed.jobs.iter().map(Action::DeleteJob);
+            decision.actions.extend(pods.chain(jobs));
+        }
+        ClaimState::Usable if plan.files.volume.is_none() => {
+            decision.activity = Activity::HoldingClaim;
+        }
+        _ => {}
     }
 }
 

@@ -27,12 +27,12 @@ fn each_source_has_its_steps_in_both_forms() {
         ("{imageName: a, iso: true}", format!("{unpack} build-iso")),
         (
             "{image: {ref: a}, artifacts: {iso: true}}",
-            format!("{unpack} pack-image build-iso"),
+            format!("{unpack} build-iso pack-image"),
         ),
         ("imageName: a", format!("{unpack} pack-image")),
         (
             "{imageName: a, bundles: [b]}",
-            format!("{unpack} unpack-bundles pack-image"),
+            format!("unpack-bundles {unpack} customize pack-image"),
         ),
         (
             "{baseImageName: a, iso: true}",
@@ -44,7 +44,7 @@ fn each_source_has_its_steps_in_both_forms() {
         ),
         (
             "{image: {buildOptions: {version: v1, baseImage: a}}, artifacts: {osRelease: b}}",
-            "convert-image".into(),
+            "convert-image unpack-image customize pack-image".into(),
         ),
         ("{image: {ociSpec: {ref: {name: d}}}}", "build-image".into()),
         (
@@ -53,12 +53,7 @@ fn each_source_has_its_steps_in_both_forms() {
         ),
         (
             "{baseImageName: a, osRelease: b, cloudImage: true, azureImage: true}",
-            "convert-image unpack-image customize pack-image build-cloud-image".into(),
-        ),
-        (
-            "{image: {ociSpec: {ref: {name: d}}, push: true, buildImage: {registry: r.io, \
-             repository: a, tag: b}}}",
-            "build-image push-image".into(),
+            "convert-image unpack-image customize build-cloud-image pack-image".into(),
         ),
     ] {
         assert_eq!(
@@ -67,6 +62,62 @@ fn each_source_has_its_steps_in_both_forms() {
             "{spec}"
         );
     }
+}
+
+#[test]
+fn the_push_comes_after_everything_else_and_the_bundles_before() {
+    let push = "push: true, buildImage: {registry: r.io, repository: a, tag: b}";
+    let base = "buildOptions: {version: v1, baseImage: a}";
+    for (source, files, steps) in [
+        ("ociSpec: {ref: {name: d}}", "", "build-image"),
+        (
+            base,
+            "iso: true, bundles: [b]",
+            "unpack-bundles convert-image unpack-image customize build-iso pack-image",
+        ),
+        (
+            base,
+            "uki: {iso: true, keysVolume: k}",
+            "convert-image unpack-image build-uki pack-image",
+        ),
+    ] {
+        let spec = format!("{{image: {{{source}, {push}}}, artifacts: {{{files}}}}}");
+        let expected = format!("prepare {steps} collect push-image");
+        assert_eq!(names(&planned(&spec)), expected);
+    }
+}
+
+#[test]
+fn a_kubernetes_version_needs_the_suffix_of_its_distribution() {
+    for (distro, version, advice) in [
+        ("k3s", "v1.34.3", Some("v1.34.3+k3s1")),
+        ("k0s", "v1.34.3", Some("v1.34.3+k0s.0")),
+        ("k0s", "v1.34.3+k3s1", Some("v1.34.3+k0s.0")),
+        ("k3s", "v1.34.3-k3s1", Some("v1.34.3+k3s1")),
+        ("k3s", "v1.34.3-rc1+k3s2", None),
+        ("k0s", "v1.34.3+k0s.1", None),
+        ("k3s", "latest", None),
+    ] {
+        let options = format!("kubernetesDistro: {distro}, kubernetesVersion: {version}");
+        let spec = format!("image: {{buildOptions: {{version: v1, baseImage: a, {options}}}}}");
+        match advice {
+            Some(advice) => assert!(validation_error(&spec).contains(advice), "{spec}"),
+            None => drop(planned(&spec)),
+        }
+    }
+}
+
+#[test]
+fn an_exporter_cannot_name_its_node_if_the_nodes_that_build_are_restricted() {
+    let artifact = artifact(
+        "my",
+        "{imageName: a, exporters: [{template: {spec: {nodeName: control, containers: []}}}]}",
+    );
+    let mut settings = settings();
+    plan(&artifact, &settings).unwrap();
+    settings.node_selector = [("builds".into(), "true".into())].into();
+    let message = plan(&artifact, &settings).unwrap_err().0;
+    assert!(message.contains("remove nodeName"), "{message}");
 }
 
 #[test]
@@ -112,6 +163,8 @@ fn the_version_comes_from_the_options_then_from_the_release_file_then_from_the_s
     for (spec, version) in [
         ("{baseImageName: a}", "v9.9.9"),
         ("{baseImageName: a, kairosRelease: v3.5.1}", "v3.5.1"),
+        ("{baseImageName: a, kairosRelease: team-a}", "v9.9.9"),
+        ("{imageName: a, kairosRelease: team-a}", "v9.9.9"),
         (
             "{baseImageName: a, kairosRelease: \"KAIROS_NAME=x\\nKAIROS_VERSION='v3.5.1'\\n\"}",
             "v3.5.1",
@@ -157,7 +210,7 @@ fn each_validation_error_says_what_to_write() {
             "for example \"16Gi\"",
         ),
         (
-            "{baseImageName: a, kairosRelease: latest}",
+            "{image: {buildOptions: {version: stable, baseImage: a}}}",
             "for example, \"v3.6.0\"",
         ),
         ("{imageName: a, osRelease: 'two expected'}", "nor one word"),
@@ -174,6 +227,18 @@ fn each_validation_error_says_what_to_write() {
             "encode special characters",
         ),
         ("{image: {ref: a}}", "for example artifacts.iso: true"),
+        (
+            "image: {ociSpec: {inline: a, ref: {name: d}}}",
+            "both inline and ref",
+        ),
+        (
+            "image: {ociSpec: {inline: a, secrets: [{id: 'a,src=/b', name: s}]}}",
+            "its own word",
+        ),
+        (
+            "image: {ociSpec: {inline: a, secrets: [{id: a, name: s}, {id: a, name: t}]}}",
+            "its own word",
+        ),
         (
             &format!(
                 "{{image: {{ref: a, buildImage: {{registry: r, repository: a, tag: b}}}}, \
@@ -281,8 +346,8 @@ fn a_board_model_defaults_to_arm64() {
 #[test]
 fn the_api_lists_every_format_and_one_build_can_have_them_all() {
     let wanted = |field: &str| format!("{field}: true");
-    let formats = FORMATS.map(|(field, ..)| wanted(field)).join(", ");
-    let signed = UKI_FORMATS.map(|(field, ..)| wanted(field)).join(", ");
+    let formats = FORMATS.map(wanted).join(", ");
+    let signed = UKI_FORMATS.map(wanted).join(", ");
     let plan = planned(&format!(
         "{{image: {{ref: a}}, artifacts: {{{formats}, netbootURL: 'http://a.example', uki: \
          {{{signed}, keysVolume: k}}}}}}"

@@ -723,3 +723,52 @@ async fn an_owner_reference_with_only_the_right_uid_proves_nothing() {
     world.settle().await;
     assert_eq!(world.pods().len(), 2);
 }
+
+#[tokio::test]
+async fn the_finished_builder_pod_does_not_keep_a_deleted_claim() {
+    let (world, first) = ready(ISO).await;
+    assert_ne!(
+        world.reconcile().await.1,
+        Next::OnChange,
+        "claims are not watched"
+    );
+    world.change(CLAIM, |claim| {
+        claim["metadata"]["deletionTimestamp"] = json!(at(0));
+    });
+    let status = world.settle().await;
+    assert_eq!(world.pods(), [""; 0]);
+    assert_eq!(
+        (status.phase, status.builder_pod),
+        (first.phase, first.builder_pod)
+    );
+}
+
+#[tokio::test]
+async fn a_build_is_finished_by_its_push_and_keeps_its_files_if_that_fails() {
+    let spec = "image: {ociSpec: {inline: FROM a}, push: true,
+        buildImage: {registry: r.io, repository: a, tag: b}}";
+    let (world, _) = building(spec).await;
+    world.report("Running", 3, &running());
+    let status = world.settle().await;
+    assert_eq!(status.step.as_deref(), Some("4/4 push-image"));
+    assert_eq!(status.phase, Some(ArtifactPhase::Building));
+
+    world.report("Failed", 3, &failed(125, "Error", "denied"));
+    let status = world.settle().await;
+    assert_eq!(
+        (status.phase, status.image),
+        (Some(ArtifactPhase::Error), None)
+    );
+    assert_eq!(status.artifacts[0].file, "my.tar");
+
+    world.retry("1");
+    world.settle().await;
+    world.report("Succeeded", 3, &failed(0, "Completed", "sha256:01"));
+    world.change_pod(|pod| {
+        let build = &mut pod["status"]["initContainerStatuses"][1]["state"]["terminated"];
+        build["message"] = json!("ImageReused: same sources\n");
+    });
+    let status = world.settle().await;
+    assert_eq!(status.image.as_deref(), Some("r.io/a@sha256:01"));
+    assert_eq!(warning_reasons(&status), json!(["ImageReused"]));
+}

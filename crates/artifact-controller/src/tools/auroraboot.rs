@@ -4,13 +4,13 @@ use super::command_line::{Argv, CommandLine, Pull};
 use crate::paths;
 use crate::syntax::with_registry;
 
-/// Unpacks an image to [`paths::ROOT`]. AuroraBoot finds credentials through the variable
+/// Unpacks an image to a directory. AuroraBoot finds credentials through the variable
 /// `DOCKER_CONFIG`.
-pub(crate) fn unpack(image: &str, pull: &Pull<'_>) -> Argv {
+pub(crate) fn unpack(image: &str, directory: &str, pull: &Pull<'_>) -> Argv {
     CommandLine::new(&["auroraboot", "unpack"])
         .flag_if("--arch", pull.arch)
         .switch_if("--allow-insecure-registries", pull.insecure)
-        .positional(&[image, paths::ROOT])
+        .positional(&[image, directory])
 }
 
 /// Returns an image of a registry as a source for AuroraBoot. Without `oci:`, it cannot read a

@@ -2,13 +2,25 @@
 
 use super::command_line::{Argv, CommandLine};
 
-/// Packs a directory with owners, links and file capabilities. Writes the archive to the standard
-/// output.
-pub(crate) fn pack(directory: &str) -> Argv {
+/// Writes an archive to the standard output, with owners, links and file capabilities.
+fn create(directory: &str) -> CommandLine {
     CommandLine::new(&["tar", "--create", "--numeric-owner", "--xattrs"])
         .flag("--xattrs-include", "security.capability")
         .flag("--exclude", "./lost+found")
         .flag("--directory", directory)
         .flag("--file", "-")
-        .positional(&["."])
+}
+
+/// Packs everything in a directory.
+pub(crate) fn pack(directory: &str) -> Argv {
+    create(directory).positional(&["."])
+}
+
+/// Packs only the paths in the file `list`, each of which a null byte follows.
+pub(crate) fn pack_listed(directory: &str, list: &str) -> Argv {
+    create(directory)
+        .switch_if("--no-recursion", true)
+        .switch_if("--null", true)
+        .flag("--files-from", list)
+        .positional(&[])
 }

@@ -116,7 +116,8 @@ fn the_tools_accept_the_commands_of_the_worker() {
     for call in [
         buildah::pull("docker.io/library/debian:13", &pull),
         buildah::pull("docker-archive:/artifacts/my.tar", &Pull::default()),
-        buildah::tag("0123456789ab", "localhost/my"),
+        buildah::images(),
+        tar::pack_listed("/rootfs", "/list"),
         tar::pack("/rootfs"),
     ] {
         check(&call).unwrap_or_else(|error| panic!("{call:?}: {error}"));
@@ -274,7 +275,7 @@ fn arguments_contain_no_shell_metacharacters() {
 
 #[test]
 fn images_have_the_docker_format_which_allows_the_shell_instruction() {
-    let build = buildah::build("Dockerfile", ".", "my", &Pull::default());
+    let build = buildah::build("Dockerfile", ".", "my", &[], &Pull::default());
     let format = build.iter().skip_while(|word| *word != "--format").nth(1);
     assert_eq!(format.unwrap(), "docker");
 }
@@ -286,6 +287,7 @@ fn the_tools_accept_the_commands_for_signed_images_and_a_push() {
             "buildOptions": {"version": "v3.6.0", "baseImage": "ubuntu:24.04", "trustedBoot": true},
             "buildImage": {"registry": "registry.example.com", "repository": "a", "tag": "v1"},
             "push": true, "pushInsecureRegistry": true,
+            "ociSpec": {"inline": "RUN true", "secrets": [{"id": "token", "name": "s"}]},
             "imageCredentialsSecretRef": {"name": "login"},
         },
         "artifacts": {

@@ -1,4 +1,4 @@
-//! The last step: moves the finished files to the volume. Each file appears complete or not at all.
+//! Moves the finished files to the volume. Each file appears complete or not at all.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use operator_runtime::names::short_hash;
-use rustix::fs::{XattrFlags, setxattr};
+
 use sha2::{Digest as _, Sha256};
 
 use super::disk;
 use super::encode::copy_file;
 use super::fs::{Layout, clear_directory, create_directory, entries, file, remove, write};
 use super::report::{BuildReport, FileDigest, hex};
-use super::run::SOURCES;
+use super::reuse;
 use crate::formats::{Encoding, OutputFile};
 use crate::paths;
 use crate::plan::Plan;
@@ -54,11 +54,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
             names.push(name);
         }
     }
-    // Some file systems have no extended attributes. There, no image is reused.
-    if let Ok(sources_hash) = std::fs::read(layout.path(paths::IMAGE_SOURCES)) {
-        let image = staging.join(plan.image_file());
-        setxattr(image, SOURCES, &sources_hash, XattrFlags::empty()).ok();
-    }
+    reuse::mark(layout, &staging.join(plan.image_file()));
     for name in &names {
         let target = volume.join(name);
         // A directory replaces only an empty directory.
@@ -84,10 +80,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     report.min_disk = sources
         .iter()
         .find_map(|source| disk::min_gibibytes(source));
-    let pushed = std::fs::read_to_string(layout.path(paths::PUSHED_DIGEST)).ok();
-    report.pushed = pushed.map(|digest| digest.trim().to_owned());
-    // Frees the user's volume. The next build empties it anyway, so an error does not fail this
-    // one.
+    // Frees space for the push. An error does not fail the build, whose files are complete.
     if let Err(error) = clear_directory(&layout.path(paths::SCRATCH)) {
         eprintln!("{error}");
     }

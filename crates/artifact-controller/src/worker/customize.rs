@@ -1,21 +1,32 @@
-//! Copies the overlay and the release file changes onto the root file system.
+//! Copies the bundles, the overlay and the release file changes onto the root file system.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::fs::{Layout, file, volume_content};
+use super::fs::{Layout, file, volume_content, write};
 use super::root::Root;
 use crate::paths;
 use crate::plan::Plan;
 
-/// Copies the overlay first, so that `osRelease` and `kairosRelease` take precedence.
+/// Copies the bundles, then the overlay, and then sets the keys of `osRelease` and `kairosRelease`.
+/// Lists what has changed in [`paths::CHANGED_FILES`], so that the image can get the same.
 pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
     let root = file("open", &path, Root::open(&path))?;
+    let mut written = Vec::new();
+    if !plan.bundles().is_empty() {
+        written.extend(copy_tree(
+            &layout.path(paths::BUNDLES),
+            &root,
+            Path::new(""),
+        )?);
+    }
     if plan.files.overlay_rootfs_volume.is_some() {
         let overlay = volume_content(&layout.path(paths::ROOT_OVERLAY_VOLUME));
-        copy_overlay(&overlay, &root, Path::new(""))?;
+        written.extend(copy_tree(&overlay, &root, Path::new(""))?);
     }
     let files = &plan.files;
     for (name, key, text) in [
@@ -35,27 +46,44 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
         let before = file("read", &path.join(name), root.read(name))?.unwrap_or_default();
         let text = with_keys(&String::from_utf8_lossy(&before), &changes);
         file("write", &path.join(name), root.write(name, &text))?;
+        written.push(file(
+            "find",
+            &path.join(name),
+            root.resolve(Path::new(name)),
+        )?);
     }
-    Ok(())
+    // A layer needs the directories of its files, or they would get default owners and modes.
+    let listed: BTreeSet<&Path> = written.iter().flat_map(|path| path.ancestors()).collect();
+    let list: Vec<u8> = listed
+        .iter()
+        .map(|path| path.as_os_str().as_bytes())
+        .filter(|path| !path.is_empty())
+        .flat_map(|path| [path, b"\0"].concat())
+        .collect();
+    write(&layout.path(paths::CHANGED_FILES), list)
 }
 
-/// Copies everything in `source` to `target`, a directory of the root file system.
-fn copy_overlay(source: &Path, root: &Root, target: &Path) -> Result<()> {
+/// Copies everything in `source` to `target`, a directory of `root`. Returns where the copies are
+/// after symlinks to directories, such as `lib -> usr/lib`, were followed.
+pub(super) fn copy_tree(source: &Path, root: &Root, target: &Path) -> Result<Vec<PathBuf>> {
+    let resolved = file("find", target, root.resolve(target))?;
+    let mut copies = Vec::new();
     for entry in file("read", source, std::fs::read_dir(source))? {
         let entry = file("read", source, entry)?;
         let from = entry.path();
-        let to = target.join(entry.file_name());
+        let to = resolved.join(entry.file_name());
         // Every ext4 volume has this directory.
         if to == Path::new("lost+found") {
             continue;
         }
         let metadata = file("read", &from, from.symlink_metadata())?;
-        file("copy the overlay's", &to, root.copy(&from, &metadata, &to))?;
+        file("copy", &from, root.copy(&from, &metadata, &to))?;
         if metadata.is_dir() {
-            copy_overlay(&from, root, &to)?;
+            copies.extend(copy_tree(&from, root, &to)?);
         }
+        copies.push(to);
     }
-    Ok(())
+    Ok(copies)
 }
 
 /// Sets the keys of `changes` in `before`, and keeps the other keys: AuroraBoot needs some of them.

@@ -35,6 +35,14 @@ impl Layout {
         self.read_json(paths::SECRET_VALUES)
     }
 
+    /// Returns the archive that the last of buildah's steps has written, if one has run.
+    pub(super) fn built_archive(&self) -> Option<PathBuf> {
+        [paths::CONVERTED_ARCHIVE, paths::BUILT_ARCHIVE]
+            .into_iter()
+            .map(|archive| self.path(archive))
+            .find(|archive| archive.exists())
+    }
+
     fn read_json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let path = self.path(path);
         let text = file("read", &path, std::fs::read(&path))?;
@@ -76,6 +84,19 @@ pub(super) fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     let entries = std::fs::read_dir(directory)
         .and_then(|entries| entries.map(|entry| entry.map(named)).collect());
     file("read", directory, entries)
+}
+
+/// Returns the content of each file of a mounted Secret by its key, without the symlinks that the
+/// kubelet adds.
+pub(super) fn secret_files(directory: &Path) -> Result<BTreeMap<String, String>> {
+    let mut values = BTreeMap::new();
+    for (key, path) in entries(directory)? {
+        if !key.starts_with("..") {
+            let content = file("read", &path, std::fs::read(&path))?;
+            values.insert(key, String::from_utf8_lossy(&content).into_owned());
+        }
+    }
+    Ok(values)
 }
 
 pub(super) fn create_directory(directory: &Path) -> Result<()> {

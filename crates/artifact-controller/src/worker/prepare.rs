@@ -1,14 +1,15 @@
 //! The first step: writes everything that later steps read to the build directory.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use api_types::osartifact::WarningReason;
 use operator_runtime::names::short_hash;
 
-use super::fs::{Layout, create_directory, entries, file, set_mode, write};
+use super::fs::{Layout, create_directory, file, secret_files, set_mode, write};
 use super::redact::Redactor;
-use super::{architecture, auth};
+use super::report::warning_line;
+use super::{architecture, auth, cloud_config};
 use crate::formats::Format;
 use crate::plan::{Plan, Source};
 use crate::steps::LOCAL_TAG;
@@ -62,7 +63,11 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
     }
     write_dockerfiles(layout, plan)?;
     if plan.files.cloud_config_ref.is_some() {
-        warnings.extend(copy_cloud_config(layout)?);
+        warnings.extend(
+            copy_cloud_config(layout, plan)?
+                .into_iter()
+                .map(str::to_owned),
+        );
     }
     if plan.is_signed() {
         let keys = layout.path(paths::KEYS);
@@ -79,11 +84,14 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         let script = generated::ipxe(url.trim_end_matches('/'), name.unwrap_or(&plan.artifact));
         write(&layout.path(paths::NETBOOT_SCRIPT), script)?;
     }
-    Ok(warnings.join("\n"))
+    Ok(warnings
+        .iter()
+        .map(|warning| warning_line(WarningReason::SuspiciousInput, warning))
+        .collect())
 }
 
 /// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The
-/// previous build's image is reused if its hash is the same.
+/// previous build's image is reused if its hash and its base images are the same.
 fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
     let rendered = plan.dockerfile.as_ref().map(|_| render(layout, plan));
     let (rendered, secrets) = rendered.transpose()?.unzip();
@@ -124,11 +132,17 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
 
 /// Renders the user's Dockerfile. Returns it with the values from a Secret that it contains.
 fn render(layout: &Layout, plan: &Plan) -> Result<(String, BTreeMap<String, String>)> {
-    let path = layout.path(paths::DOCKERFILE_SECRET).join("Dockerfile");
-    let source = file("read", &path, std::fs::read_to_string(&path))?;
     let dockerfile = plan.dockerfile.clone().unwrap_or_default();
+    let (source, place) = if let Some(secret) = dockerfile.reference {
+        let path = layout.path(paths::DOCKERFILE_SECRET).join("Dockerfile");
+        let source = file("read", &path, std::fs::read_to_string(&path))?;
+        (source, format!("of the Secret {:?}", secret.name))
+    } else {
+        let source = dockerfile.inline.unwrap_or_default();
+        (source, "in image.ociSpec.inline".to_owned())
+    };
     let mut secrets = match dockerfile.template_values_from {
-        Some(_) => secret_values(&layout.path(paths::VALUES_SECRET))?,
+        Some(_) => secret_files(&layout.path(paths::VALUES_SECRET))?,
         None => BTreeMap::new(),
     };
     let mut values = secrets.clone();
@@ -138,9 +152,9 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(String, BTreeMap<String, Stri
         for (name, value) in &secrets {
             redactor.add_value(name, value);
         }
-        let secret = dockerfile.reference.unwrap_or_default().name;
+
         let error = redactor.redact(&error.to_string());
-        anyhow!("failed to render the Dockerfile of the Secret {secret:?}: {error}")
+        anyhow!("failed to render the Dockerfile {place}: {error}")
     })?;
     // Later steps run the image's binaries, so they get no value that the Dockerfile does not have.
     secrets.retain(|name, value| {
@@ -151,25 +165,31 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(String, BTreeMap<String, Stri
     Ok((rendered, secrets))
 }
 
-/// Reads one value per file of a mounted Secret, without the symlinks that the kubelet adds.
-fn secret_values(directory: &Path) -> Result<BTreeMap<String, String>> {
-    let mut values = BTreeMap::new();
-    for (key, path) in entries(directory)? {
-        if !key.starts_with("..") {
-            let text = file("read", &path, std::fs::read_to_string(&path))?;
-            values.insert(key, text);
-        }
-    }
-    Ok(values)
-}
-
-/// Reports whether a line begins with `FROM`, unless it continues the line before.
+/// Reports whether a line begins with `FROM`, unless it continues the line before or is text in a
+/// here-document.
 fn has_from(dockerfile: &str) -> bool {
     let dockerfile = dockerfile.replace("\\\n", " ");
-    dockerfile
-        .lines()
-        .filter_map(|line| line.split_whitespace().next())
-        .any(|word| word.eq_ignore_ascii_case("FROM"))
+    let mut lines = dockerfile.lines().map(str::trim);
+    while let Some(line) = lines.next() {
+        match line.split_whitespace().next() {
+            Some(word) if word.eq_ignore_ascii_case("FROM") => return true,
+            Some(word) if !word.starts_with('#') => {
+                for delimiter in line.split_whitespace().filter_map(here_document) {
+                    lines.find(|line| *line == delimiter);
+                }
+            }
+            _ => {}
+        }
+    }
+    false
+}
+
+/// Returns the delimiter of a word such as `<<EOF` or `<<-"EOF"`.
+fn here_document(word: &str) -> Option<&str> {
+    let delimiter = word.strip_prefix("<<")?.trim_matches(['-', '"', '\'']);
+    delimiter
+        .starts_with(char::is_alphabetic)
+        .then_some(delimiter)
 }
 
 /// Reports whether the first `FROM` has no image. A later one may be text in a here-document.
@@ -182,35 +202,13 @@ fn has_empty_from(dockerfile: &str) -> bool {
     arguments.is_some_and(|mut words| words.all(|word| word.starts_with("--")))
 }
 
-/// Copies the cloud config, and returns warnings about it. AuroraBoot renders `[[[ … ]]]` in it.
-fn copy_cloud_config(layout: &Layout) -> Result<Vec<String>> {
+/// Copies the cloud config, and returns warnings about it.
+fn copy_cloud_config(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>> {
     let directory = layout.path(paths::CLOUD_CONFIG_SECRET);
     let path = directory.join("cloud-config.yaml");
     let text = file("read", &path, std::fs::read_to_string(&path))?;
-    ensure!(
-        !text.trim().is_empty(),
-        "the cloud config is empty; write one into its Secret, or remove cloudConfigRef"
-    );
     let target = layout.path(paths::CLOUD_CONFIG);
     write(&target, &text)?;
     set_mode(&target, 0o644)?;
-    // Kairos reads nine lines to find out whether it is one.
-    let mut lines = text.lines().take(9).map(str::trim_end);
-    let headers = ["#cloud-config", "#kairos-config", "#node-config"];
-    let mut warnings = Vec::new();
-    if !lines.any(|line| headers.contains(&line)) {
-        warnings.push(
-            "the cloud config does not begin with the line \"#cloud-config\", so Kairos ignores \
-             its users and settings"
-                .to_owned(),
-        );
-    }
-    if text.contains("[[[") {
-        warnings.push(
-            "the cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a \
-             template"
-                .to_owned(),
-        );
-    }
-    Ok(warnings)
+    cloud_config::check(&text, plan.is_signed())
 }

@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::redact::Redactor;
-use crate::last_error::last_error;
+use crate::last_error::Tail;
 use crate::paths;
 
 /// A longer line is dropped. It cannot be forwarded in parts, which might split a secret.
@@ -107,14 +107,14 @@ fn forward(
     log: &mut impl Write,
 ) -> io::Result<Option<String>> {
     let mut output = BufReader::new(output);
-    let mut error = None;
+    let mut tail = Tail::default();
     while let Some(line) = read_line(&mut output)? {
         if let Some(line) = redactor.filter_line(&line) {
             writeln!(log, "{line}")?;
-            error = last_error(&line).or(error);
+            tail.push(&line);
         }
     }
-    Ok(error)
+    Ok(tail.cause(redactor.instruction))
 }
 
 /// Returns the next line without its newline, or `None` at the end of the output.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::last_error::Instruction;
 use crate::template;
 
 /// Shorter values would match everywhere.
@@ -25,6 +26,8 @@ pub(super) struct Redactor {
     names: BTreeMap<String, String>,
     /// The lines of secret files, trimmed.
     secret_lines: Vec<String>,
+    /// Whether the error of a step may quote an instruction.
+    pub(super) instruction: Instruction,
 }
 
 impl Redactor {

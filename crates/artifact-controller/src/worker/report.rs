@@ -1,15 +1,16 @@
-//! The report about the finished files, as the termination message of the last step. It must be
-//! short: the containers of a Pod share 12 KiB equally, and longer messages are silently truncated.
-//! So checksums are in base64, and the files have no names: they are those of the plan, in its
-//! order.
+//! What the steps report in their termination messages: warnings, and the finished files. It must
+//! be short: the containers of a Pod share 12 KiB equally, and longer messages are silently
+//! truncated. So checksums are in base64, and the files have no names: they are those of the plan,
+//! in its order.
 
 use std::fmt::Write as _;
 
+use api_types::osartifact::{BuildWarning, WarningReason};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Serialize};
 
-/// The report.
+/// The report of the step `collect`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BuildReport {
     /// The finished files.
@@ -17,9 +18,6 @@ pub(crate) struct BuildReport {
     /// Size in GiB of the smallest disk on which the disk images can boot for the first time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_disk: Option<u64>,
-    /// The digest of the pushed image, such as `sha256:…`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) pushed: Option<String>,
 }
 
 /// A finished file: its size in bytes, and its SHA-256 in base64.
@@ -50,6 +48,22 @@ impl BuildReport {
     pub(crate) fn parse(message: &str) -> Option<Self> {
         serde_json::from_str(message).ok()
     }
+}
+
+/// Returns a warning as a line of a termination message.
+pub(crate) fn warning_line(reason: WarningReason, message: &str) -> String {
+    format!("{reason:?}: {}\n", message.replace('\n', " "))
+}
+
+/// Returns the warnings in a termination message, and skips its other lines.
+pub(crate) fn parse_warnings(message: &str) -> impl Iterator<Item = BuildWarning> {
+    message.lines().filter_map(|line| {
+        let (reason, message) = line.split_once(": ")?;
+        Some(BuildWarning {
+            reason: serde_json::from_value(reason.into()).ok()?,
+            message: message.to_owned(),
+        })
+    })
 }
 
 /// Returns bytes as lower-case hexadecimal digits.

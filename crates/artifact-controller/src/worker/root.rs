@@ -4,20 +4,22 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kairos_host::root::open_in_root;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, chmodat, chownat, mkdirat, mknodat,
-    openat, symlinkat, unlinkat,
+    AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, XattrFlags, chmodat, chownat, getxattr,
+    mkdirat, mknodat, openat, setxattr, symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 
 /// Maximum number of bytes to read: release files and ELF headers are small.
 const MAX_BYTES: u64 = 1 << 20;
+/// The extended attribute with the capabilities of a file, which has at most 24 bytes.
+const CAPABILITIES: &str = "security.capability";
 
 /// An open root directory.
 pub(super) struct Root(OwnedFd);
@@ -70,8 +72,9 @@ impl Root {
         File::from(opened).write_all(text.as_bytes())
     }
 
-    /// Copies `source` to `target` with its owner and mode; a directory without its content. An
-    /// existing directory is kept as it is, also one behind a symlink. Anything else is replaced.
+    /// Copies `source` to `target` with its owner, mode and capabilities; a directory without its
+    /// content. An existing directory is kept as it is, also one behind a symlink. Anything else is
+    /// replaced.
     pub(super) fn copy(&self, source: &Path, metadata: &Metadata, target: &Path) -> io::Result<()> {
         if metadata.is_dir() && self.is_directory(target) {
             return Ok(());
@@ -100,7 +103,28 @@ impl Root {
             let mode = Mode::from_raw_mode(metadata.mode());
             chmodat(&parent, name, mode, AtFlags::empty())?;
         }
+        let mut capabilities = [0; 24];
+        if kind == FileType::RegularFile
+            && let Ok(length) = getxattr(source, CAPABILITIES, &mut capabilities)
+        {
+            let copy = proc_path(&parent).join(name);
+            setxattr(
+                copy,
+                CAPABILITIES,
+                &capabilities[..length],
+                XattrFlags::empty(),
+            )?;
+        }
         Ok(())
+    }
+
+    /// Returns the path without symlinks, relative to the root, of an existing file or directory.
+    pub(super) fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let path = Path::new(".").join(path);
+        let opened = open_in_root(&self.0, &path, OFlags::PATH, Mode::empty())?;
+        let resolved = proc_path(&opened).read_link()?;
+        let relative = resolved.strip_prefix(proc_path(&self.0).read_link()?);
+        relative.map(Path::to_owned).map_err(io::Error::other)
     }
 
     fn open_file(&self, path: &Path) -> io::Result<File> {
@@ -117,6 +141,11 @@ impl Root {
         let flags = OFlags::PATH | OFlags::DIRECTORY;
         open_in_root(&self.0, &Path::new(".").join(path), flags, Mode::empty())
     }
+}
+
+/// Returns the symlink through which the kernel shows an open file.
+fn proc_path(file: &OwnedFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Removes a file, a symlink or an empty directory, if it exists.

@@ -5,29 +5,34 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use api_types::osartifact::WarningReason;
 use clap::Args;
-use rustix::fs::{CWD, FileType, Mode, getxattr, makedev, mknodat};
+use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
+use rustix::process::{Resource, getrlimit};
 
-use super::fs::{Layout, clear_directory, create_directory, file, volume_content};
-use super::process::{ToolError, capture_stdout, run_filtered};
+use super::customize::copy_tree;
+use super::fs::{Layout, clear_directory, create_directory, file, secret_files, volume_content};
+use super::process::run_filtered;
 use super::redact::Redactor;
-use super::root::is_kairos;
+use super::report::warning_line;
+use super::root::{Root, is_kairos};
+use super::{kernels, reuse};
+use crate::last_error::Instruction;
 use crate::paths;
-use crate::steps::LOCAL_TAG;
-use crate::tools::buildah;
-use crate::tools::command_line::Pull;
+use crate::plan::Plan;
+use crate::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 
 /// Separates one command from the next. No argument can equal it, because no value starts with `-`.
 pub(crate) const THEN: &str = "--then";
-/// Extended attribute of an image archive: the hash in [`paths::IMAGE_SOURCES`].
-pub(super) const SOURCES: &str = "user.kairos.sources";
 /// More loop devices than a node uses at once.
 const MAX_LOOP_DEVICES: u32 = 256;
 /// The major device number of loop devices.
 const LOOP: u32 = 7;
-/// Replaces the tool's error with `--withhold-error`.
-const WITHHELD: &str = "the error is only in the log, because it may contain values from a Secret";
+/// The warning of a build that has not built its image.
+const REUSED: &str = "the image of the previous build was reused, because its Dockerfile and its \
+    base images are unchanged; for newer packages, give the annotation build.kairos.io/rebuild a \
+    new value";
 
 /// The commands to run, and the conditions for running them.
 #[derive(Debug, Args)]
@@ -48,24 +53,61 @@ pub(super) struct Run {
     /// Omit output lines that quote a line of this file.
     #[arg(long, value_name = "FILE")]
     hide: Option<PathBuf>,
-    /// Keep the output of a failed command out of the termination message.
+    /// Keep the instruction of a Dockerfile that has failed out of the termination message.
     #[arg(long)]
-    withhold_error: bool,
-    /// Load the previous build's image instead of running the first command, if it was built from
-    /// the same sources.
+    omit_instruction: bool,
+    /// Instead of running the commands, write the previous build's image to this archive, if it was
+    /// built from the same sources and base images.
+    #[arg(long, value_name = "FILE")]
+    reuse: Option<PathBuf>,
+    /// Afterwards, record the sources and base images of the image.
     #[arg(long)]
-    reuse: bool,
+    record_origin: bool,
+    /// Afterwards, warn if the system has several kernels, even if nothing was done.
+    #[arg(long)]
+    check_kernels: bool,
+    /// End the build, with the content of this file as the termination message.
+    #[arg(long, value_name = "FILE")]
+    finish_with: Option<PathBuf>,
     /// The commands with their arguments, separated by --then.
     #[arg(last = true, required = true)]
     commands: Vec<OsString>,
 }
 
 impl Run {
-    /// Runs the commands until one fails, and writes their redacted output to `log`.
-    pub(super) fn run(self, layout: &Layout, log: &mut impl Write) -> Result<()> {
+    /// Reports whether no other step follows.
+    pub(super) fn is_last(&self) -> bool {
+        self.finish_with.is_some()
+    }
+
+    /// Runs the commands until one fails, and writes their redacted output to `log`. Returns the
+    /// termination message.
+    pub(super) fn run(self, layout: &Layout, log: &mut impl Write) -> Result<String> {
+        let plan = layout.plan()?;
+        let mut message = String::new();
         if let Some(reason) = self.reason_to_skip(layout)? {
-            return Ok(writeln!(log, "nothing to do: {reason}")?);
+            writeln!(log, "nothing to do: {reason}")?;
+        } else {
+            self.set_up(layout)?;
+            let redactor = self.redactor(layout, &plan)?;
+            if self.reuse_image(layout, &plan, &redactor, log)? {
+                message += &warning_line(WarningReason::ImageReused, REUSED);
+            } else {
+                self.run_commands(layout, &redactor, log)?;
+            }
         }
+        if self.check_kernels
+            && let Some(warning) = kernels::warning(layout, &plan)?
+        {
+            message += &warning_line(WarningReason::SuspiciousInput, &warning);
+        }
+        if let Some(path) = &self.finish_with {
+            message += &file("read", path, std::fs::read_to_string(path))?;
+        }
+        Ok(message)
+    }
+
+    fn set_up(&self, layout: &Layout) -> Result<()> {
         for directory in &self.clear {
             clear_directory(directory)?;
         }
@@ -75,26 +117,49 @@ impl Run {
         if self.loop_devices {
             create_loop_devices(&layout.path("/dev"));
         }
-        let redactor = self.redactor(layout)?;
-        let args = resolve_build_context(layout, &self.commands);
-        let mut commands = args.split(|arg| arg == THEN);
-        if self.reuse {
-            match load_previous_image(layout, &redactor, log) {
-                Ok(()) => {
-                    writeln!(log, "reusing the previous build's image: same sources")?;
-                    commands.next();
-                }
-                Err(reason) => writeln!(log, "building the image: {reason}")?,
-            }
+        Ok(())
+    }
+
+    /// Reuses the previous build's image if that is allowed and possible, and reports whether it
+    /// has.
+    fn reuse_image(
+        &self,
+        layout: &Layout,
+        plan: &Plan,
+        redactor: &Redactor,
+        log: &mut impl Write,
+    ) -> Result<bool> {
+        let Some(archive) = &self.reuse else {
+            return Ok(false);
+        };
+        let restored = reuse::restore(layout, plan, archive, redactor, log);
+        let line = match &restored {
+            Ok(()) => "reusing the previous build's image: same sources and base images".to_owned(),
+            Err(reason) => format!("building the image: {reason}"),
+        };
+        // The name of a base image may be a value from a Secret.
+        writeln!(log, "{}", redactor.redact(&line))?;
+        Ok(restored.is_ok())
+    }
+
+    fn run_commands(
+        &self,
+        layout: &Layout,
+        redactor: &Redactor,
+        log: &mut impl Write,
+    ) -> Result<()> {
+        let args: Vec<OsString> = self
+            .commands
+            .iter()
+            .map(|arg| resolve(layout, arg))
+            .collect::<Result<_>>()?;
+        for argv in args.split(|arg| arg == THEN) {
+            run_filtered(argv, redactor, log)?;
         }
-        let result = commands.try_for_each(|argv| run_filtered(argv, &redactor, log));
-        result.map_err(|mut error| {
-            let failure = error.downcast_mut::<ToolError>();
-            if let Some(failure) = failure.filter(|_| self.withhold_error) {
-                WITHHELD.clone_into(&mut failure.message);
-            }
-            error
-        })
+        if self.record_origin {
+            reuse::record(layout, redactor, log)?;
+        }
+        Ok(())
     }
 
     fn reason_to_skip(&self, layout: &Layout) -> Result<Option<String>> {
@@ -108,13 +173,26 @@ impl Run {
 
     /// Returns a filter for everything from Secrets that the tools may print: buildah prints each
     /// instruction, an instruction may print its environment, and AuroraBoot logs the cloud config.
-    fn redactor(&self, layout: &Layout) -> Result<Redactor> {
+    fn redactor(&self, layout: &Layout, plan: &Plan) -> Result<Redactor> {
         let mut redactor = Redactor::default();
-        for (name, value) in layout.secret_values()? {
+        if self.omit_instruction {
+            redactor.instruction = Instruction::Omitted;
+        }
+        // Only the step that runs the user's instructions has these.
+        let mounted = Some(layout.path(paths::BUILD_SECRETS)).filter(|path| path.exists());
+        let mounted = mounted.map(|path| secret_files(&path)).transpose()?;
+        for (name, value) in layout
+            .secret_values()?
+            .into_iter()
+            .chain(mounted.unwrap_or_default())
+        {
             redactor.add_value(&name, &value);
         }
-        for variable in layout.plan()?.image.build_env.unwrap_or_default() {
-            let secret = variable.value_from.and_then(|from| from.secret_key_ref);
+        for variable in plan.image.build_env.iter().flatten() {
+            let secret = variable
+                .value_from
+                .as_ref()
+                .and_then(|from| from.secret_key_ref.as_ref());
             if let Some(value) = secret.and(std::env::var(&variable.name).ok()) {
                 redactor.add_value(&variable.name, &value);
             }
@@ -127,14 +205,35 @@ impl Run {
     }
 }
 
-/// Returns the arguments with the build context pointing at the volume's content, so that `COPY .`
-/// does not copy the kubelet's directories and symlinks.
-fn resolve_build_context(layout: &Layout, args: &[OsString]) -> Vec<OsString> {
-    let resolve = |arg: &OsString| match arg.to_str() {
-        Some(paths::CONTEXT_VOLUME) => volume_content(&layout.path(paths::CONTEXT_VOLUME)).into(),
-        _ => arg.clone(),
+/// Replaces an argument that stands for something that only the worker knows.
+fn resolve(layout: &Layout, arg: &OsString) -> Result<OsString> {
+    let limit = |name: &str, resource| {
+        let allowed = getrlimit(resource).maximum.unwrap_or(u64::MAX);
+        let limit = allowed.min(DEFAULT_LIMIT);
+        format!("{name}={limit}:{limit}").into()
     };
-    args.iter().map(resolve).collect()
+    Ok(match arg.to_str() {
+        Some(paths::CONTEXT_VOLUME) => build_context(layout)?.into(),
+        Some(FILE_LIMIT) => limit("nofile", Resource::Nofile),
+        Some(PROCESS_LIMIT) => limit("nproc", Resource::Nproc),
+        _ => arg.clone(),
+    })
+}
+
+/// Returns the directory with the content of the context volume, so that `COPY .` does not copy the
+/// kubelet's directories and symlinks. For `RUN --mount`, it is a copy, because buildah opens a
+/// file for writing even to mount it read-only.
+fn build_context(layout: &Layout) -> Result<PathBuf> {
+    let content = volume_content(&layout.path(paths::CONTEXT_VOLUME));
+    let dockerfile = layout.path(paths::DOCKERFILE);
+    if !file("read", &dockerfile, std::fs::read_to_string(&dockerfile))?.contains("--mount") {
+        return Ok(content);
+    }
+    let copy = layout.path(paths::CONTEXT_COPY);
+    clear_directory(&copy)?;
+    let root = file("open", &copy, Root::open(&copy))?;
+    copy_tree(&content, &root, Path::new(""))?;
+    Ok(copy)
 }
 
 /// Creates the missing device files of loop devices. A container has a copy of the node's `/dev`
@@ -147,22 +246,4 @@ fn create_loop_devices(devices: &Path) {
         let device = makedev(LOOP, number);
         mknodat(CWD, &path, FileType::BlockDevice, mode, device).ok();
     }
-}
-
-/// Loads the previous build's image as [`LOCAL_TAG`], if its sources are the same. An error only
-/// means that the image has to be built.
-fn load_previous_image(layout: &Layout, redactor: &Redactor, log: &mut impl Write) -> Result<()> {
-    let sources = std::fs::read(layout.path(paths::IMAGE_SOURCES))?;
-    let volume = layout.path(paths::ARTIFACTS);
-    let archive = volume.join(layout.plan()?.image_file());
-    let mut previous = vec![0; sources.len()];
-    ensure!(
-        getxattr(&archive, SOURCES, &mut previous) == Ok(sources.len()) && previous == sources,
-        "no previous image has the same sources"
-    );
-    let source = format!("docker-archive:{}", archive.display());
-    let pull = buildah::pull(&source, &Pull::default());
-    let printed = capture_stdout(&pull, redactor, log)?;
-    let tag = buildah::tag(printed.lines().last().unwrap_or_default().trim(), LOCAL_TAG);
-    run_filtered(&tag, redactor, log)
 }

@@ -1,5 +1,7 @@
 //! Tests the steps of the worker in temporary directories.
 
+mod images;
+
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 
@@ -60,7 +62,7 @@ impl Sandbox {
         names.join(" ")
     }
 
-    /// Runs the worker with these arguments. Returns its error, or an empty string.
+    /// Runs the worker with these arguments. Returns its error or its termination message.
     fn run(&self, args: &str) -> String {
         self.run_logged(&args.split(' ').collect::<Vec<_>>()).0
     }
@@ -70,11 +72,10 @@ impl Sandbox {
         let mut log = Vec::new();
         let done = match StepArgs::parse_from(["worker"].iter().chain(args)) {
             StepArgs::Run(run) => run.run(&self.layout, &mut log),
-            StepArgs::CheckArchitecture(expected) => expected.check(&self.layout),
-            other => panic!("{other:?}"),
+            other => run_and_clean_up(&self.layout, other),
         };
-        let error = done.map_or_else(|error| error.to_string(), |()| String::new());
-        (error, String::from_utf8(log).unwrap())
+        let message = done.unwrap_or_else(|error| error.to_string());
+        (message, String::from_utf8(log).unwrap())
     }
 
     /// Runs the first step for this spec.
@@ -161,6 +162,10 @@ fn instructions_without_from_go_between_the_base_image_and_its_conversion() {
     prepare(&sandbox.layout, &plan(spec)).unwrap();
     let text = sandbox.read("/build/dockerfiles/Dockerfile.convert");
     assert!(text.contains("RUN echo \\\n  from b\nUSER 0\n"), "{text}");
+    sandbox.write(path, "RUN python3 <<-'EOF'\nfrom os import path\n\tEOF\n");
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
+    sandbox.write(path, "RUN <<EOF cat\nEOF\nFROM debian");
+    prepare(&sandbox.layout, &plan(spec)).unwrap_err();
     sandbox.write(path, "RUN true\n from debian");
     let error = prepare(&sandbox.layout, &plan(spec))
         .unwrap_err()
@@ -344,9 +349,9 @@ fn a_missing_empty_or_ambiguous_output_is_an_error_and_touches_nothing() {
 #[test]
 fn a_directory_as_output_has_the_checksum_of_its_list_of_files() {
     let sandbox = Sandbox::new(&[
-        ("/build/scratch/uki/efi/EFI/BOOT/a.efi", "a"),
-        ("/build/scratch/uki/efi/loader/b.conf", "bc"),
-        ("/build/scratch/uki/efi/EFI-x", "d"),
+        ("/build/scratch/signed/trusted-boot/EFI/BOOT/a.efi", "a"),
+        ("/build/scratch/signed/trusted-boot/loader/b.conf", "bc"),
+        ("/build/scratch/signed/trusted-boot/EFI-x", "d"),
         ("/artifacts/my-uki/old", "old"),
         ("/build/scratch/images/packed.tar", "image"),
     ]);
@@ -363,17 +368,16 @@ fn a_directory_as_output_has_the_checksum_of_its_list_of_files() {
 #[test]
 fn the_report_of_the_largest_build_fits_into_its_share_of_the_termination_messages() {
     let entry = report::FileDigest::new(64 << 40, &[0xab; 32]);
-    let digest = format!("sha256:{}", "ab".repeat(32));
+
     let report = BuildReport {
         files: vec![entry; 13],
         min_disk: Some(99_999),
-        pushed: Some(digest),
     };
     let message = report.message();
-    // Kubernetes has 12 KiB for all containers: 13 steps.
-    assert!(message.len() <= 12 * 1024 / 13, "{}", message.len());
+    // Kubernetes has 12 KiB for all containers: 14 steps.
+    assert!(message.len() <= 12 * 1024 / 14, "{}", message.len());
     assert_eq!(BuildReport::parse(&message), Some(report));
-    assert_eq!(BuildReport::parse(&message[..900]), None);
+    assert_eq!(BuildReport::parse(&message[..800]), None);
 }
 
 #[test]
@@ -567,8 +571,14 @@ fn values_from_a_secret_are_redacted_on_both_streams_of_every_command() {
     assert_eq!(log, format!("{line}\n{line}\n"));
     assert_eq!(error, line);
 
-    let (error, _) = sandbox.run_logged(&[&["run", "--withhold-error"], &commands[..]].concat());
-    assert!(error.starts_with("the error is only in the log"), "{error}");
+    // A template can transform a value, so that the filter misses it in the instruction.
+    let script =
+        r#"echo denied: correct horse; echo 'Error: building at STEP "RUN corr": 3'; false"#;
+    let (error, _) = sandbox.run_logged(&["run", "--omit-instruction", "--", "sh", "-c", script]);
+    assert_eq!(
+        error,
+        "Error: an instruction failed: 3, after the output: denied: [the value of Password]"
+    );
 }
 
 #[test]
@@ -632,4 +642,138 @@ fn a_step_ends_with_its_tool_even_if_a_daemon_keeps_the_output_open() {
     let script = format!("while test -e {running}; do sleep 1; done & echo started");
     let (error, log) = sandbox.run_logged(&["run", "--", "sh", "-c", &script]);
     assert_eq!((&*error, &*log), ("", "started\n"));
+}
+
+/// Returns the warnings or the error about a cloud config for these formats.
+fn check_cloud_config(formats: &str, text: &str) -> Result<String, String> {
+    let config = format!("#cloud-config\n{text}");
+    let sandbox = Sandbox::new(&[("/kairos/cloud-config/cloud-config.yaml", &config)]);
+    for name in "PK.auth KEK.auth db.auth db.key db.pem tpm2-pcr-private.pem".split(' ') {
+        sandbox.write(&format!("/kairos/keys/{name}"), "");
+    }
+    let files = format!("{formats}, cloudConfigRef: {{name: c}}");
+    let plan = plan(&format!("{{image: {{ref: a}}, artifacts: {{{files}}}}}"));
+    prepare(&sandbox.layout, &plan).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_cloud_config_that_is_not_yaml_fails_the_first_step_without_being_quoted() {
+    let error = check_cloud_config("iso: true", "a: b\npasswd: horse: battery\n").unwrap_err();
+    assert!(error.contains("not valid YAML in line 3"), "{error}");
+    assert!(!error.contains("horse"), "{error}");
+    for text in [
+        "",
+        "hostname: edge-{{ trunc 4 .MachineID }}",
+        "k3s:\n  args: [\n    a,\n  ]\n",
+        "args: [\n  a\n]\n",
+        "a: &a {1: .inf}\nb:\n  <<: *a\n---\nc: !!binary aGk=\n",
+    ] {
+        assert_eq!(
+            check_cloud_config("iso: true", text),
+            Ok(String::new()),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn an_automatic_installation_without_an_admin_user_is_a_warning() {
+    let auto = "install: {auto: true}";
+    for (text, warns) in [
+        (
+            format!("{auto}\nusers: [{{name: horse, groups: [wheel]}}]"),
+            true,
+        ),
+        (
+            format!("{auto}\nusers: [{{name: a, groups: [admin]}}]"),
+            false,
+        ),
+        (
+            format!("{auto}\nstages: {{boot: [{{users: {{a: {{groups: [admin]}}}}}}]}}"),
+            false,
+        ),
+        (format!("{auto}\nconfig_url: http://example.com"), false),
+        ("install: {auto: true, nousers: true}".to_owned(), false),
+        ("install: {device: auto}".to_owned(), false),
+    ] {
+        let warnings = check_cloud_config("iso: true", &text).unwrap();
+        assert_eq!(warnings.contains("group admin"), warns, "{text}");
+        assert!(!warnings.contains("horse"), "{warnings}");
+    }
+}
+
+#[test]
+fn selinux_in_the_cloud_config_of_signed_images_is_a_warning() {
+    let text = "install: {selinux: {enabled: true}}";
+    let warnings = check_cloud_config("uki: {iso: true, keysVolume: k}", text).unwrap();
+    assert!(warnings.contains("install.selinux"), "{warnings}");
+    assert_eq!(check_cloud_config("iso: true", text), Ok(String::new()));
+}
+
+#[test]
+fn the_error_of_a_failed_instruction_has_its_own_output_without_the_usage_text() {
+    // As buildah 1.43 prints it, for the failure of kairos#3703.
+    let output = "STEP 1/2: RUN true\nearlier\n[2/2] STEP 2/2: RUN /kairos-init\ninstalling k3s\n\
+        Error: download failed\nUsage:\n  kairos-init [flags]\n\nFlags:\n  -h, --help\n\
+        Use \"kairos-init [command] --help\" for more.\nsubprocess exited with status 1\n\
+        Error: building at STEP \"RUN /kairos-init\": exit status 1\n";
+    let sandbox = Sandbox::new(&[("/output", output)]).prepared("imageName: a");
+    let script = format!("cat {}; false", sandbox.layout.path("/output").display());
+    assert_eq!(
+        sandbox.run_logged(&["run", "--", "sh", "-c", &script]).0,
+        "Error: building at STEP \"RUN /kairos-init\": exit status 1, after the output: \
+         installing k3s | Error: download failed"
+    );
+}
+
+#[test]
+fn an_inline_dockerfile_is_a_template_and_its_secrets_are_redacted() {
+    let sandbox = Sandbox::new(&[("/kairos/build-secrets/token", "correct horse\n")]).prepared(
+        "image: {ociSpec: {inline: 'FROM {{ .Base }}', templateValues: {Base: a},
+            secrets: [{id: token, name: s}]}}",
+    );
+    assert_eq!(sandbox.read(paths::DOCKERFILE), "FROM a");
+    let token = sandbox.layout.path("/kairos/build-secrets/token");
+    let (_, log) = sandbox.run_logged(&["run", "--", "cat", token.to_str().unwrap()]);
+    assert_eq!(log, "[the value of token]\n");
+}
+
+#[test]
+fn instructions_get_no_higher_limits_than_the_worker_has() {
+    let sandbox = Sandbox::new(&[]).prepared("baseImageName: a");
+    let steps = crate::steps::steps(&plan("baseImageName: a"));
+    let build = steps[1].commands[0].iter().map(String::as_str);
+    let args: Vec<&str> = ["run", "--", "echo"].into_iter().chain(build).collect();
+    let (_, log) = sandbox.run_logged(&args);
+    let limits = std::fs::read_to_string("/proc/self/limits").unwrap();
+    for (name, row) in [("nofile", "Max open files"), ("nproc", "Max processes")] {
+        let row = limits.lines().find_map(|line| line.strip_prefix(row));
+        let hard = row.unwrap().split_whitespace().nth(1).unwrap();
+        let limit = hard.parse().unwrap_or(u64::MAX).min(1_048_576);
+        let flag = format!("--ulimit {name}={limit}:{limit} ");
+        assert!(log.contains(&flag), "{log}");
+    }
+}
+
+#[test]
+fn only_the_last_step_and_a_failed_one_remove_the_own_scratch_directory() {
+    let own = "/kairos/rootfs-volume/kairos-scratch-uid-1/rootfs/file";
+    let other = "/kairos/rootfs-volume/kairos-scratch-uid-2/rootfs/file";
+    let push = "push: true, buildImage: {registry: r.io, repository: a, tag: b}";
+    for (image, command, is_removed) in [
+        ("", "run -- true", false),
+        ("", "run -- false", true),
+        ("", "collect", true),
+        (push, "collect", false),
+        (push, "run --finish-with /dev/null -- true", true),
+    ] {
+        let sandbox = Sandbox::new(&[(own, ""), (other, ""), (paths::BUILT_ARCHIVE, "image")])
+            .prepared(&format!("image: {{ociSpec: {{inline: FROM a}}, {image}}}"));
+        let step = StepArgs::parse_from(["worker"].into_iter().chain(command.split(' ')));
+        let result = run_and_clean_up(&sandbox.layout, step);
+        assert_eq!(result.is_err(), command.ends_with("false"), "{result:?}");
+        let directory = "/kairos/rootfs-volume/kairos-scratch-uid-1";
+        assert_eq!(!sandbox.exists(directory), is_removed, "{command}");
+        assert!(sandbox.exists(other));
+    }
 }

@@ -1,5 +1,5 @@
-# Flags of the tools that a build may use: AuroraBoot v0.24.0, kairos-init v0.17.3, and those that
-# buildah 1.28 and 1.43 have in common. tests/tool_flags/check.rs explains the fields.
+# Flags of the tools that a build may use: AuroraBoot v0.24.0, kairos-init v0.17.3, and
+# buildah 1.43. tests/tool_flags/check.rs explains the fields.
 auroraboot:
   # AuroraBoot and kairos-init silently ignore flags after the first positional word.
   flags_end_at_first_positional: true
@@ -153,6 +153,8 @@ buildah:
         --authfile: text
         --tls-verify: bool
         --build-arg: text
+        --secret: text
+        --ulimit: text
       positional: [1]
     pull:
       flags:
@@ -160,9 +162,11 @@ buildah:
         --authfile: text
         --tls-verify: bool
       positional: [1]
-    tag:
-      flags: {}
-      positional: [2]
+    images:
+      flags:
+        --json: bool
+        --no-trunc: bool
+      positional: [0]
     push:
       flags:
         --authfile: text
@@ -177,6 +181,9 @@ tar:
     --exclude: text
     --xattrs: bool
     --xattrs-include: text
+    --no-recursion: bool
+    --null: bool
+    --files-from: text
     --directory: text
     --file: text
   required: [--directory, --file]

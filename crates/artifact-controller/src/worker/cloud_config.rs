@@ -1,0 +1,89 @@
+//! Finds mistakes in a cloud config that would otherwise show only when a machine boots. No message
+//! quotes the cloud config, because it comes from a Secret. Pure.
+
+use anyhow::{Result, bail, ensure};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use serde_saphyr::Error;
+
+const HEADERS: [&str; 3] = ["#cloud-config", "#kairos-config", "#node-config"];
+/// Kairos looks for the header in this many lines.
+const HEADER_LINES: usize = 9;
+
+/// Returns warnings about the cloud config, or an error if Kairos cannot read it. `is_signed` says
+/// whether it is for a system with Trusted Boot.
+pub(super) fn check(text: &str, is_signed: bool) -> Result<Vec<&'static str>> {
+    ensure!(
+        !text.trim().is_empty(),
+        "the cloud config is empty; write one into its Secret, or remove cloudConfigRef"
+    );
+    let mut warnings = Vec::new();
+    let has_header = text
+        .lines()
+        .take(HEADER_LINES)
+        .any(|line| HEADERS.contains(&line.trim_end()));
+    if !has_header {
+        warnings.push(
+            "the cloud config does not begin with the line \"#cloud-config\", so Kairos ignores \
+             its users and settings",
+        );
+    }
+    if text.contains("[[[") {
+        warnings.push(
+            "the cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a \
+             template",
+        );
+        // It only has to be YAML after it was rendered.
+        return Ok(warnings);
+    }
+    check_syntax(text)?;
+    // Valid YAML need not be valid JSON.
+    let config: Value = serde_saphyr::from_str(text).unwrap_or_default();
+    let install = &config["install"];
+    let needs_admin = install["auto"] == true && install["nousers"] != true;
+    // The users may come from that URL.
+    if needs_admin && config["config_url"].is_null() && !has_admin(&config) {
+        warnings.push(
+            "the cloud config has install.auto but no user in the group admin, so the \
+             installation fails unless the image has one; add one, or set install.nousers",
+        );
+    }
+    if is_signed && install["selinux"]["enabled"] == true {
+        warnings.push(
+            "install.selinux of the cloud config has no effect in signed images, whose kernel \
+             command line has selinux=0; sign them with AuroraBoot instead",
+        );
+    }
+    Ok(warnings)
+}
+
+/// Fails on errors of the parser. The deserializer's own limits are not those of Kairos.
+fn check_syntax(text: &str) -> Result<()> {
+    let error = serde_saphyr::from_multiple::<IgnoredAny>(text).err();
+    match error.as_ref().map(Error::without_snippet) {
+        Some(Error::ExternalMessage { location, .. } | Error::UnknownAnchor { location }) => bail!(
+            "the cloud config is not valid YAML in line {}; correct it in its Secret",
+            location.line()
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Reports whether `users`, or a step of a stage, has a user in the group `admin`.
+fn has_admin(config: &Value) -> bool {
+    let in_stages = items(&config["stages"])
+        .flat_map(items)
+        .flat_map(|step| items(&step["users"]));
+    items(&config["users"]).chain(in_stages).any(|user| {
+        let groups = &user["groups"];
+        items(groups)
+            .chain([groups, &user["primary_group"]])
+            .any(|group| group == "admin")
+    })
+}
+
+/// Returns the items of a list, or the values of a map.
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    let of_map = value.as_object().into_iter().flat_map(|map| map.values());
+    value.as_array().into_iter().flatten().chain(of_map)
+}

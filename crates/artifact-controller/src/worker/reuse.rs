@@ -1,0 +1,112 @@
+//! Reuses the image of the previous build, if it was built from the same Dockerfiles and the same
+//! base images.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use serde::{Deserialize, Serialize};
+
+use super::archive::Writer;
+use super::fs::{Layout, file, remove, write};
+use super::process::capture_stdout;
+use super::redact::Redactor;
+use crate::paths;
+use crate::plan::Plan;
+use crate::steps::LOCAL_TAG;
+use crate::syntax::is_reference;
+use crate::tools::buildah;
+
+/// Extended attribute of an image archive: its [`Origin`] as JSON.
+const ORIGIN: &str = "user.kairos.origin";
+/// The largest extended attribute that Linux supports.
+const MAX_ORIGIN_BYTES: usize = 64 << 10;
+
+/// What an image was built from.
+#[derive(Debug, Serialize, Deserialize)]
+struct Origin {
+    /// The hash in [`paths::IMAGE_SOURCES`].
+    sources: String,
+    /// The ID of each image that the build has pulled, by its name.
+    bases: BTreeMap<String, String>,
+}
+
+/// An item in the output of [`buildah::images`].
+#[derive(Debug, Deserialize)]
+struct StoredImage {
+    id: String,
+    names: Option<Vec<String>>,
+}
+
+/// Records the origin of the image that was just built. Asking buildah what it has pulled also
+/// finds the images of `COPY --from`, and those that a build argument names.
+pub(super) fn record(layout: &Layout, redactor: &Redactor, log: &mut impl Write) -> Result<()> {
+    let printed = capture_stdout(&buildah::images(), redactor, log)?;
+    let images: Vec<StoredImage> =
+        serde_json::from_str(&printed).context("failed to read buildah's list of images")?;
+    let mut bases = BTreeMap::new();
+    for image in images {
+        let id = image.id.trim_start_matches("sha256:");
+        let names = image.names.into_iter().flatten();
+        bases.extend(names.map(|name| (name, id.to_owned())));
+    }
+    bases.remove(LOCAL_TAG);
+    let origin = Origin {
+        sources: sources(layout)?,
+        bases,
+    };
+    let text = serde_json::to_vec(&origin)?;
+    write(&layout.path(paths::IMAGE_ORIGIN), text)
+}
+
+/// Marks a finished archive with the recorded origin. Some file systems have no extended
+/// attributes; there, no image is reused.
+pub(super) fn mark(layout: &Layout, archive: &Path) {
+    if let Ok(origin) = std::fs::read(layout.path(paths::IMAGE_ORIGIN)) {
+        setxattr(archive, ORIGIN, &origin, XattrFlags::empty()).ok();
+    }
+}
+
+/// Writes the previous build's image to `target`, without the layers that were added to it. An
+/// error only means that the image has to be built, and says why.
+pub(super) fn restore(
+    layout: &Layout,
+    plan: &Plan,
+    target: &Path,
+    redactor: &Redactor,
+    log: &mut impl Write,
+) -> Result<()> {
+    let archive = layout.path(paths::ARTIFACTS).join(plan.image_file());
+    let mut text = vec![0; MAX_ORIGIN_BYTES];
+    let length = getxattr(&archive, ORIGIN, &mut text).context("there is no previous image")?;
+    text.truncate(length);
+    let origin: Origin = serde_json::from_slice(&text)?;
+    ensure!(
+        origin.sources == sources(layout)?,
+        "the previous image has other sources"
+    );
+    for (name, id) in &origin.bases {
+        ensure!(is_reference(name), "a base image is not from a registry");
+        // A build would have to pull it anyway.
+        let printed = capture_stdout(&buildah::pull(name, &plan.pull()), redactor, log)?;
+        ensure!(
+            printed.lines().last() == Some(id),
+            "the base image {name} has changed"
+        );
+    }
+    let restored = Writer::from_built_image(&archive, target)
+        .and_then(|image| image.finish(plan.archive_name()));
+    if restored.is_err() {
+        // buildah does not overwrite an archive.
+        remove(target)?;
+    }
+    file("copy", &archive, restored)?;
+    write(&layout.path(paths::IMAGE_ORIGIN), text)
+}
+
+fn sources(layout: &Layout) -> Result<String> {
+    let path = layout.path(paths::IMAGE_SOURCES);
+    file("read", &path, std::fs::read_to_string(&path))
+}

@@ -1,0 +1,141 @@
+//! Tests the image archives that the worker writes, by reading them with GNU tar.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::worker::archive::Writer;
+
+/// Runs a script in the sandbox, and returns its output.
+fn shell(sandbox: &Sandbox, script: &str) -> String {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).current_dir(&sandbox.directory);
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{script}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Writes [`paths::BUILT_ARCHIVE`] with a layer for each script, which creates its files.
+fn build_image(sandbox: &Sandbox, layers: &[&str]) {
+    let names: Vec<String> = (0..layers.len())
+        .map(|index| format!("{index}.tar"))
+        .collect();
+    let ids = vec!["sha256:00"; layers.len()];
+    let config = json!({"config": {"Env": ["A=b"]}, "rootfs": {"diff_ids": ids}, "history": []});
+    sandbox.write("/built/config.json", config.to_string());
+    let manifest = json!([{"Config": "config.json", "RepoTags": ["old:1"], "Layers": names}]);
+    sandbox.write("/built/manifest.json", manifest.to_string());
+    for (name, script) in names.iter().zip(layers) {
+        shell(
+            sandbox,
+            &format!(
+                "cd $(mktemp -d -p $PWD); {script}; tar -cf ../built/{name} *
+                 tar -xf ../built/{name} -C ../build/rootfs"
+            ),
+        );
+    }
+    let pack =
+        "mkdir -p build/scratch/images; cd built; tar -cf ../build/scratch/images/built.tar *";
+    shell(sandbox, pack);
+}
+
+/// Unpacks an archive to `/image`. Returns the manifest and the configuration.
+fn unpack(sandbox: &Sandbox, archive: &str) -> (Value, Value) {
+    shell(
+        sandbox,
+        &format!("rm -rf image; mkdir image; tar -xf .{archive} -C image"),
+    );
+    let json = |name: &str| -> Value {
+        serde_json::from_str(&sandbox.read(&format!("/image/{name}"))).unwrap()
+    };
+    let manifest = json("manifest.json")[0].take();
+    let config = json(manifest["Config"].as_str().unwrap());
+    (manifest, config)
+}
+
+#[test]
+fn an_image_names_its_layer_by_its_checksum() {
+    let sandbox = Sandbox::new(&[("/build/rootfs/etc/motd", "hello")]).prepared("imageName: a");
+    create_directory(&sandbox.layout.path(paths::IMAGES)).unwrap();
+    assert_eq!(sandbox.run("pack --arch arm64 my:latest"), "");
+    let (manifest, config) = unpack(&sandbox, paths::PACKED_ARCHIVE);
+    assert_eq!(manifest["RepoTags"], json!(["my:latest"]));
+    assert_eq!(config["architecture"], "arm64");
+    let layer = manifest["Layers"][0].as_str().unwrap();
+    let sum = shell(&sandbox, &format!("sha256sum image/{layer}"));
+    assert_eq!(
+        config["rootfs"]["diff_ids"],
+        json!([format!("sha256:{}", &sum[..64])])
+    );
+    assert_eq!(
+        shell(&sandbox, &format!("tar -tf image/{layer}")),
+        "./\n./etc/\n./etc/motd\n"
+    );
+}
+
+#[test]
+fn a_built_image_gets_the_changes_and_the_signed_files_and_can_be_recovered_without_them() {
+    let sandbox = Sandbox::new(&[
+        ("/build/scratch/bundles/lib/bundle.so", "bundle"),
+        ("/build/scratch/bundles/etc/motd", "bundle"),
+        ("/kairos/overlay-rootfs/etc/motd", "overlay"),
+        ("/kairos/overlay-rootfs/-C", "overlay"),
+        ("/build/scratch/signed/trusted-boot/EFI/a.efi", "signed"),
+    ]);
+    let spec = "{image: {ociSpec: {inline: FROM a}, push: true,
+        buildImage: {registry: r.io, repository: a, tag: b}},
+        artifacts: {bundles: [b], overlayRootfsVolume: o, osRelease: new,
+            uki: {iso: true, keysVolume: k}}}";
+    sandbox.write(paths::PLAN, serde_json::to_vec(&plan(spec)).unwrap());
+    let base = "mkdir -p etc usr/lib; ln -s usr/lib lib; touch usr/lib/os-release usr/unchanged
+        ln -s ../usr/lib/os-release etc/os-release; chmod 711 usr";
+    build_image(&sandbox, &[base]);
+    assert_eq!(sandbox.run("customize") + &sandbox.run("pack r.io/a:b"), "");
+
+    let (manifest, config) = unpack(&sandbox, paths::PACKED_ARCHIVE);
+    assert_eq!(config["config"]["Env"], json!(["A=b"]));
+    assert_eq!(config["history"].as_array().unwrap().len(), 2);
+    let layers: Vec<String> = serde_json::from_value(manifest["Layers"].clone()).unwrap();
+    assert_eq!(
+        shell(&sandbox, &format!("tar -tf image/{} | xargs", layers[1])),
+        "-C etc/ etc/motd lib usr/ usr/lib/ usr/lib/bundle.so usr/lib/os-release\n"
+    );
+    let script = format!(
+        "mkdir root; for layer in {}; do tar -xf image/$layer -C root; done
+         diff -r --no-dereference root build/rootfs || true; cat root/etc/motd root/trusted-boot/*/*",
+        layers.join(" ")
+    );
+    assert_eq!(
+        shell(&sandbox, &script),
+        "Only in root: trusted-boot\noverlaysigned"
+    );
+
+    let [packed, recovered] =
+        [paths::PACKED_ARCHIVE, "/recovered"].map(|path| sandbox.layout.path(path));
+    let image = Writer::from_built_image(&packed, &recovered).unwrap();
+    image.finish("r.io/a:c").unwrap();
+    let expected = json!({"Config": "config.json", "RepoTags": ["r.io/a:c"], "Layers": ["0.tar"]});
+    assert_eq!(unpack(&sandbox, "/recovered").0, expected);
+    shell(&sandbox, "diff -r -x manifest.json image built");
+}
+
+#[test]
+fn two_kernels_are_a_warning_with_and_without_a_root_file_system() {
+    let first = "mkdir boot; touch boot/vmlinuz-6.1 boot/vmlinuz-0-rescue-1 boot/vmlinuz";
+    for (files, second, warns) in [
+        ("iso: true", "touch boot/vmlinuz-6.8", true),
+        ("iso: true", "touch boot/initrd-6.1", false),
+        ("", "touch boot/vmlinuz-6.8", true),
+        ("", "touch boot/vmlinuz-6.8 boot/.wh.vmlinuz-6.1", false),
+        ("", "touch boot/vmlinuz-6.8 boot/.wh..wh..opq", false),
+    ] {
+        let spec = format!("{{image: {{ociSpec: {{inline: FROM a}}}}, artifacts: {{{files}}}}}");
+        let sandbox = Sandbox::new(&[]).prepared(&spec);
+        build_image(&sandbox, &[first, &format!("mkdir boot; {second}")]);
+        let message = sandbox.run("run --check-kernels --if-exists /missing -- false");
+        let warning = "SuspiciousInput: the image has 2 kernels in /boot (6.1, 6.8)";
+        assert_eq!(message.starts_with(warning), warns, "{second}: {message}");
+        assert_eq!(message.is_empty(), !warns, "{message}");
+    }
+}
