@@ -41,6 +41,9 @@ pub(crate) enum Command {
   # Upgrade all nodes, one at a time
   kubectl kairos upgrade registry.example.com/kairos:v2 --name to-v2
 
+  # Wait for a build, and upgrade to the image that it has pushed
+  kubectl kairos upgrade osartifact/node-image
+
   # Upgrade one site, a quarter of its nodes at a time, and return immediately
   kubectl kairos upgrade registry.example.com/kairos:v2 -l site=a --concurrency 25% --detach")]
     Upgrade(upgrade::UpgradeArguments),

@@ -64,6 +64,7 @@ mod tests {
             run::PERMISSIONS,
             status::PERMISSIONS,
             upgrade::PERMISSIONS,
+            upgrade::from_build::PERMISSIONS,
             upgrade::PREVIEW_PERMISSIONS,
         ];
         let needed: BTreeSet<String> = all

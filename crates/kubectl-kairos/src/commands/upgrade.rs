@@ -1,5 +1,7 @@
 //! `kubectl kairos upgrade IMAGE`: upgrades nodes and watches the upgrade.
 
+pub(crate) mod from_build;
+
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -57,7 +59,8 @@ const MAX_PULL_FAILURE: Duration = Duration::from_secs(90);
 #[allow(clippy::struct_excessive_bools, reason = "each is a switch")]
 pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
-    /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1.
+    /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1. Or
+    /// osartifact/NAME, to wait for that build and upgrade to the digest that it has pushed.
     image: String,
     #[command(flatten)]
     rollout: RolloutFlags,
@@ -126,7 +129,11 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
-    let manifest = node_op_upgrade(arguments, flags.namespace.as_deref())?;
+    let mut manifest = node_op_upgrade(arguments, flags.namespace.as_deref())?;
+    if let Some(name) = from_build::artifact_name(&arguments.image) {
+        let connection = Connection::open(flags, from_build::PERMISSIONS).await?;
+        manifest["spec"]["image"] = json!(from_build::pushed_image(&connection, name).await?);
+    }
     if arguments.dry_run.print(&manifest)? {
         return Ok(ExitCode::SUCCESS);
     }

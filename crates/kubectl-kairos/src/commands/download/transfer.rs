@@ -194,7 +194,14 @@ async fn receive(
         if length == 0 {
             break;
         }
-        output.write_all(&buffer[..length]).await?;
+        let received = &buffer[..length];
+        if received.iter().all(|byte| *byte == 0) {
+            // Leaves a hole, because a raw disk image is mostly empty.
+            let end = output.metadata().await?.len();
+            output.set_len(end + length as u64).await?;
+        } else {
+            output.write_all(received).await?;
+        }
         // The length of the file is the offset from which to resume.
         output.flush().await?;
         bar.inc(length as u64);
@@ -370,6 +377,20 @@ mod tests {
             content
         );
         assert_eq!(directories.downloaded(), ["my.iso"]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_empty_parts_of_a_disk_image_take_no_space() {
+        use std::os::unix::fs::MetadataExt as _;
+
+        let mut disk = vec![0; 16 << 20];
+        disk[5 << 20] = 1;
+        let directories = Directories::new(&[("my.raw", &disk)]);
+        let raw = file("my.raw", &disk);
+        directories.download(RELIABLE, &raw).await.unwrap();
+        let copy = fs::metadata(directories.local.path().join("my.raw")).unwrap();
+        assert!(copy.blocks() * 512 <= 2 << 20, "{} blocks", copy.blocks());
     }
 
     #[tokio::test]

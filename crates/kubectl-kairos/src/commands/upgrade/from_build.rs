@@ -1,0 +1,121 @@
+//! `kubectl kairos upgrade osartifact/NAME`: finds the image that the current build has pushed.
+
+use anyhow::{Context as _, bail, ensure};
+use k8s_openapi::jiff::Timestamp;
+
+use crate::build::rbac::Permissions;
+use crate::client::connection::Connection;
+use crate::client::find;
+use crate::client::follow::Poller;
+use crate::output::terminal::note;
+use crate::render::progress::{artifact_changes, timestamped};
+use crate::state::object::{Object, ObjectKind};
+
+/// RBAC permissions that the command needs in addition.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
+    command: "upgrade-from-build",
+    rules: &[("osartifacts.build.kairos.io", "get")],
+};
+
+/// The names of the kind that users type, and that kubectl prints.
+const KINDS: [&str; 4] = [
+    "osartifact",
+    "osartifacts",
+    "osa",
+    "osartifact.build.kairos.io",
+];
+
+/// Returns the name of the OSArtifact, if the argument names one instead of an image.
+pub(super) fn artifact_name(argument: &str) -> Option<&str> {
+    let (kind, name) = argument.split_once('/')?;
+    let is_name = !name.contains(['/', ':', '@']);
+    (is_name && KINDS.contains(&&*kind.to_lowercase())).then_some(name)
+}
+
+/// Waits until the build of the current spec and its exporters have succeeded, because one of them
+/// may sign the image. Returns the image with its digest. Logs to stderr, since stdout may get a
+/// manifest.
+pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow::Result<String> {
+    let mut object = find::object(connection, name, &[ObjectKind::Artifact]).await?;
+    let mut poller = Poller::new(connection, ObjectKind::Artifact, name);
+    let mut last = None;
+    loop {
+        let progress = poller.ensure_progress(&object);
+        let Object::Artifact(artifact) = object else {
+            bail!("{object} is not an OSArtifact");
+        };
+        let no_push = || format!("{artifact} pushes no image; set image.buildImage and image.push");
+        ensure!(artifact.spec["image"]["push"] == true, no_push());
+        ensure!(
+            !artifact.has_failed(),
+            "{artifact} has failed, so no upgrade was created: {}",
+            artifact.message()
+        );
+        let changes = artifact_changes(last.as_ref(), &artifact);
+        for line in timestamped(&changes, Timestamp::now()) {
+            note(&line);
+        }
+        if artifact.is_finished() {
+            artifact.warnings().for_each(|warning| note(&warning));
+            return artifact.status.image.clone().with_context(no_push);
+        }
+        progress?;
+        last = Some(*artifact);
+        object = poller.next().await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing;
+
+    #[test]
+    fn only_a_name_after_the_kind_is_an_artifact() {
+        for argument in [
+            "osartifact/a",
+            "OSArtifacts/a",
+            "osartifact.build.kairos.io/a",
+        ] {
+            assert_eq!(artifact_name(argument), Some("a"));
+        }
+        for image in ["a", "kairos/a", "osa/a:v1", "docker.io/osartifact/a"] {
+            assert_eq!(artifact_name(image), None);
+        }
+    }
+
+    /// Returns the result for an OSArtifact of generation 2 that has these statuses in turn.
+    async fn result(push: bool, statuses: Vec<Value>) -> Result<String, String> {
+        let requests = AtomicUsize::new(0);
+        let connection = testing::connection_to(PERMISSIONS, move |_, _| {
+            let object = json!({
+                "metadata": {"name": "a", "generation": 2}, "spec": {"image": {"push": push}},
+                "status": statuses[requests.fetch_add(1, Ordering::Relaxed)],
+            });
+            ("200 OK".to_owned(), object.to_string())
+        })
+        .await;
+        let image = pushed_image(&connection, "a").await;
+        image.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn only_the_image_of_the_current_successful_build_is_used() {
+        let status = |generation: i64, phase: &str, image: &str| {
+            json!({
+                "observedGeneration": generation, "phase": phase, "image": image, "message": "why",
+            })
+        };
+        let edited = vec![status(1, "Ready", "old"), status(2, "Ready", "new")];
+        assert_eq!(result(true, edited).await.unwrap(), "new");
+        let unsigned = vec![status(2, "Exporting", "new"), status(2, "Error", "new")];
+        let error = result(true, unsigned).await.unwrap_err();
+        assert!(error.ends_with("no upgrade was created: why"), "{error}");
+        let error = result(false, vec![Value::Null]).await.unwrap_err();
+        assert!(error.contains("pushes no image"), "{error}");
+    }
+}
