@@ -79,7 +79,7 @@ fn init_version(target: &Target<'_>) -> CheckResult {
         (Some(image), Some(node)) => format!(
             "kairos-agent rejects an image built with kairos-init {image} on a node built with \
              {node}; run kubectl kairos rollback {name} for the previous image, or rebuild the \
-             image"
+             image with a newer kairosInitImage"
         ),
         (None, _) => {
             "the image has no valid KAIROS_INIT_VERSION, so its kairos-agent would reject \

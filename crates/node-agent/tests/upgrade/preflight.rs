@@ -319,7 +319,7 @@ fn an_older_image_fails_the_node_only_if_its_agent_would_reject_it() {
         &["preflight", "active"],
         "OlderImage; kairos-agent rejects an image built with kairos-init v4.7.0 on a node built \
          with v4.8.0; run kubectl kairos rollback NODE for the previous image, or rebuild the \
-         image, or permit this with allow: [OlderImage]",
+         image with a newer kairosInitImage, or permit this with allow: [OlderImage]",
     );
     passes(&node, &["preflight", "active", "OlderImage"]);
     node.write("image/etc/kairos-release", "KAIROS_INIT_VERSION=v4.8.0\n");
