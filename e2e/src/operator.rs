@@ -227,6 +227,15 @@ pub fn build_tools() -> anyhow::Result<Image> {
         .binary("usr/local/bin/auroraboot", &binary("stand-in-auroraboot")?)
 }
 
+/// Adds the buildah that users get to an image of Debian with its package `buildah`.
+pub fn with_current_buildah(mut image: Image) -> anyhow::Result<Image> {
+    for (path, source) in assets::buildah_files()? {
+        image = image.binary(&path, &source)?;
+    }
+    // buildah insists on this helper, although a chroot has no network of its own.
+    image.file("usr/libexec/podman/netavark", 0o755, b"")
+}
+
 /// Returns an image with nginx, tinyproxy and curl from Debian. Blocks for about a minute the first
 /// time.
 pub fn web_tools() -> anyhow::Result<Image> {

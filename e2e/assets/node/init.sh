@@ -48,6 +48,8 @@ if [ -e /etc/node/kairos ]; then
     hook='"hooks": {"createContainer": [{"path": "/usr/local/lib/node/cmdline.sh"}]},'
     ctr oci spec | sed "1s|{|{$hook|" > /etc/containerd/base.json
 fi
+# As the unit of containerd 2 does. Tools that assume 1048576 open files fail on such nodes.
+[ "$(ulimit -Hn)" -le 524288 ] || ulimit -n 524288
 supervise containerd --config /etc/containerd/config.toml --log-level info &
 until [ -S /run/containerd/containerd.sock ]; do
     sleep 0.1

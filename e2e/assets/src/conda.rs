@@ -25,25 +25,25 @@ pub(super) fn command() -> Option<PathBuf> {
 pub fn conda_binary(package: &str, version: &str, name: &str) -> anyhow::Result<Option<PathBuf>> {
     let conda = command();
     conda
-        .map(|conda| binary(&conda, package, version, name))
+        .map(|conda| file(&conda, package, version, &format!("bin/{name}")))
         .transpose()
 }
 
-/// Returns the path of a package's binary. Downloads the package the first time.
-pub(super) fn binary(
+/// Returns the path of a package's file, such as `bin/helm`. Downloads the package the first time.
+pub(super) fn file(
     conda: &Path,
     package: &str,
     version: &str,
-    binary: &str,
+    file: &str,
 ) -> anyhow::Result<PathBuf> {
     let version = version.trim_start_matches('v');
     let name = format!("{package}-{version}");
-    if let Some(path) = find_cached(Path::new(&format!("conda/{name}/bin/{binary}")))? {
+    if let Some(path) = find_cached(Path::new(&format!("conda/{name}/{file}")))? {
         return Ok(path);
     }
     let cache = cache_directory()?.join("conda");
     let directory = cache.join(&name);
-    let path = directory.join("bin").join(binary);
+    let path = directory.join(file);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let _lock = build::lock(&cache.join(format!("{name}.lock")), package, 10)?;
     if !directory.exists() {
@@ -56,7 +56,7 @@ pub(super) fn binary(
             .with_context(|| format!("failed to put {} in place", directory.display()))?;
     }
     if !path.exists() {
-        bail!("the package {package} {version} of conda-forge has no binary {binary}");
+        bail!("the package {package} {version} of conda-forge has no file {file}");
     }
     Ok(path)
 }

@@ -26,6 +26,7 @@
 
 mod apt;
 mod build;
+mod buildah;
 mod cache;
 mod conda;
 pub mod control_groups;
@@ -46,6 +47,7 @@ use std::thread;
 use anyhow::{Context, bail};
 
 pub use apt::apt_install;
+pub use buildah::{BUILDAH_VERSION, buildah_files};
 pub use cache::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, cache_directory};
 pub use conda::conda_binary;
 pub use debian::{debian_binary, faketime, file as debian_file};
@@ -141,7 +143,8 @@ pub fn get_cluster_binaries() -> anyhow::Result<()> {
 /// Gets the additional binaries that tests with real nodes use. Needs no root.
 pub fn get_node_binaries() -> anyhow::Result<()> {
     get(&NODE)?;
-    get(&[Tool::Ctr])
+    get(&[Tool::Ctr])?;
+    buildah_files().map(drop)
 }
 
 /// Builds the root file systems and installs the packages that tests with real nodes use. Needs

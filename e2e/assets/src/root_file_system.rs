@@ -27,6 +27,7 @@ const NODE_PACKAGES: [&str; 9] = [
 
 /// Debian packages with the tools of image builds.
 pub const BUILD_TOOLS: &[&str] = &[
+    // For its libraries and configuration. Tests put a newer binary before it.
     "buildah",
     "skopeo",
     "xorriso",

@@ -10,10 +10,14 @@ use crate::images::KAIROS;
 const PASSWORD: &str = "correct horse/battery";
 
 pub(crate) async fn failures_are_explained_without_secrets(fixture: &Fixture) {
-    let run = format!("FROM {KAIROS}\nRUN echo broken && false\n");
+    let run = format!("FROM {KAIROS}\nRUN echo $((6 * 7)) is broken && false\n");
     let wrong_tag = "FROM quay.io/kairos/debian:no-such-tag\n";
     for (name, dockerfile, cause) in [
-        ("failing-run", &*run, "RUN echo broken && false"),
+        (
+            "failing-run",
+            &*run,
+            "is broken && false\": exit status 1, after the output: 42 is broken",
+        ),
         ("wrong-tag", wrong_tag, "no-such-tag"),
     ] {
         let message = fail(fixture, name, dockerfile, &Value::Null).await;
@@ -33,8 +37,8 @@ pub(crate) async fn failures_are_explained_without_secrets(fixture: &Fixture) {
     );
     let message = fail(fixture, "secret", &dockerfile, &json!({"name": "values"})).await;
     let log = fixture.log("secret", "build-image").await;
-    assert!(log.contains("[the value of Password]"), "{log}");
     for text in [log, message] {
+        assert!(text.contains("[the value of Password]"), "{text}");
         assert!(!text.contains("horse"), "{text}");
     }
 }
@@ -58,13 +62,15 @@ async fn fail(fixture: &Fixture, name: &str, dockerfile: &str, values_from: &Val
 }
 
 /// A sidecar samples the Pod's emptyDir while the build handles 20 MB and an ISO overlay of 5 MB.
-/// The Dockerfile also checks that `COPY .` of a ConfigMap copies only its files.
+/// The Dockerfile also checks that `COPY .` of a ConfigMap copies only its files, and that a file
+/// of it can be mounted.
 pub(crate) async fn own_volumes_spare_the_node_s_disk(cluster: &Cluster, fixture: &Fixture) {
     let name = "own-volumes";
     let context = "{apiVersion: v1, kind: ConfigMap, metadata: {name: context}, data: {motd: hi}}";
     cluster.apply_yaml(context).await.unwrap();
     let dockerfile = format!(
         "FROM {KAIROS}\nCOPY . /context\n\
+         RUN --mount=type=bind,source=motd,target=/motd grep hi /motd\n\
          RUN test \"$(ls -A /context)\" = motd && head -c 20000000 /dev/urandom > /large\n"
     );
     fixture

@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 use crate::images::TOOLS;
 
 /// Directory on the node with a subdirectory for each volume that [`Fixture::volume`] creates.
-const VOLUMES: &str = "/var/lib/volumes";
+pub(crate) const VOLUMES: &str = "/var/lib/volumes";
 
 /// Runs builds, at most `at_once` at a time. Each runs to completion even if another fails, so that
 /// one run shows all failures.

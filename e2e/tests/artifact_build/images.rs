@@ -16,10 +16,11 @@ pub(crate) fn in_registry(name: &str) -> String {
     format!("{REGISTRY}/{name}")
 }
 
-/// Returns one image with the worker, the stand-in for AuroraBoot, and tools from Debian.
+/// Returns one image with the worker, the stand-in for AuroraBoot, buildah, and tools from Debian.
 pub(crate) fn tools() -> Image {
     let worker = operator::binary("artifact-worker").unwrap();
     operator::build_tools()
+        .and_then(operator::with_current_buildah)
         .unwrap()
         .binary("artifact-worker", &worker)
         .unwrap()

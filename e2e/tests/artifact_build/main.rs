@@ -15,9 +15,11 @@ mod flat;
 mod images;
 mod interrupted;
 mod manifests;
+mod outputs;
 mod plugin;
 mod servers;
 mod serving;
+mod upgrade;
 mod web_ui;
 
 use api_types::osartifact::ArtifactPhase;
@@ -76,6 +78,29 @@ async fn artifacts_are_built_on_a_real_node() {
     ];
     run_all(parts, 6).await;
     interrupted::a_build_starts_again_after_an_eviction_and_after_a_reboot(&fixture, builder).await;
+}
+
+/// Has its own cluster, because the upgrade reboots the node.
+#[tokio::test(flavor = "multi_thread")]
+async fn pushed_images_contain_what_was_asked_for_and_reach_a_node() {
+    let node = NodeSpec::new("builder")
+        .kairos_release(upgrade::release("v3.5.0"))
+        .label("kairos.io/managed", "true");
+    let (cluster, nodes) = Cluster::builder().start_with_nodes(&[node]).await.unwrap();
+    put_images(&nodes).await;
+    let _running = controller(&cluster).await.start(&cluster).unwrap();
+    let fixture = Fixture {
+        client: cluster.client().unwrap(),
+        namespace: "default".to_owned(),
+    };
+    servers::start_registry(&cluster).await;
+    let parts = vec![
+        outputs::concurrent_builds_each_have_one_system(&cluster, &fixture).boxed_local(),
+        outputs::only_a_current_image_is_reused_or_tagged(&cluster, &fixture, &nodes).boxed_local(),
+        outputs::a_signed_system_is_pushed_with_its_signed_files(&fixture).boxed_local(),
+    ];
+    run_all(parts, 3).await;
+    upgrade::an_edit_of_the_dockerfile_reaches_the_node(&cluster, &fixture, &nodes).await;
 }
 
 /// Installs what the controller needs, and returns it with the images of the tools.

@@ -14,7 +14,7 @@ use crate::fixture::{Fixture, sha256};
 use crate::serving::WEB;
 
 /// Address of the registry that receives images. `registry.example` adds TLS and the login.
-const PUSHED: &str = "10.99.0.1:5001";
+pub(crate) const PUSHED: &str = "10.99.0.1:5001";
 /// The login of the manifests, `user:pass`, in base64.
 const LOGIN: &str = "dXNlcjpwYXNz";
 /// The token for uploads by HTTP PUT.
@@ -51,8 +51,8 @@ http {
 }
 "#;
 
-/// Starts the servers. Returns the certificate of the CA that signed their certificates.
-pub(crate) async fn start(cluster: &Cluster, fixture: &Fixture) -> String {
+/// Starts the registry at [`PUSHED`].
+pub(crate) async fn start_registry(cluster: &Cluster) {
     let crane = tokio::task::spawn_blocking(|| assets::tool(Tool::Crane))
         .await
         .unwrap()
@@ -62,7 +62,11 @@ pub(crate) async fn start(cluster: &Cluster, fixture: &Fixture) -> String {
     let network = cluster.network_namespace().unwrap();
     let registry = Process::new("pushed-images", argv, "").network_namespace(network);
     cluster.spawn(registry).unwrap();
+}
 
+/// Starts all servers. Returns the certificate of the CA that signed their certificates.
+pub(crate) async fn start(cluster: &Cluster, fixture: &Fixture) -> String {
+    start_registry(cluster).await;
     let authority = Authority::new().unwrap();
     let host = "registry.example".to_owned();
     let own = authority.issue("registry", None, &[host]).unwrap();

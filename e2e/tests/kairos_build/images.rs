@@ -73,6 +73,7 @@ pub(crate) fn put(store: &Store) -> PathBuf {
     store.put(DEBIAN, debian).unwrap();
     let worker = operator::binary("artifact-worker").unwrap();
     let tools = images::debian(&cache, &PACKAGES)
+        .and_then(operator::with_current_buildah)
         .unwrap()
         .binary("artifact-worker", &worker)
         .unwrap();

@@ -1,0 +1,193 @@
+//! Compares what builds have pushed with their other outputs, and with what was asked for.
+
+use api_types::osartifact::{ArtifactPhase, OSArtifactStatus, WarningReason};
+use e2e::assets::BUILDAH_VERSION;
+use e2e::cluster::Cluster;
+use e2e::nodes::RealNodes;
+use serde_json::{Value, json};
+
+use crate::fixture::{Fixture, VOLUMES};
+use crate::images::{self, KAIROS, REGISTRY, in_registry};
+use crate::servers::{PUSHED, is_pushed};
+
+const TOKEN: &str = "correct-horse-battery";
+
+/// Unpacks every output of the builds `a` and `b`, and compares it with the pushed image.
+const COMPARE: &str = r#"
+for name in a b; do
+  mkdir /tmp/$name; cd /tmp/$name
+  files=/volumes/$name-artifacts
+  auroraboot unpack --allow-insecure-registries oci:PUSHED/edge/$name:v1 pushed
+  for file in boot/vmlinuz etc/overlay; do test "$(cat pushed/$file)" = $name; done
+  grep docker pushed/opt/docker
+  grep "KAIROS_VERSION=\"team-$name\"" pushed/etc/kairos-release
+  test -z "$(grep -rl cloud-config-of pushed)"
+
+  auroraboot unpack ocifile:$files/$name.tar tar
+  xorriso -osirrox on -indev $files/$name.iso -extract / iso-files
+  grep cloud-config-of-$name iso-files/config.yaml
+  unsquashfs -quiet -no-xattrs -dest iso iso-files/rootfs.squashfs
+  unsquashfs -quiet -no-xattrs -dest netboot $files/$name.squashfs
+  mkdir disk; debugfs -R 'rdump / disk' $files/$name.raw
+  rm -r disk/lost+found disk/cloud-config.yaml
+  for output in tar iso netboot disk; do diff -r --no-dereference pushed $output; done
+  for kernel in iso-files/boot/kernel $files/$name-kernel; do cmp pushed/boot/vmlinuz $kernel; done
+done
+test -z "$(ls -A /volumes/shared-scratch)"
+"#;
+
+/// Returns `spec.image` for a Dockerfile that is pushed as `edge/NAME:v1`.
+pub(crate) fn pushed_image(name: &str, dockerfile: &str) -> Value {
+    json!({
+        "ociSpec": {"inline": dockerfile},
+        "buildImage": {"registry": PUSHED, "repository": format!("edge/{name}"), "tag": "v1"},
+        "push": true, "pushInsecureRegistry": true, "pullInsecureRegistry": true,
+    })
+}
+
+fn scratch_volume(directory: &str) -> Value {
+    let path = format!("{VOLUMES}/{directory}");
+    json!({"name": "scratch", "hostPath": {"path": path, "type": "DirectoryOrCreate"}})
+}
+
+/// Both builds use one scratch volume.
+pub(crate) async fn concurrent_builds_each_have_one_system(cluster: &Cluster, fixture: &Fixture) {
+    for name in ["a", "b"] {
+        let config = format!("#cloud-config\nhostname: cloud-config-of-{name}\n");
+        let entries = json!({"cloud-config.yaml": config, "overlay": name});
+        fixture.secret(name, "Opaque", entries).await;
+        let dockerfile = format!("FROM {KAIROS}\nRUN echo {name} > /boot/vmlinuz\n");
+        let mut image = pushed_image(name, &dockerfile);
+        image["storageVolume"] = json!("scratch");
+        let items = json!([{"key": "overlay", "path": "etc/overlay"}]);
+        let spec = json!({
+            "image": image,
+            "artifacts": {
+                "iso": true, "netboot": true, "cloudImage": true, "rootfsVolume": "scratch",
+                "bundles": ["docker"], "overlayRootfsVolume": "overlay",
+                "kairosRelease": format!("team-{name}"), "cloudConfigRef": {"name": name},
+            },
+            "volumes": [
+                scratch_volume("shared-scratch"),
+                {"name": "overlay", "secret": {"secretName": name, "items": items}},
+            ],
+        });
+        fixture.create(name, spec).await;
+    }
+    for name in ["a", "b"] {
+        let status = fixture.end_ready(name).await;
+        is_pushed(cluster, &status, &format!("{PUSHED}/edge/{name}"), "v1").await;
+    }
+    let script = COMPARE.replace("PUSHED", PUSHED);
+    fixture.read_volumes("compare-outputs", &script).await;
+}
+
+/// Follows one OSArtifact through a refused push, a moved base image and a wrong bundle.
+pub(crate) async fn only_a_current_image_is_reused_or_tagged(
+    cluster: &Cluster,
+    fixture: &Fixture,
+    nodes: &RealNodes,
+) {
+    let name = "moving";
+    let base = in_registry("edge/base:stable");
+    let move_base = |content: &str| {
+        let image = images::kairos(nodes).file("base", 0o644, content.as_bytes());
+        nodes.images().put(&base, image.unwrap()).unwrap();
+    };
+    move_base("first");
+    fixture.secret(name, "Opaque", json!({"key": TOKEN})).await;
+    let dockerfile = format!(
+        "ARG BASE={base}\nFROM $BASE\n\
+         RUN test $(ulimit -Hn) -lt 1048576\n\
+         RUN --mount=type=secret,id=token echo $(cat /run/secrets/token) is readable\n"
+    );
+    let mut image = pushed_image(name, &dockerfile);
+    image["ociSpec"]["secrets"] = json!([{"id": "token", "name": name, "key": "key"}]);
+    image["buildImage"]["registry"] = json!(REGISTRY);
+    image["storageVolume"] = json!("scratch");
+    let spec = json!({
+        "image": image, "artifacts": {"osRelease": "one"},
+        "volumes": [scratch_volume("own-scratch")],
+    });
+    fixture.create(name, spec).await;
+    let refused = fixture.end(name).await;
+    assert_fails_in(&refused, "push-image");
+    assert_eq!(refused.artifacts[0].file, "moving.tar");
+    let log = fixture.log(name, "build-image").await;
+    assert!(log.contains("[the value of token] is readable"), "{log}");
+
+    let registry = json!({"buildImage": {"registry": PUSHED}});
+    let edit = json!({"image": registry, "artifacts": {"osRelease": "two"}});
+    assert!(is_reused(&fixture.edit(name, edit).await));
+
+    move_base("second");
+    let edit = json!({"image": {"buildImage": {"tag": "v2"}}, "artifacts": null});
+    assert!(!is_reused(&fixture.edit(name, edit).await));
+
+    let bundles = json!({"bundles": ["docker:no-such-tag"]});
+    let edit = json!({"image": {"buildImage": {"tag": "v3"}}, "artifacts": bundles});
+    let failed = fixture.edit(name, edit).await;
+    assert_fails_in(&failed, "unpack-bundles");
+    assert_eq!(failed.steps.len(), 2, "{failed:#?}");
+    assert!(failed.message.unwrap().contains("no-such-tag"));
+    let tags = format!("http://{PUSHED}/v2/edge/{name}/tags/list");
+    let tags: Value = serde_json::from_slice(&cluster.get(&tags).await.unwrap()).unwrap();
+    assert_eq!(tags["tags"], json!(["v1", "v2"]));
+
+    let script = format!(
+        r#"
+for tag in v1 v2; do
+  auroraboot unpack --allow-insecure-registries oci:{PUSHED}/edge/{name}:$tag /tmp/$tag
+done
+test "$(cat /tmp/v1/base /tmp/v2/base)" = firstsecond
+grep 'IMAGE_ID="two"' /tmp/v1/usr/lib/os-release
+grep -a 'io.buildah.version":"{BUILDAH_VERSION}' -o /volumes/moving-artifacts/moving.tar
+test -z "$(grep -rl {TOKEN} /tmp/v1 /volumes/moving-artifacts)"
+test -z "$(ls -A /volumes/own-scratch)"
+"#
+    );
+    fixture.read_volumes("read-tags", &script).await;
+}
+
+fn assert_fails_in(status: &OSArtifactStatus, step: &str) {
+    let message = status.message.as_deref().unwrap();
+    assert_eq!(status.phase, Some(ArtifactPhase::Error), "{message}");
+    assert!(
+        message.starts_with(&format!("{step} failed: ")),
+        "{message}"
+    );
+    assert_eq!(status.image, None);
+}
+
+/// Reports whether a build that has succeeded says that it has reused an image.
+fn is_reused(status: &OSArtifactStatus) -> bool {
+    assert_eq!(status.phase, Some(ArtifactPhase::Ready), "{status:#?}");
+    let mut warnings = status.warnings.iter();
+    warnings.any(|warning| warning.reason == WarningReason::ImageReused)
+}
+
+/// The stand-in for AuroraBoot signs nothing: its UKI is the kernel.
+pub(crate) async fn a_signed_system_is_pushed_with_its_signed_files(fixture: &Fixture) {
+    let keys = json!({
+        "PK.auth": "a", "KEK.auth": "a", "db.auth": "a", "db.pem": "a",
+        "db.key": TOKEN, "tpm2-pcr-private.pem": TOKEN,
+    });
+    fixture.secret("keys", "Opaque", keys).await;
+    let spec = json!({
+        "image": pushed_image("signed", &format!("FROM {KAIROS}\n")),
+        "artifacts": {"uki": {"iso": true, "keysVolume": "keys"}},
+        "volumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
+    });
+    fixture.create("signed", spec).await;
+    fixture.end_ready("signed").await;
+    let script = format!(
+        r#"
+auroraboot unpack --allow-insecure-registries oci:{PUSHED}/edge/signed:v1 /tmp/pushed
+xorriso -osirrox on -indev /volumes/signed-artifacts/signed-uki.iso -extract / /tmp/iso
+diff -r /tmp/iso /tmp/pushed/trusted-boot
+cmp /tmp/pushed/boot/vmlinuz /tmp/pushed/trusted-boot/EFI/kairos/norole.efi
+test -z "$(grep -rl {TOKEN} /tmp/pushed)"
+"#
+    );
+    fixture.read_volumes("read-signed", &script).await;
+}

@@ -1,0 +1,94 @@
+//! Tests the whole way from an edit of a Dockerfile to a changed file on a node.
+
+use std::time::Duration;
+
+use e2e::cluster::Cluster;
+use e2e::images::{self, Upgrade};
+use e2e::nodes::RealNodes;
+use e2e::objects;
+use e2e::operator::{self, Controller};
+use e2e::plugin::kairos;
+use serde_json::json;
+
+use crate::fixture::Fixture;
+use crate::images::in_registry;
+use crate::outputs::pushed_image;
+use crate::servers::PUSHED;
+
+const NAME: &str = "site";
+/// Timeout for a build and an upgrade.
+const TIMEOUT: Duration = Duration::from_mins(15);
+
+/// Returns a release file with this version.
+pub(crate) fn release(version: &str) -> String {
+    format!(
+        "KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\n\
+         KAIROS_SOFTWARE_VERSION=\"v1.34.1+k3s1\"\nKAIROS_SOFTWARE_VERSION_PREFIX=\"k3s\"\n"
+    )
+}
+
+/// The stand-in for kairos-agent installs only the release file, so the Dockerfile changes that.
+pub(crate) async fn an_edit_of_the_dockerfile_reaches_the_node(
+    cluster: &Cluster,
+    fixture: &Fixture,
+    nodes: &RealNodes,
+) {
+    let base = in_registry("edge/kairos:v3.6.0");
+    let image = images::kairos(nodes.busybox().unwrap(), &release("v3.6.0"), Upgrade::Works);
+    nodes.images().put(&base, image.unwrap()).unwrap();
+    let dockerfile = |site| format!("FROM {base}\nRUN echo SITE={site} >> /etc/kairos-release\n");
+    let exporter = json!({"template": {"spec": {"containers": [{
+        "name": "check", "image": "busybox",
+        "command": ["sh", "-c", "echo $PUSHED_IMAGE | grep edge/site@sha256:"],
+    }]}}});
+    let spec = json!({"image": pushed_image(NAME, &dockerfile("old")), "exporters": [exporter]});
+    fixture.create(NAME, spec).await;
+    let_node_pull_pushed_images(fixture).await;
+    start_controllers(cluster, nodes).await;
+    let old = fixture.end_ready(NAME).await.image;
+
+    let lock = tokio::task::spawn_blocking(e2e::nodes::lock_passive_image);
+    let _lock = lock.await.unwrap().unwrap();
+    let edit = json!({"spec": {"image": {"ociSpec": {"inline": dockerfile("new")}}}});
+    objects::patch(&fixture.artifacts(), NAME, edit).await;
+    let args = ["upgrade", "osartifact/site"];
+    let [output, progress] = kairos(cluster, &fixture.namespace, TIMEOUT, &args).await;
+    println!("$ kubectl kairos {}\n{progress}{output}", args.join(" "));
+
+    let node = nodes.get("builder").unwrap();
+    let file = node.written_file("etc/kairos-release").unwrap();
+    assert_eq!(file, release("v3.6.0") + "SITE=new\n");
+    let new = fixture.end_ready(NAME).await.image;
+    assert_ne!(new, old);
+    let digest = node.written_file("etc/kairos-image-digest").unwrap();
+    assert_eq!(new, Some(format!("{PUSHED}/edge/site@{}", digest.trim())));
+}
+
+/// By default, test nodes pull every image from the read-only registry.
+async fn let_node_pull_pushed_images(fixture: &Fixture) {
+    let script = format!(
+        "mkdir /hosts/{PUSHED}; echo 'server = \"http://{PUSHED}\"' > /hosts/{PUSHED}/hosts.toml"
+    );
+    let spec = json!({
+        "containers": [{
+            "name": "write", "image": "busybox", "command": ["sh", "-ec", script],
+            "volumeMounts": [{"name": "hosts", "mountPath": "/hosts"}],
+        }],
+        "restartPolicy": "Never",
+        "volumes": [{"name": "hosts", "hostPath": {"path": "/etc/containerd/certs.d"}}],
+    });
+    fixture.run("configure-registry", spec).await;
+}
+
+/// Starts the controllers that upgrade nodes. They stop with the cluster.
+async fn start_controllers(cluster: &Cluster, nodes: &RealNodes) {
+    let names = ["nodeop-controller", "upgrade-controller"];
+    operator::install_controllers(cluster, &names)
+        .await
+        .unwrap();
+    let agent = format!("--agent-image={}", operator::agent_image(nodes).unwrap());
+    for name in names {
+        let controller = Controller::new(cluster, name, None).await.unwrap();
+        controller.argument(&agent).start(cluster).unwrap();
+    }
+}
