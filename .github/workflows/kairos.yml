@@ -11,7 +11,7 @@ on:
         description: Names of the images, separated by commas
 permissions: {}
 env:
-  IMAGES: ${{ inputs.images || 'quay.io/kairos/auroraboot:v4.7.0,quay.io/containers/buildah:v1.43.1,quay.io/kairos/kairos-init:v4.4.0' }}
+  IMAGES: ${{ inputs.images || 'quay.io/kairos/auroraboot:v4.7.0,quay.io/containers/buildah:v1.43.1,quay.io/kairos/kairos-init:v4.7.0' }}
 jobs:
   build:
     runs-on: ubuntu-24.04

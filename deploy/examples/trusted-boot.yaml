@@ -16,6 +16,5 @@ spec:
     secret: {secretName: uki-keys}
   artifacts:
     uki:
-      efi: true  # the directory edge-uki, for upgrades
       iso: true  # edge-uki.iso, which installs new nodes
       keysVolume: keys

@@ -24,8 +24,9 @@ case " $* " in
   esac
   echo "$output" >&2
   exit 1 ;;
+*" kairos download "*|*" kairos upgrade osartifact/"*|*" kairos status osartifact/"*" --watch "*)
+  set -- "$@" --help ;;
 *" kairos rollback "*|*" --preview "*) set -- "$@" --dry-run client ;;
-*" kairos download "*) set -- "$@" --help ;;
 *" kairos images "*|*" cp "*|*" pod/files "*) exit 0 ;;
 *" wait "*nodeopupgrade/*|*" wait "*osartifact/*)
   output=$("$REAL_KUBECTL" "$@" --timeout=1s 2>&1) && exit 0

@@ -8,13 +8,17 @@ const IMAGES: [&str; 8] = [
     "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1",
     "quay.io/kairos/hadron:v0.0.4-standard-amd64-generic-v4.0.3-k3s-v1.33.9-k3s1",
     "quay.io/kairos/ubuntu:24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3",
-    "quay.io/kairos/kairos-init:v4.4.0",
+    "quay.io/kairos/kairos-init:v4.7.0",
     "quay.io/kairos/auroraboot:v4.7.0",
     // The version whose web UI was tried, see deploy/examples/auroraboot.yaml.
     "quay.io/kairos/auroraboot:v0.26.2",
     "quay.io/containers/buildah:v1.43.1",
 ];
 const REGISTRY: &str = "quay.io/";
+/// The flags of the artifact-controller, with its default images and its default version.
+const FLAGS: &str = "crates/artifact-controller/src/args.rs";
+/// The file that names the buildah of the tests.
+const TESTED_BUILDAH: &str = "e2e/assets/src/buildah.rs";
 
 /// Reports other tags of that registry, except in tests. Each file has a path and a text.
 pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
@@ -34,7 +38,41 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
             }
         }
     }
+    findings.extend(check_defaults(files));
     findings
+}
+
+/// Reports defaults of builds that do not fit the Kairos that the docs install, or the buildah that
+/// the tests run. Nodes reject an image from an older kairos-init than their own.
+fn check_defaults(files: &[(String, String)]) -> Vec<String> {
+    let after = |name: &str| {
+        IMAGES
+            .iter()
+            .find_map(|image| Some(image.split_once(name)?.1))
+    };
+    let kairos = after("-generic-").and_then(|rest| rest.split('-').next());
+    let kairos = kairos.unwrap_or_default();
+    let buildah = after("/buildah:v").and_then(|version| version.rsplit_once('.'));
+    let (buildah_minor, _patch) = buildah.unwrap_or_default();
+    [
+        (FLAGS, format!("/kairos-init:{kairos}\"")),
+        (FLAGS, format!("/auroraboot:{kairos}\"")),
+        (FLAGS, format!("default_value = \"{kairos}\"")),
+        (
+            TESTED_BUILDAH,
+            format!("BUILDAH_VERSION: &str = \"{buildah_minor}."),
+        ),
+    ]
+    .into_iter()
+    .filter(|(file, expected)| {
+        files
+            .iter()
+            .any(|(path, text)| path == file && !text.contains(expected))
+    })
+    .map(|(file, expected)| {
+        format!("{file}: lacks `{expected}`; use the versions of xtask/src/tidy/images.rs")
+    })
+    .collect()
 }
 
 fn is_test(path: &str) -> bool {
@@ -72,6 +110,16 @@ mod tests {
             assert_eq!(findings.len(), 1);
             let prefix = format!("{path}:3: names quay.io/kairos/ubuntu:v3; ");
             assert!(findings[0].starts_with(&prefix), "{findings:?}");
+        }
+    }
+
+    #[test]
+    fn a_default_version_or_a_tested_buildah_that_has_fallen_behind_is_found() {
+        let flags = include_str!("../../../crates/artifact-controller/src/args.rs");
+        let buildah = include_str!("../../../e2e/assets/src/buildah.rs");
+        for (path, text, version) in [(FLAGS, flags, "= \"v"), (TESTED_BUILDAH, buildah, "= \"1")] {
+            assert_eq!(found(path, text), [""; 0]);
+            assert_eq!(found(path, &text.replace(version, "= \"0")).len(), 1);
         }
     }
 
