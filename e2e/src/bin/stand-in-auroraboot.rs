@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, bail, ensure};
-
-#[path = "../../../crates/artifact-controller/tests/tool_flags/check.rs"]
-mod check;
+use tool_flags::{Checked, check};
 
 /// The name that AuroraBoot derives for files from the release file of the image.
 const IMAGE_NAME: &str = "kairos-stand-in-v0";
@@ -33,7 +31,7 @@ fn main() -> ExitCode {
 fn work() -> anyhow::Result<()> {
     let mut argv: Vec<String> = std::env::args().skip(1).collect();
     argv.insert(0, "auroraboot".to_owned());
-    let call = check::check(&argv).map_err(anyhow::Error::msg)?;
+    let call = check(&argv).map_err(anyhow::Error::msg)?;
     println!("auroraboot {}", argv[1..].join(" "));
     match call.command.as_deref() {
         Some("unpack") => unpack(&call),
@@ -45,12 +43,12 @@ fn work() -> anyhow::Result<()> {
     }
 }
 
-fn flag<'a>(call: &'a check::Checked, name: &str) -> Option<&'a str> {
+fn flag<'a>(call: &'a Checked, name: &str) -> Option<&'a str> {
     let found = call.flags.iter().rev().find(|(flag, _)| flag == name)?;
     Some(&found.1)
 }
 
-fn setting<'a>(call: &'a check::Checked, key: &str) -> Option<&'a str> {
+fn setting<'a>(call: &'a Checked, key: &str) -> Option<&'a str> {
     call.flags
         .iter()
         .filter(|(flag, _)| flag == "--set")
@@ -84,7 +82,7 @@ fn root_of(source: &str) -> anyhow::Result<PathBuf> {
     Ok(PathBuf::from(path))
 }
 
-fn unpack(call: &check::Checked) -> anyhow::Result<()> {
+fn unpack(call: &Checked) -> anyhow::Result<()> {
     let [image, target] = call.positional.as_slice() else {
         bail!("two arguments are needed")
     };
@@ -141,7 +139,7 @@ fn unpack(call: &check::Checked) -> anyhow::Result<()> {
 }
 
 /// Reads the cloud config. Fails if the file is missing or empty.
-fn cloud_config(call: &check::Checked) -> anyhow::Result<Option<String>> {
+fn cloud_config(call: &Checked) -> anyhow::Result<Option<String>> {
     let Some(path) = flag(call, "--cloud-config") else {
         return Ok(None);
     };
@@ -150,7 +148,7 @@ fn cloud_config(call: &check::Checked) -> anyhow::Result<Option<String>> {
     Ok(Some(text))
 }
 
-fn build_iso(call: &check::Checked) -> anyhow::Result<()> {
+fn build_iso(call: &Checked) -> anyhow::Result<()> {
     let root = root_of(&call.positional[0])?;
     let output = PathBuf::from(flag(call, "--output").unwrap_or("/tmp/auroraboot"));
     let name = flag(call, "--override-name").unwrap_or("kairos");
@@ -196,7 +194,7 @@ fn build_iso(call: &check::Checked) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn add_overlay(call: &check::Checked, tree: &Path) -> anyhow::Result<()> {
+fn add_overlay(call: &Checked, tree: &Path) -> anyhow::Result<()> {
     let Some(overlay) = flag(call, "--overlay-iso") else {
         return Ok(());
     };
@@ -222,7 +220,7 @@ fn boot_record(tree: &Path) -> anyhow::Result<()> {
     )
 }
 
-fn netboot(call: &check::Checked) -> anyhow::Result<()> {
+fn netboot(call: &Checked) -> anyhow::Result<()> {
     let [iso, output, prefix] = call.positional.as_slice() else {
         bail!("three arguments are needed")
     };
@@ -243,7 +241,7 @@ fn netboot(call: &check::Checked) -> anyhow::Result<()> {
 
 /// Builds the files of Trusted Boot with the kernel as EFI file. It is not signed, but all keys
 /// must exist.
-fn build_uki(call: &check::Checked) -> anyhow::Result<()> {
+fn build_uki(call: &Checked) -> anyhow::Result<()> {
     let root = root_of(&call.positional[0])?;
     let output = PathBuf::from(flag(call, "--output-dir").unwrap_or("."));
     let kind = flag(call, "--output-type").unwrap_or("uki");
@@ -278,7 +276,7 @@ fn build_uki(call: &check::Checked) -> anyhow::Result<()> {
 
 /// Makes one ext4 file system instead of partitions, because tests check only size, format and
 /// content.
-fn disk(call: &check::Checked) -> anyhow::Result<()> {
+fn disk(call: &Checked) -> anyhow::Result<()> {
     let root = root_of(setting(call, "container_image").context("container_image is not set")?)?;
     let state = PathBuf::from(setting(call, "state_dir").context("state_dir is not set")?);
     let existing = fs::read_dir(&state)?.count();
@@ -316,7 +314,7 @@ fn disk(call: &check::Checked) -> anyhow::Result<()> {
 }
 
 /// Replaces the raw disk by a disk in the format that is set.
-fn convert_disk(call: &check::Checked, raw: &Path, state: &Path) -> anyhow::Result<()> {
+fn convert_disk(call: &Checked, raw: &Path, state: &Path) -> anyhow::Result<()> {
     let is_set = |key: &str| setting(call, key) == Some("true");
     if is_set("disk.vhd") {
         let vhd = state.join(format!("{IMAGE_NAME}.raw.vhd"));

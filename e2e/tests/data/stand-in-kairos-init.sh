@@ -1,6 +1,6 @@
 #!/bin/sh
 # Stands in for kairos-init in tests. It accepts the same flags and writes the same files. A test
-# compares its flags with crates/artifact-controller/tests/data/tool-flags.yaml.
+# compares its flags with crates/dev/tool-flags/tool-flags.yaml.
 set -eu
 LC_ALL=C
 reject() { echo "kairos-init: $*" >&2; exit 1; }

@@ -9,7 +9,7 @@ use std::process::Command;
 use e2e::assets::kairos_binary;
 use serde_json::{Value, json};
 
-const TABLE: &str = include_str!("../../../crates/artifact-controller/tests/data/tool-flags.yaml");
+const TABLE: &str = include_str!("../../../crates/dev/tool-flags/tool-flags.yaml");
 
 pub(crate) fn binary(name: &str) -> PathBuf {
     let found = kairos_binary(name).unwrap();

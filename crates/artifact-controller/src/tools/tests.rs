@@ -1,11 +1,5 @@
 //! Tests that the tools accept every command that a build runs, against the table of their flags.
 
-#[path = "../../tests/tool_flags/check.rs"]
-#[allow(
-    clippy::duplicate_mod,
-    reason = "the stand-in for AuroraBoot includes this file too"
-)]
-mod check;
 mod stand_in;
 
 use crate::args::Args;
@@ -16,10 +10,10 @@ use crate::tools::command_line::Pull;
 use crate::tools::kairos_init::convert;
 use crate::tools::{buildah, tar};
 use api_types::osartifact::{BuildOptions, OSArtifact};
-use check::check;
 use clap::Parser as _;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tool_flags::check;
 
 fn calls(spec: &Value, insecure_registries: bool) -> Vec<Vec<String>> {
     let artifact: OSArtifact = serde_json::from_value(json!({

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 
 use api_types::osartifact::BuildOptions;
 use serde_json::Value;
+use tool_flags::{TABLE, check};
 
-use super::check::check;
 use crate::tools::kairos_init::convert;
 
 const SCRIPT: &str = concat!(
@@ -94,8 +94,7 @@ fn the_stand_in_accepts_the_commands_of_builds() {
 
 #[test]
 fn the_stand_in_knows_the_flags_of_the_table_with_their_good_and_bad_values() {
-    let text = include_str!("../../../tests/data/tool-flags.yaml");
-    let table: Value = serde_saphyr::from_str(text).unwrap();
+    let table: Value = serde_saphyr::from_str(TABLE).unwrap();
     let flags = table["kairos-init"]["global"].as_object().unwrap();
     assert!(flags.len() > 8, "{flags:?}");
     for (flag, kind) in flags {

@@ -1,5 +1,5 @@
 # Flags of the tools that a build may use: AuroraBoot v0.24.0, kairos-init v0.17.3, and
-# buildah 1.43. tests/tool_flags/check.rs explains the fields.
+# buildah 1.43. src/lib.rs explains the fields.
 auroraboot:
   # AuroraBoot and kairos-init silently ignore flags after the first positional word.
   flags_end_at_first_positional: true

@@ -1,21 +1,13 @@
-//! Checks a call of a tool against the table of flags in `tests/data/tool-flags.yaml`. Stand-ins
-//! use it too, to reject calls that the real tools would misread silently.
-
-#[path = "../../src/syntax.rs"]
-#[allow(
-    clippy::duplicate_mod,
-    dead_code,
-    unreachable_pub,
-    reason = "only the versions are needed here"
-)]
-mod syntax;
+//! Checks a call of a tool against the table of flags in `tool-flags.yaml`. Stand-ins use it too,
+//! to reject calls that the real tools would misread silently.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use serde::Deserialize;
 
-const TABLE: &str = include_str!("../data/tool-flags.yaml");
+/// The table, as YAML.
+pub const TABLE: &str = include_str!("../tool-flags.yaml");
 
 #[derive(Debug, Deserialize)]
 struct Tool {
@@ -59,18 +51,17 @@ enum Value {
 
 /// A call that matches the table.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[allow(dead_code, reason = "the test only checks; the stand-ins also read")]
-pub(crate) struct Checked {
+pub struct Checked {
     /// The subcommand, if there is one.
-    pub(crate) command: Option<String>,
+    pub command: Option<String>,
     /// Flags and their values, in order. A switch has an empty value.
-    pub(crate) flags: Vec<(String, String)>,
+    pub flags: Vec<(String, String)>,
     /// Positional arguments.
-    pub(crate) positional: Vec<String>,
+    pub positional: Vec<String>,
 }
 
 /// Parses a call, or returns the error in it.
-pub(crate) fn check(argv: &[String]) -> Result<Checked, String> {
+pub fn check(argv: &[String]) -> Result<Checked, String> {
     static TOOLS: OnceLock<Result<BTreeMap<String, Tool>, String>> = OnceLock::new();
     let tools = TOOLS
         .get_or_init(|| {
@@ -189,7 +180,7 @@ fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), St
             "number" => reject("not a whole number: the tool takes it as 0"),
             "count" if value.parse::<u32>().is_ok() => Ok(()),
             "count" => reject("not a whole number"),
-            "version" if syntax::is_version(value) => Ok(()),
+            "version" if is_version(value) => Ok(()),
             "version" => reject("not a semantic version"),
             "source" => is_source(value),
             "set" => {
@@ -222,4 +213,24 @@ fn is_source(word: &str) -> Result<(), String> {
     } else {
         Err(format!("{word:?} is not an image source"))
     }
+}
+
+/// Reports whether kairos-init accepts the version: `[v]N[.N[.N]][-WORDS][+WORDS]`.
+fn is_version(text: &str) -> bool {
+    let text = text.strip_prefix('v').unwrap_or(text);
+    let (text, build) = text.split_once('+').unwrap_or((text, "none"));
+    let (numbers, pre_release) = text.split_once('-').unwrap_or((text, "none"));
+    let is_number = |part: &str| {
+        let number = part.parse::<u32>();
+        number.is_ok_and(|number| number < 1_000_000_000 && number.to_string() == part)
+    };
+    let is_word = |word: &str| {
+        !word.is_empty()
+            && word
+                .chars()
+                .all(|sign| sign.is_ascii_alphanumeric() || sign == '-')
+    };
+    numbers.split('.').count() <= 3
+        && numbers.split('.').all(is_number)
+        && pre_release.split('.').chain(build.split('.')).all(is_word)
 }
