@@ -98,6 +98,7 @@ async fn pushed_images_contain_what_was_asked_for_and_reach_a_node() {
         outputs::concurrent_builds_each_have_one_system(&cluster, &fixture).boxed_local(),
         outputs::only_a_current_image_is_reused_or_tagged(&cluster, &fixture, &nodes).boxed_local(),
         outputs::a_signed_system_is_pushed_with_its_signed_files(&fixture).boxed_local(),
+        outputs::a_deleted_build_leaves_nothing_in_its_scratch_volume(&fixture).boxed_local(),
     ];
     run_all(parts, 3).await;
     upgrade::an_edit_of_the_dockerfile_reaches_the_node(&cluster, &fixture, &nodes).await;

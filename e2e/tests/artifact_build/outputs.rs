@@ -4,6 +4,9 @@ use api_types::osartifact::{ArtifactPhase, OSArtifactStatus, WarningReason};
 use e2e::assets::BUILDAH_VERSION;
 use e2e::cluster::Cluster;
 use e2e::nodes::RealNodes;
+use e2e::objects;
+use e2e::wait::eventually;
+use kube::api::LogParams;
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, VOLUMES};
@@ -147,6 +150,40 @@ test -z "$(ls -A /volumes/own-scratch)"
 "#
     );
     fixture.read_volumes("read-tags", &script).await;
+}
+
+pub(crate) async fn a_deleted_build_leaves_nothing_in_its_scratch_volume(fixture: &Fixture) {
+    let name = "deleted";
+    let dockerfile = format!("FROM {KAIROS}\nRUN echo $((6 * 7)) && sleep 600\n");
+    let spec = json!({
+        "image": {"ociSpec": {"inline": dockerfile}, "storageVolume": "scratch"},
+        "volumes": [scratch_volume("deleted-scratch")],
+    });
+    fixture.create(name, spec).await;
+    let pods = fixture.pods();
+    let params = LogParams {
+        container: Some("build-image".to_owned()),
+        ..LogParams::default()
+    };
+    let pod = eventually("the instruction runs", async || {
+        let pod = fixture
+            .artifacts()
+            .get(name)
+            .await
+            .unwrap()
+            .status?
+            .builder_pod?;
+        let log = pods.logs(&pod, &params).await.ok()?;
+        log.contains("\n42\n").then_some(pod)
+    })
+    .await;
+    objects::delete(&fixture.artifacts(), name).await;
+    eventually("the Pod is gone", async || {
+        pods.get_opt(&pod).await.unwrap().is_none().then_some(())
+    })
+    .await;
+    let script = r#"cd /volumes/deleted-scratch; test -z "$(ls -A)""#;
+    fixture.read_volumes("read-scratch", script).await;
 }
 
 fn assert_fails_in(status: &OSArtifactStatus, step: &str) {
