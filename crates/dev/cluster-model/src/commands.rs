@@ -1,7 +1,6 @@
 //! What the commands in the operator's Pods do to a machine, and how they exit. This is the model's
 //! only knowledge of the node agent and of the upgrade.
 
-use api_types::agent::OverridableCheck;
 use api_types::names::ENV_IMAGE_DIGEST;
 use serde_json::Value;
 
@@ -44,11 +43,6 @@ pub(crate) fn upgrade_options(command: &Value) -> Option<Value> {
 /// Reports whether these options make the node agent write the recovery system.
 pub(crate) fn writes_recovery(options: &Value) -> bool {
     text(&options["stage"]).starts_with("Recovery")
-}
-
-/// Reports whether the node agent rejects a lower version yet.
-pub(crate) fn knows_downgrade() -> bool {
-    "Downgrade".parse::<OverridableCheck>().is_ok()
 }
 
 impl World {
@@ -135,7 +129,7 @@ impl World {
             )
         } else if is_newer && options["skip"] == "SameOrNewerVersion" {
             Exit::new(0, format!("NewerVersion {booted}; the node keeps it"))
-        } else if is_newer && !may_downgrade && knows_downgrade() {
+        } else if is_newer && !may_downgrade {
             Exit::new(1, "Downgrade; the image has a lower version")
         } else {
             Exit::new(0, "")

@@ -227,6 +227,45 @@ impl Disturbance {
         }
     }
 
+    /// Reports whether `cargo test` has it at this moment. The full table has it at all of them.
+    pub(crate) fn is_routine_at(self, moment: Moment) -> bool {
+        use NodeStep::{Draining, Rebooting, Running, Soaking, Verifying};
+        match self {
+            // They concern what the node has behind it after its reboot.
+            Self::NewPod
+            | Self::UnevictablePod
+            | Self::BarePod
+            | Self::TolerantPod
+            | Self::StuckPod
+            | Self::DatabasePrimary
+            | Self::SlowPull
+            | Self::MoveTag
+            | Self::StaleImage
+            | Self::RejectReboot
+            | Self::InjectSidecar
+            | Self::DisableDrain
+            | Self::EnableDrain => !matches!(moment, Moment::Step(Verifying | Soaking)),
+            // Neighboring steps treat them alike, and their cases take long.
+            Self::NodeJoins
+            | Self::IncludeNewNode
+            | Self::IncludeLateNode
+            | Self::ShortenTimeouts
+            | Self::LowerImage
+            | Self::AddPullSecret
+            | Self::Replace
+            | Self::DeleteWithFinalizer
+            | Self::LaterUpgrade
+            | Self::CrashNodeOpController
+            | Self::StopUpgradeController
+            | Self::ExpireWatches
+            | Self::ShrinkWorkloads => match moment {
+                Moment::Step(step) => matches!(step, Draining | Running | Rebooting),
+                _ => true,
+            },
+            _ => true,
+        }
+    }
+
     /// Reports whether it uses up time that a timeout counts, so that two such may exceed one.
     pub(crate) fn uses_up_time(self) -> bool {
         matches!(

@@ -8,7 +8,6 @@ use api_types::nodeop::NodeStep;
 use serde_json::{Value, json};
 
 use crate::admission;
-use crate::commands::knows_downgrade;
 use crate::disturbance::{Disturbance, Moment, SHORT_OUTAGE};
 use crate::guarantees::RESTORED;
 use crate::jobs::is_finished;
@@ -327,10 +326,10 @@ impl World {
             }
             D::UncordonOnFailure => self.edit_spec(&json!({"uncordonOnFailure": true})),
             D::ChangeImage => self.edit_spec(&json!({"image": operation.newer_image()})),
-            D::RevertImage if knows_downgrade() => {
+            D::RevertImage => {
                 self.edit_spec(&json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}));
             }
-            D::RevertImage | D::LowerImage => self.edit_spec(&json!({"image": OLD_IMAGE})),
+            D::LowerImage => self.edit_spec(&json!({"image": OLD_IMAGE})),
             D::AddPullSecret => {
                 let patch = spec(json!({"imagePullSecrets": [{"name": "registry"}]}));
                 for upgrade in self.store.list(kind) {

@@ -19,8 +19,8 @@ const MID_STEP: Seconds = 2;
 /// How much of the table to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// Every moment × disturbance. Roles, shapes and kinds of operation rotate, unless the
-    /// disturbance depends on them. The variations get what the user does at a few moments.
+    /// Each disturbance at the moments that matter for it. Roles, shapes and kinds of operation
+    /// rotate, unless it depends on them. The variations get what the user does at a few moments.
     Rotating,
     /// The product of all five, both at the start and in the middle of each step. The variations
     /// get every disturbance at every moment.
@@ -79,6 +79,9 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
                 disturbance,
                 ..
             } = event;
+            if coverage == Coverage::Rotating && !disturbance.is_routine_at(moment) {
+                continue;
+            }
             let shape = disturbance.depends_on_shape(moment).then_some(base.shape);
             let role = (shape.is_some() || disturbance.depends_on_role()).then_some(base.role);
             let operation = disturbance.depends_on_operation(moment);

@@ -23,7 +23,8 @@ impl Transition {
             return Vec::new();
         }
         // A node that gets its slot at once passes through Waiting without a status write.
-        if from == Some(NodeStep::Preflight) && to.is_some_and(NodeStep::has_slot) {
+        let starts = matches!(to, Some(NodeStep::Draining | NodeStep::Starting));
+        if from == Some(NodeStep::Preflight) && starts {
             let waiting = Some(NodeStep::Waiting);
             return vec![Self { from, to: waiting }, Self { from: waiting, to }];
         }

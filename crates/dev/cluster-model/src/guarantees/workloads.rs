@@ -105,7 +105,10 @@ impl World {
         let request = self.history.request(operation);
         let attempt = &request.nodes[node];
         let drain_timeout = request.shortest("/drainOptions/timeoutSeconds", 0, 0);
-        let timeout = self.workload_timeout(operation, node).min(drain_timeout);
+        // The rest of the drain's time is for the eviction itself.
+        let timeout = self
+            .workload_timeout(operation, node)
+            .min(drain_timeout / 2);
         let is_last = self
             .pods_of(profile)
             .iter()
