@@ -1,5 +1,5 @@
 # Made from charts/kairos-operator by `cargo xtask generate`; edits here are lost.
-# Prometheus scrapes /metrics here, without authentication. The metrics contain no secrets.
+# Prometheus scrapes /metrics here, without authentication. SECURITY.md says what they reveal.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,6 @@
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 ---
-# Prometheus scrapes /metrics here, without authentication. The metrics contain no secrets.
+# Prometheus scrapes /metrics here, without authentication. SECURITY.md says what they reveal.
 apiVersion: v1
 kind: Service
 metadata:

@@ -9,6 +9,7 @@
 //! | [`osartifact`] | [`OSArtifact`], which builds bootable images |
 //! | [`rollout`] | the fields that control when nodes start, shared by NodeOps and upgrades |
 //! | [`conditions`], [`names`] | condition types and reasons; labels, annotations and finalizers |
+//! | [`monitoring`] | what the metrics of NodeOps and upgrades say about a status |
 //! | [`agent`] | the arguments and result codes of the node agent |
 //! | [`finished`], [`next_boot`] | annotations that outlive a status |
 //! | [`crds`] | the CRDs, with their defaults and CEL validation rules |
@@ -35,6 +36,7 @@ pub mod conditions;
 pub mod crds;
 pub mod detection;
 pub mod finished;
+pub mod monitoring;
 pub mod names;
 pub mod next_boot;
 mod node_reason;

@@ -17,20 +17,17 @@ use operator_runtime::run::Runtime;
 
 use crate::args::ControllerArgs;
 use crate::context::Context;
-use crate::metrics::{Metrics, PhaseCollector, WatchedArtifact};
+use crate::metrics::{Metrics, WatchedArtifact, export_artifacts};
 use crate::reconcile::reconcile;
 
 /// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
 /// replica leads.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     let client = runtime.requests.client_without_retry();
-    let metrics = runtime.metrics.register("artifact", Metrics::register);
-    // The watch starts when the controller runs. Its store supplies the gauge of phases.
+    let metrics = runtime.metrics.register(Metrics::register);
+    // The watch starts when the controller runs. Its store supplies the metrics.
     let controller: Controller<WatchedArtifact> = args.namespaces.controller(&client);
-    let collector = Box::new(PhaseCollector(controller.store()));
-    runtime.metrics.register("artifact", |registry| {
-        registry.register_collector(collector);
-    });
+    export_artifacts(&runtime.metrics, controller.store());
     runtime.requests.leadership.acquired().await;
     let context = Arc::new(Context {
         requests: runtime.requests.clone(),

@@ -1,25 +1,21 @@
-//! The metrics of this controller. Every label has a fixed set of values, and every counter starts
-//! at 0.
+//! The metrics of this controller: counters that start at 0, and the series that describe
+//! OSArtifacts.
 
 use api_types::conditions::reasons;
 use api_types::osartifact::{ArtifactPhase, OSArtifact, OSArtifactStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::runtime::reflector::Store;
-use operator_runtime::metrics::{ReconcileMetrics, encode_gauges};
+use operator_runtime::metrics::{
+    self, Counters, Labels, ObjectGauge, ObjectSeries, ReconcileMetrics, counters,
+};
 use operator_runtime::untrusted::{self, Fields, Untrusted};
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::status::reason;
 
-/// Upper bounds of the buckets for reconciles, in seconds.
-const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
 /// Label value for all other reasons.
 const OTHER: &str = "other";
 /// Reasons by which failures are counted.
@@ -30,36 +26,46 @@ const FAILURE_REASONS: [&str; 5] = [
     reasons::STUCK,
     OTHER,
 ];
-/// All phases with their label values.
-const PHASES: [(ArtifactPhase, &str); 5] = [
-    (ArtifactPhase::Pending, "Pending"),
-    (ArtifactPhase::Building, "Building"),
-    (ArtifactPhase::Exporting, "Exporting"),
-    (ArtifactPhase::Ready, "Ready"),
-    (ArtifactPhase::Error, "Error"),
-];
+
+const INFO: ObjectGauge = ObjectGauge {
+    name: "artifact_info",
+    help: "1 for each OSArtifact, with its state in the labels",
+};
+const START: ObjectGauge = ObjectGauge {
+    name: "artifact_start_timestamp_seconds",
+    help: "When the first step of the latest build started",
+};
+const SIZE: ObjectGauge = ObjectGauge {
+    name: "artifact_size_bytes",
+    help: "Size of all built files of an OSArtifact",
+};
+const STEP: ObjectGauge = ObjectGauge {
+    name: "artifact_step_duration_seconds",
+    help: "How long a finished step of the latest build took",
+};
 
 /// The metrics of this controller.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     /// Duration and errors of reconciles, and status writes.
     pub(crate) reconciles: ReconcileMetrics,
-    failures: Family<[(&'static str, &'static str); 1], Counter>,
+    failures: Counters,
 }
 
 impl Metrics {
-    /// Registers all metrics of this controller.
+    /// Registers the counters of this controller.
     pub(crate) fn register(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            reconciles: ReconcileMetrics::register(registry, RECONCILE_BUCKETS),
-            failures: Family::default(),
-        };
-        for reason in FAILURE_REASONS {
-            drop(metrics.failures.get_or_create(&[("reason", reason)]));
-        }
         let help = "Builds and exporters that failed, by reason";
-        registry.register("failures", help, metrics.failures.clone());
-        metrics
+        Self {
+            reconciles: ReconcileMetrics::register(registry),
+            failures: counters(
+                registry,
+                "artifact_failures",
+                help,
+                "reason",
+                &FAILURE_REASONS,
+            ),
+        }
     }
 
     /// Counts the failure of a build or of its exporters, if `after` is the first status that
@@ -67,9 +73,8 @@ impl Metrics {
     pub(crate) fn count_failure(&self, before: &OSArtifactStatus, after: &OSArtifactStatus) {
         let failed = |status: &OSArtifactStatus| status.phase == Some(ArtifactPhase::Error);
         if !failed(before) && failed(after) {
-            let reason = FAILURE_REASONS
-                .into_iter()
-                .find(|known| *known == reason(after));
+            let mut known = FAILURE_REASONS.into_iter();
+            let reason = known.find(|known| *known == reason(after));
             let label = [("reason", reason.unwrap_or(OTHER))];
             self.failures.get_or_create(&label).inc();
         }
@@ -84,45 +89,67 @@ impl Metrics {
 pub(crate) struct WatchedArtifact {
     /// The metadata.
     pub(crate) metadata: ObjectMeta,
-    /// The phase. `Pending` if the status has none, or an unknown one.
-    #[serde(rename = "status", deserialize_with = "phase")]
-    pub(crate) phase: ArtifactPhase,
+    /// The fields that the metrics show. Empty if they cannot be read.
+    #[serde(deserialize_with = "status_or_default")]
+    status: OSArtifactStatus,
 }
 
 impl Untrusted for WatchedArtifact {
     const FIELDS: Fields = Fields::Only(&[
         ("metadata", untrusted::METADATA),
-        ("status", Fields::Only(&[("phase", Fields::All)])),
+        (
+            "status",
+            Fields::Only(&[
+                ("phase", Fields::All),
+                ("steps", Fields::All),
+                ("conditions", Fields::All),
+                ("artifacts", Fields::Only(&[("bytes", Fields::All)])),
+            ]),
+        ),
     ]);
 }
 
-fn phase<'de, D: Deserializer<'de>>(status: D) -> Result<ArtifactPhase, D::Error> {
-    let status = Value::deserialize(status)?;
-    let phase = status.get("phase").cloned().unwrap_or_default();
-    Ok(serde_json::from_value(phase).unwrap_or_default())
+fn status_or_default<'de, D: Deserializer<'de>>(status: D) -> Result<OSArtifactStatus, D::Error> {
+    Ok(serde_json::from_value(Value::deserialize(status)?).unwrap_or_default())
 }
 
-/// Counts the OSArtifacts in this cache by phase when the metrics are read, because a deletion
-/// triggers no reconcile.
-#[derive(Debug)]
-pub(crate) struct PhaseCollector(pub Store<WatchedArtifact>);
+/// Exports the series of the OSArtifacts in this cache.
+pub(crate) fn export_artifacts(metrics: &metrics::Metrics, artifacts: Store<WatchedArtifact>) {
+    metrics.describe_objects(&[&INFO, &START, &SIZE, &STEP], move || {
+        artifacts.state().iter().map(|it| describe(it)).collect()
+    });
+}
 
-impl Collector for PhaseCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        let existing = self.0.state();
-        let counts = PHASES.map(|(phase, label)| {
-            (
-                label,
-                i64::try_from(
-                    existing
-                        .iter()
-                        .filter(|artifact| artifact.phase == phase)
-                        .count(),
-                )
-                .unwrap_or(i64::MAX),
-            )
-        });
-        let help = "OSArtifacts by phase";
-        encode_gauges(&mut encoder, "artifacts", help, "phase", counts)
-    }
+fn describe(artifact: &WatchedArtifact) -> ObjectSeries {
+    let status = &artifact.status;
+    let phase = status.phase.unwrap_or_default();
+    let object = Labels::of(&artifact.metadata);
+    let is_in_step = phase == ArtifactPhase::Building || reason(status) == reasons::BUILD_FAILED;
+    let step = status.steps.last().filter(|_| is_in_step);
+    let info = object
+        .clone()
+        .with("phase", phase)
+        .with("reason", reason(status))
+        .with("step", step.map(|step| &step.name));
+    let start = status.steps.first().and_then(|it| it.started_at.as_ref());
+    let size = status
+        .artifacts
+        .iter()
+        .map(|file| file.bytes)
+        .reduce(i64::saturating_add);
+    let steps = status.steps.iter().filter_map(|step| {
+        let duration = step
+            .finished_at
+            .as_ref()?
+            .0
+            .duration_since(step.started_at.as_ref()?.0);
+        let labels = object.clone().with("step", &step.name);
+        Some(labels.series(&STEP, duration.as_secs()))
+    });
+    [info.series(&INFO, 1)]
+        .into_iter()
+        .chain(object.timestamp(&START, start))
+        .chain(size.map(|bytes| object.series(&SIZE, bytes)))
+        .chain(steps)
+        .collect()
 }

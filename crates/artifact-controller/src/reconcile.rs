@@ -38,10 +38,6 @@ enum StatusUpdate {
 }
 
 /// Reconciles one OSArtifact, and returns when to do so again.
-#[tracing::instrument(name = "osartifact", skip_all, fields(
-    namespace = watched.metadata.namespace,
-    name = watched.metadata.name,
-))]
 pub(crate) async fn reconcile(watched: &WatchedArtifact, context: &Context) -> Result<Next> {
     let Some(artifact) = read_artifact(watched, context).await? else {
         return Ok(Next::OnChange);

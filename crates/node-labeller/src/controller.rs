@@ -17,21 +17,22 @@ use tokio::sync::Notify;
 use crate::args::Args;
 use crate::context::Context;
 use crate::detections::Detections;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, export_nodes};
 use crate::reconcile::{reconcile, run_sweeps};
 use crate::{node, pod};
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 /// A Pod that is left behind at shutdown is replaced by the next process.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
-    let metrics = runtime.metrics.register("labeller", Metrics::register);
+    let metrics = runtime.metrics.register(Metrics::register);
+    let (nodes, writer) = reflector::store();
+    export_nodes(&runtime.metrics, nodes.clone());
     runtime.requests.leadership.acquired().await;
     let client = runtime.requests.client_without_retry();
     let selected = watcher::Config {
         label_selector: args.node_selector.clone(),
         ..watcher::Config::default()
     };
-    let (nodes, writer) = reflector::store();
     let node_removed = Arc::new(Notify::new());
     let watch = resilient_watch(Api::<Node>::all(client.clone()), selected).modify(node::trim);
     let node_changes = cached(watch, writer)

@@ -61,19 +61,11 @@ pub(crate) fn trim(node: &mut Node) {
 
 /// Returns when the node needs a detection.
 pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
-    let Some(status) = &node.status else {
-        return Due::Never;
-    };
     let is_linux = system(node).is_some_and(|system| system.operating_system == "linux");
-    let is_ready = status
-        .conditions
-        .iter()
-        .flatten()
-        .any(|found| found.type_ == "Ready" && found.status == "True");
     // A virtual kubelet reports Linux, but has no host whose files a Pod could read.
     let node_type = node.labels().get("type");
     let is_virtual = node_type.is_some_and(|value| value == "virtual-kubelet");
-    if is_disabled(node) || !is_linux || is_virtual || !is_ready {
+    if is_disabled(node) || !is_linux || is_virtual || !is_ready(node) {
         return Due::Never;
     }
     let Some(record) = record(node) else {
@@ -96,6 +88,19 @@ pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
     }
 }
 
+/// Reports whether the Node is Ready.
+pub(crate) fn is_ready(node: &Node) -> bool {
+    node.status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten())
+        .any(|found| found.type_ == "Ready" && found.status == "True")
+}
+
+/// Returns the number of consecutive failed detections in the node's current boot.
+pub(crate) fn failures(node: &Node) -> u32 {
+    record(node).map_or(0, |record| record.failures)
+}
+
 /// Reports whether the labeller is disabled for this Node.
 pub(crate) fn is_disabled(node: &Node) -> bool {
     let value = node.labels().get(LABEL_MANAGED);
@@ -109,7 +114,8 @@ fn record(node: &Node) -> Option<Record> {
     (record.boot == boot_id(node)).then_some(record)
 }
 
-fn system(node: &Node) -> Option<&NodeSystemInfo> {
+/// Returns what the kubelet reports about the node's system.
+pub(crate) fn system(node: &Node) -> Option<&NodeSystemInfo> {
     node.status.as_ref()?.node_info.as_ref()
 }
 
@@ -139,7 +145,7 @@ pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) 
 /// Returns the merge patch for a Node after a detection: the record, and exactly the labels and
 /// annotations with a value. After a failure, they stay as they are.
 pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Value {
-    let failures = record(node).map_or(0, |before| before.failures);
+    let failures = failures(node);
     let record = Record {
         at: Timestamp::from_second(now.as_second()).unwrap_or(now),
         boot: boot_id(node).to_owned(),

@@ -24,7 +24,6 @@ const AFTER_CONFLICT: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Advances the detection of one node by one step, and returns when to reconcile it again.
-#[tracing::instrument(name = "node", skip_all, fields(name = cached.metadata.name))]
 pub(crate) async fn reconcile(cached: &Node, context: &Context) -> Result<Next> {
     let Some(observed) = observe(context, cached).await? else {
         // The sweep discards the detection.

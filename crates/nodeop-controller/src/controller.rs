@@ -42,12 +42,15 @@ const MAX_DELAY: Duration = Duration::from_secs(30);
 /// filled.
 pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let client = runtime.requests.client_without_retry();
-    let metrics = runtime.metrics.register("nodeop", Metrics::register);
+    let metrics = runtime.metrics.register(Metrics::register);
     runtime.readiness.wait_for("caches");
     let (nodes, node_writer) = reflector::store::<Node>();
     let (jobs, job_writer) = reflector::store::<Job>();
     let (pods, pod_writer) = reflector::store::<Pod>();
     let (node_ops, node_op_writer) = reflector::store::<WatchedNodeOp>();
+    metrics
+        .operations
+        .export(&runtime.metrics, node_ops.clone());
 
     let all = watcher::Config::default();
     let node_watch = resilient_watch(Api::<Node>::all(client.clone()), all.clone());

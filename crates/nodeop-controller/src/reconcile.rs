@@ -383,8 +383,7 @@ async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entr
                 entries.remove(&name);
             }
             Err(error) => {
-                let nodeop = pass.owner.display();
-                tracing::warn!(node = name, nodeop, %error, "failed to reconcile a node; retrying");
+                tracing::warn!(node = name, %error, "failed to reconcile a node; retrying");
                 pass.context.metrics.reconciles.count_error(&error);
                 errors.insert(name, error);
             }
@@ -463,10 +462,7 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Pass> {
     let generation = node_op.metadata.generation;
     let status = node_op.status.clone().unwrap_or_default();
     let requests = &context.requests;
-    context
-        .metrics
-        .operations
-        .record(&uid, &status, requests.now());
+    context.metrics.operations.record(node_op, &status);
     if !cleanup::clean_up(context, node_op).await? {
         return Ok(CONFLICT);
     }
@@ -544,9 +540,7 @@ async fn write_status(
     let metrics = &context.metrics;
     let now = requests.now();
     let before = node_op.status.clone().unwrap_or_default();
-    metrics
-        .operations
-        .record(&node_op.uid().unwrap_or_default(), &after, now);
+    metrics.operations.record(node_op, &after);
     if status::is_same(&before, &after) {
         return Ok(Some(Box::new(node_op.clone())));
     }
@@ -557,7 +551,7 @@ async fn write_status(
         return Ok(None);
     }
     // Also after an error: the write may have taken effect, and then no later pass would report it.
-    audit::log_transitions(node_op, &before, &after);
+    audit::log_transitions(&before, &after);
     for report in audit::events(&node_op.spec, &before, &after) {
         let regarding = node_op.object_ref(&());
         requests.publish(regarding, "Operate", report).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use axum::Router;
+use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
@@ -17,11 +18,14 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, yield_now};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::metrics::Metrics;
 
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Time for which scrapes share one response. A flood then costs one encoding in this time, and the
+/// memory of the few responses that are younger than [`CONNECTION_TIMEOUT`].
+const SHARED_FOR: Duration = Duration::from_secs(2);
 /// Maximum number of open connections.
 const MAX_CONNECTIONS: usize = 128;
 /// Maximum size of the request line and headers. Prometheus may send a token of a few KiB.
@@ -45,6 +49,22 @@ impl Readiness {
     /// Records that this is reached, from now on.
     pub fn reached(&self, name: &'static str) {
         self.0.lock().remove(name);
+    }
+}
+
+/// The latest response of /metrics, and when it was encoded. Clones share it.
+#[derive(Clone, Default)]
+struct LatestScrape(Arc<Mutex<Option<(Instant, Bytes)>>>);
+
+impl LatestScrape {
+    fn get_or_encode(&self, metrics: &Metrics) -> Result<Bytes, std::fmt::Error> {
+        let mut latest = self.0.lock();
+        if let Some((_, text)) = latest.as_ref().filter(|(at, _)| at.elapsed() < SHARED_FOR) {
+            return Ok(text.clone());
+        }
+        let text = Bytes::from(metrics.encode()?);
+        *latest = Some((Instant::now(), text.clone()));
+        Ok(text)
     }
 }
 
@@ -72,8 +92,9 @@ pub(crate) async fn serve(
         let text = format!("waiting for: {}\n", missing.join(", "));
         (StatusCode::SERVICE_UNAVAILABLE, text)
     };
-    let measured = async move || match metrics.encode() {
-        Ok(text) => ([(header::CONTENT_TYPE, OPEN_METRICS)], text).into_response(),
+    let latest = LatestScrape::default();
+    let measured = async move || match latest.get_or_encode(&metrics) {
+        Ok(text) => ([(header::CONTENT_TYPE, TEXT_FORMAT)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     };
     let router = Router::new()

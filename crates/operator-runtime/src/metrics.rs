@@ -1,17 +1,18 @@
 //! The registry behind /metrics: version, resource usage, leadership, Events, and the controller's
-//! own metrics.
+//! own metrics. docs/metrics.md lists them.
+
+mod objects;
 
 use parking_lot::Mutex;
 use procfs::process::Process;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,10 +21,18 @@ use tokio::time::Instant;
 use crate::client::{ApiError, CATEGORIES};
 use crate::untrusted::UNREADABLE_OBJECTS;
 use crate::watch::WATCHES_OUT_OF_SYNC;
+use objects::ObjectCollector;
+pub use objects::{Labels, ObjectGauge, ObjectSeries, Series};
+
+/// Precedes the names of all metrics but the standard ones about the process.
+const PREFIX: &str = "kairos";
+/// Upper bounds of the buckets for the duration of a reconcile, in seconds.
+const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
 
 /// All metrics of one controller. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Metrics {
+    controller: &'static str,
     registry: Arc<Mutex<Registry>>,
     /// 1 while this process leads.
     pub(crate) leading: Gauge,
@@ -42,10 +51,12 @@ impl Metrics {
     /// label `controller` has the name of the controller.
     pub fn new(name: &'static str, version: &'static str) -> Self {
         let mut whole = Registry::default();
-        let registry = whole.sub_registry_with_label(("controller".into(), name.into()));
-        let version = Info::new([("version", version)]);
-        registry.register("build", "Version of this binary", version);
-        registry.register_collector(Box::new(ProcessCollector));
+        let of_controller = whole.sub_registry_with_label(("controller".into(), name.into()));
+        of_controller.register_collector(Box::new(ProcessCollector));
+        let registry = of_controller.sub_registry_with_prefix(PREFIX);
+        let versions: Family<_, Gauge> =
+            registered(registry, "build_info", "Version of this binary");
+        versions.get_or_create(&[("version", version)]).set(1);
 
         let help = "1 while this process is the leader, otherwise 0";
         let leading = registered(registry, "leader_election_leading", help);
@@ -63,6 +74,7 @@ impl Metrics {
         let running_reconciles = RunningReconciles::default();
         registry.register_collector(Box::new(running_reconciles.clone()));
         Self {
+            controller: name,
             registry: Arc::new(Mutex::new(whole)),
             leading,
             transitions,
@@ -72,18 +84,62 @@ impl Metrics {
         }
     }
 
-    /// Registers the controller's own metrics. The prefix and an underscore precede each name.
-    pub fn register<T>(&self, prefix: &str, register: impl FnOnce(&mut Registry) -> T) -> T {
+    /// Registers the controller's own metrics. They get the prefix `kairos_` and the label
+    /// `controller`.
+    pub fn register<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
         let mut registry = self.registry.lock();
-        register(registry.sub_registry_with_prefix(prefix))
+        register(
+            registry
+                .sub_registry_with_label(("controller".into(), self.controller.into()))
+                .sub_registry_with_prefix(PREFIX),
+        )
     }
 
-    /// Returns all metrics in the `OpenMetrics` text format.
+    /// Exports the series that `objects` returns at each scrape. `gauges` lists their gauges, the
+    /// most important one first. Call it once, with a cache that only the leader fills, so that a
+    /// standby does not double the series.
+    pub fn describe_objects(
+        &self,
+        gauges: &'static [&'static ObjectGauge],
+        objects: impl Fn() -> Vec<ObjectSeries> + Send + Sync + 'static,
+    ) {
+        let collector = ObjectCollector {
+            controller: self.controller,
+            gauges,
+            objects,
+        };
+        self.registry
+            .lock()
+            .sub_registry_with_prefix(PREFIX)
+            .register_collector(Box::new(collector));
+    }
+
+    /// Returns all metrics in the text format of Prometheus.
     pub fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry.lock())?;
-        Ok(text)
+        Ok(from_open_metrics(&text))
     }
+}
+
+/// Converts `OpenMetrics`, which the library writes, to the older text format, which all scrapers
+/// and `promtool check metrics` read. There, the name of a counter includes `_total`.
+fn from_open_metrics(open_metrics: &str) -> String {
+    let mut text = String::with_capacity(open_metrics.len());
+    let mut help = "";
+    for line in open_metrics.lines().filter(|line| *line != "# EOF") {
+        let comment = |start: &str| line.strip_prefix(start)?.split_once(' ');
+        if let Some((_, found)) = comment("# HELP ") {
+            help = found;
+        } else if let Some((name, kind)) = comment("# TYPE ") {
+            let total = if kind == "counter" { "_total" } else { "" };
+            text.extend(["# HELP ", name, total, " ", help, "\n"]);
+            text.extend(["# TYPE ", name, total, " ", kind, "\n"]);
+        } else {
+            text.extend([line, "\n"]);
+        }
+    }
+    text
 }
 
 /// Registers a new metric under this name, and returns it.
@@ -126,13 +182,13 @@ pub struct ReconcileMetrics {
 }
 
 impl ReconcileMetrics {
-    /// Registers the metrics. `buckets` are seconds.
-    pub fn register(registry: &mut Registry, buckets: impl IntoIterator<Item = f64>) -> Self {
+    /// Registers the metrics.
+    pub fn register(registry: &mut Registry) -> Self {
         let help = "Reconciles that failed and are retried, by kind of failure";
         let errors = counters(registry, "reconcile_errors", help, "category", CATEGORIES);
-        let seconds = Histogram::new(buckets);
+        let seconds = Histogram::new(RECONCILE_BUCKETS);
         let help = "Seconds that one reconcile took";
-        registry.register("reconcile_seconds", help, seconds.clone());
+        registry.register("reconcile_duration_seconds", help, seconds.clone());
         let help = "Status writes that the API server accepted";
         let status_writes = registered(registry, "status_writes", help);
         let help = "Status writes that hit a conflict and were retried";
@@ -145,35 +201,11 @@ impl ReconcileMetrics {
         }
     }
 
-    /// Returns metrics of which only `errors` is exported, for a controller that writes no status.
-    /// `errors` has the label `category`, with the values in [`CATEGORIES`].
-    pub fn errors_only(errors: Counters) -> Self {
-        Self {
-            errors,
-            ..Self::register(&mut Registry::default(), [])
-        }
-    }
-
     /// Counts a reconcile that failed, by the category of its error.
     pub fn count_error(&self, error: &ApiError) {
         let category = ("category", error.into());
         self.errors.get_or_create(&[category]).inc();
     }
-}
-
-/// Encodes one gauge for each value of a label, in a [`Collector`].
-pub fn encode_gauges<N: EncodeGaugeValue>(
-    encoder: &mut DescriptorEncoder<'_>,
-    name: &str,
-    help: &str,
-    label: &str,
-    gauges: impl IntoIterator<Item = (&'static str, N)>,
-) -> std::fmt::Result {
-    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (value, gauge) in gauges {
-        ConstGauge::new(gauge).encode(family.encode_family(&[(label, value)])?)?;
-    }
-    Ok(())
 }
 
 /// The start times of the reconciles that are in progress. Clones share them.
@@ -252,15 +284,15 @@ mod tests {
 
     #[test]
     fn the_metrics_of_the_runtime_exist_before_their_first_event() {
-        let text = Metrics::new("sample-controller", "1.2.3").encode().unwrap();
+        let text = Metrics::new("sample", "1.2.3").encode().unwrap();
         for line in [
-            "build_info{controller=\"sample-controller\",version=\"1.2.3\"} 1",
-            "leader_election_leading{controller=\"sample-controller\"} 0",
-            "leader_election_transitions_total{controller=\"sample-controller\"} 0",
-            "kubernetes_events_total{controller=\"sample-controller\",outcome=\"created\"} 0",
-            "kubernetes_events_total{controller=\"sample-controller\",outcome=\"repeated\"} 0",
-            "kubernetes_events_total{controller=\"sample-controller\",outcome=\"failed\"} 0",
-            "# EOF",
+            "kairos_build_info{controller=\"sample\",version=\"1.2.3\"} 1",
+            "kairos_leader_election_leading{controller=\"sample\"} 0",
+            "kairos_leader_election_transitions_total{controller=\"sample\"} 0",
+            "kairos_kubernetes_events_total{controller=\"sample\",outcome=\"created\"} 0",
+            "kairos_kubernetes_events_total{controller=\"sample\",outcome=\"repeated\"} 0",
+            "kairos_kubernetes_events_total{controller=\"sample\",outcome=\"failed\"} 0",
+            "# TYPE kairos_kubernetes_events_total counter",
         ] {
             assert!(
                 text.lines().any(|found| found == line),

@@ -10,6 +10,7 @@ use kube::runtime::controller::{Action, Config};
 use kube::{Resource, ResourceExt as _};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use tracing::{Instrument as _, Span};
 
 use crate::api::{ApiError, Result};
 use crate::backoff::Backoff;
@@ -55,7 +56,8 @@ pub async fn run_controller<K, F>(
                 let seconds = metrics.seconds.clone();
                 let backoff = Arc::clone(&backoff);
                 let uid = object.uid().unwrap_or_default();
-                reconcile(object).map(move |next| {
+                let span = span_of(&*object);
+                reconcile(object).instrument(span).map(move |next| {
                     seconds.observe(start.elapsed().as_secs_f64());
                     let next = next?;
                     backoff.lock().reset(&uid);
@@ -67,12 +69,11 @@ pub async fn run_controller<K, F>(
             },
             |object, error: &ApiError, _| {
                 metrics.count_error(error);
-                let namespace = object.namespace();
-                let name = object.name_any();
+                let _object = span_of(&*object).entered();
                 let delay = backoff.lock().fail(&object.uid().unwrap_or_default());
                 let delay = delay.max(error.retry_after().unwrap_or_default());
                 tracing::warn!(
-                    %error, namespace, name, retry_seconds = delay.as_secs(),
+                    %error, retry_seconds = delay.as_secs(),
                     "failed to reconcile {what}; retrying"
                 );
                 Action::requeue(delay)
@@ -82,6 +83,20 @@ pub async fn run_controller<K, F>(
         .for_each(|_| future::ready(()))
         .await;
     runtime.metrics.reconcile_loop_running.set(0);
+}
+
+/// Returns the span that names the object in each log line of its reconcile, at every log level.
+fn span_of<K: Resource<DynamicType = ()>>(object: &K) -> Span {
+    let metadata = object.meta();
+    let kind = K::kind(&());
+    tracing::error_span!(
+        "reconcile",
+        %kind,
+        namespace = metadata.namespace,
+        name = metadata.name,
+        // Lines about a node have this field in all controllers.
+        node = metadata.name.as_ref().filter(|_| kind == "Node"),
+    )
 }
 
 #[cfg(test)]
@@ -130,7 +145,7 @@ mod tests {
         let node: Node = serde_json::from_value(json!({"metadata": {"name": "a"}})).unwrap();
         let store = fake_apiserver::cache([node.clone()]);
         let changes = stream::iter([Ok(node)]).chain(stream::pending());
-        let metrics = ReconcileMetrics::register(&mut Registry::default(), [1.0]);
+        let metrics = ReconcileMetrics::register(&mut Registry::default());
         let controller = Controller::for_stream(changes, store);
         let run = run_controller(controller, &runtime, "a node", &metrics, |_| {
             times.lock().push(Instant::now());

@@ -13,6 +13,7 @@ use axum::http::{Method, StatusCode, Uri};
 use clap::Parser;
 use fake_apiserver::{Call, Objects};
 use operator_runtime::args::RuntimeArgs;
+use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
 use operator_runtime::run::{Runtime, run};
 use prometheus_client::metrics::counter::Counter;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -31,6 +32,22 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Arguments {
     #[command(flatten)]
     runtime: RuntimeArgs,
+}
+
+const NODE: ObjectGauge = ObjectGauge {
+    name: "node_info",
+    help: "A node",
+};
+
+/// Returns series of 5,000 nodes that almost fill a scrape.
+fn nodes() -> Vec<ObjectSeries> {
+    let node = |number: usize| {
+        let labels = Labels::default()
+            .with("node", format!("{number:0250}"))
+            .with("image", "i".repeat(250));
+        [labels.series(&NODE, 1)].into()
+    };
+    (0..5000).map(node).collect()
 }
 
 /// Logs when it is dropped.
@@ -56,9 +73,10 @@ fn controller_process() {
         &arguments.runtime,
         |runtime: Runtime| async move {
             runtime.readiness.wait_for("cache");
-            runtime.metrics.register("sample", |registry| {
+            runtime.metrics.register(|registry| {
                 registry.register("work", "Work", Counter::<u64>::default());
             });
+            runtime.metrics.describe_objects(&[&NODE], nodes);
             tokio::spawn(async {
                 let _background = Background;
                 std::future::pending::<()>().await;
@@ -266,9 +284,10 @@ fn a_controller_that_has_lost_its_lease_leads_again_as_a_new_one_in_the_same_pro
     controller.line_with("acquired leadership");
     wait_until_ready(&address);
     let metrics = get(&address, "/metrics");
-    assert_eq!(metrics.matches("\nsample_work_total 0\n").count(), 1);
-    let changes = "\nleader_election_transitions_total{controller=\"sample-controller\"} 3\n";
-    assert!(metrics.contains(changes), "{metrics}");
+    let work = "\nkairos_work_total{controller=\"sample-controller\"} 0\n";
+    assert_eq!(metrics.matches(work).count(), 1);
+    let changes = "_leader_election_transitions_total{controller=\"sample-controller\"} 3\n";
+    assert!(metrics.contains(changes), "{metrics:.5000}");
 
     controller.signal("-TERM");
     controller.line_with("the running work is finished");
@@ -328,4 +347,33 @@ fn an_invalid_argument_ends_the_process_with_a_message() {
     let line = controller.line_with("error: ");
     assert!(line.contains("write error, warn, info"), "{line}");
     assert_eq!(controller.exit_code(), Some(3));
+}
+
+#[test]
+fn a_flood_of_scrapes_of_5000_nodes_takes_little_memory() {
+    let server = Server::start();
+    let file = kubeconfig(&server);
+    let controller = Controller::start(&format!(
+        "--log-format=json --admin-address=127.0.0.1:0 --leader-elect=false --kubeconfig={}",
+        file.path().display()
+    ));
+    let address = admin_address(&controller.line_with("starting"));
+    controller.line_with("a response could not be parsed");
+    assert!(get(&address, "/metrics").len() > 2_500_000);
+    // These clients read one byte, so the server holds the rest of each response.
+    let scrape = |_| {
+        let mut stream = TcpStream::connect(&address).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        write!(stream, "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    };
+    let _flood: Vec<TcpStream> = (0..128).map(scrape).collect();
+
+    let path = format!("/proc/{}/status", controller.child.id());
+    let status = std::fs::read_to_string(path).unwrap();
+    let (_, rest) = status.split_once("VmHWM:").unwrap();
+    let kibibytes: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+    println!("peak memory: {} MiB", kibibytes / 1024);
+    assert!(kibibytes / 1024 < 100);
 }

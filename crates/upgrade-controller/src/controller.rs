@@ -18,7 +18,8 @@ use operator_runtime::watch::cached;
 
 use crate::args::Args;
 use crate::context::{Context, WatchedNodeOp};
-use crate::metrics::{Metrics, PhaseCollector};
+use crate::metrics::Metrics;
+use crate::metrics::upgrades::GAUGES;
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
@@ -30,16 +31,16 @@ const MAX_BATCH: usize = 1000;
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
-    let metrics = runtime.metrics.register("upgrade", Metrics::register);
+    let metrics = runtime.metrics.register(Metrics::register);
     let client = runtime.requests.client_without_retry();
     // The watches start only in `run_controller`, but the metrics need the store now.
     let controller: Controller<WatchedUpgrade> = args.namespaces.controller(&client);
     let upgrades = controller.store();
     let summaries = Summaries::new(upgrades.clone());
-    let collector = Box::new(PhaseCollector(summaries.clone()));
-    runtime.metrics.register("upgrade", |registry| {
-        registry.register_collector(collector);
-    });
+    let recorded = summaries.clone();
+    runtime
+        .metrics
+        .describe_objects(GAUGES, move || recorded.series());
     runtime.requests.leadership.acquired().await;
     let (node_ops, node_op_writer) = reflector::store();
     let context = Arc::new(Context {

@@ -1,4 +1,5 @@
-//! The metrics of this controller. Counters start at 0.
+//! The metrics of this controller: counters that start at 0, and in [`upgrades`] the series that
+//! describe each upgrade.
 
 use operator_runtime::metrics::{ReconcileMetrics, registered};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -9,12 +10,7 @@ use strum::IntoEnumIterator as _;
 
 use crate::node_result::{NodeResult, ResultReason};
 
-mod phases;
-
-pub(crate) use phases::PhaseCollector;
-
-/// Upper bounds of the buckets for the duration of a reconcile, in seconds.
-const RECONCILE_BUCKETS: [f64; 8] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 30.0];
+pub(crate) mod upgrades;
 
 /// Returns the results that a node with this reason can have.
 fn results(reason: ResultReason) -> &'static [NodeResult] {
@@ -48,10 +44,10 @@ impl Metrics {
     /// Registers all metrics of this controller.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
-            reconciles: ReconcileMetrics::register(registry, RECONCILE_BUCKETS),
+            reconciles: ReconcileMetrics::register(registry),
             nodes_finished: registered(
                 registry,
-                "nodes_finished",
+                "upgrade_nodes_finished",
                 "Nodes that finished, by result and reason",
             ),
         };
@@ -78,13 +74,13 @@ mod tests {
     #[test]
     fn counters_exist_before_their_first_event() {
         let mut registry = Registry::default();
-        let _metrics = Metrics::register(registry.sub_registry_with_prefix("upgrade"));
+        let _metrics = Metrics::register(&mut registry);
         let text = text(&registry);
         for line in [
             "upgrade_nodes_finished_total{result=\"Failed\",reason=\"FellBack\"} 0",
             "upgrade_nodes_finished_total{result=\"Skipped\",reason=\"UpToDate\"} 0",
             "upgrade_nodes_finished_total{result=\"Upgraded\",reason=\"Done\"} 0",
-            "upgrade_reconcile_errors_total{category=\"failed\"} 0",
+            "reconcile_errors_total{category=\"failed\"} 0",
         ] {
             assert!(text.contains(line), "{line} is missing in\n{text}");
         }

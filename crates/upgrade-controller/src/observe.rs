@@ -69,6 +69,7 @@ pub(crate) async fn read_upgrade(
             Ok(Some(upgrade))
         }
         Some(Stored::Unreadable(unreadable)) => {
+            context.summaries.record_unreadable(&watched.metadata);
             let condition = types::PROGRESSING;
             let reason = reasons::INVALID_SPEC;
             unreadable

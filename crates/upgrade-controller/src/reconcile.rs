@@ -38,10 +38,6 @@ enum StatusUpdate {
 }
 
 /// Reconciles one NodeOpUpgrade, and returns when to do so again.
-#[tracing::instrument(name = "nodeopupgrade", skip_all, fields(
-    namespace = watched.metadata.namespace,
-    name = watched.metadata.name,
-))]
 pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Result<Next> {
     let Some(mut upgrade) = read_upgrade(watched, context).await? else {
         return Ok(Next::OnChange);

@@ -3,37 +3,26 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use api_types::conditions::{reasons, types};
-use api_types::nodeop::NodeStatus;
-use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
-use k8s_openapi::jiff::Timestamp;
+use api_types::nodeopupgrade::NodeOpUpgrade;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
 use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
-use operator_runtime::conditions;
+use operator_runtime::metrics::ObjectSeries;
 use parking_lot::Mutex;
 
 use crate::decide::is_finished;
+use crate::metrics::upgrades::{describe, describe_unreadable};
 
 /// An upgrade as the watch delivers it.
 pub(crate) type WatchedUpgrade = PartialObjectMeta<NodeOpUpgrade>;
 
-/// Reasons for which an upgrade is not expected to make progress.
-const EXPECTED_WAITS: [&str; 3] = [
-    reasons::BEFORE_FIRST_NODE,
-    reasons::HEALTH_CHECK,
-    reasons::WINDOW_CLOSED,
-];
-
 /// The last known state of one upgrade.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Summary {
-    pub(crate) phase: UpgradePhase,
+#[derive(Debug, Default)]
+struct Summary {
     is_finished: bool,
     includes_new_nodes: bool,
-    /// When a node last finished or changed its step. Only set for running upgrades that may start
-    /// nodes.
-    pub(crate) last_progress: Option<Timestamp>,
+    series: ObjectSeries,
 }
 
 /// The last known state of each upgrade. Clones share the data.
@@ -51,10 +40,29 @@ impl Summaries {
         }
     }
 
-    /// Records the state of an upgrade, and forgets deleted upgrades.
+    /// Records the state of an upgrade.
     pub(crate) fn record(&self, upgrade: &NodeOpUpgrade) {
+        let summary = Summary {
+            is_finished: is_finished(upgrade),
+            includes_new_nodes: upgrade.spec.rollout.include_new_nodes,
+            series: describe(upgrade),
+        };
+        self.insert(&upgrade.metadata, summary);
+    }
+
+    /// Records that an upgrade cannot be read.
+    pub(crate) fn record_unreadable(&self, upgrade: &ObjectMeta) {
+        let summary = Summary {
+            series: describe_unreadable(upgrade),
+            ..Summary::default()
+        };
+        self.insert(upgrade, summary);
+    }
+
+    /// Stores a summary, and forgets deleted upgrades.
+    fn insert(&self, upgrade: &ObjectMeta, summary: Summary) {
         let mut by_uid = self.by_uid.lock();
-        by_uid.insert(upgrade.uid().unwrap_or_default(), summarize(upgrade));
+        by_uid.insert(upgrade.uid.clone().unwrap_or_default(), summary);
         if by_uid.len() > self.upgrades.len() {
             let existing = self.existing_uids();
             by_uid.retain(|uid, _| existing.contains(uid));
@@ -83,12 +91,13 @@ impl Summaries {
             .collect()
     }
 
-    /// Returns a summary for each existing upgrade. One that was not recorded is Initializing.
-    pub(crate) fn all(&self) -> Vec<Summary> {
+    /// Returns the series of each existing upgrade. A new leader reconciles, and thereby records,
+    /// every upgrade once.
+    pub(crate) fn series(&self) -> Vec<ObjectSeries> {
         let uids = self.existing_uids();
         let by_uid = self.by_uid.lock();
         uids.iter()
-            .map(|uid| by_uid.get(uid).copied().unwrap_or_default())
+            .filter_map(|uid| Some(Arc::clone(&by_uid.get(uid)?.series)))
             .collect()
     }
 
@@ -99,43 +108,6 @@ impl Summaries {
             .filter_map(|upgrade| upgrade.uid())
             .collect()
     }
-}
-
-/// No progress is expected while an upgrade is paused or waits for a maintenance window, a health
-/// check or the pre-rollout Job.
-fn summarize(upgrade: &NodeOpUpgrade) -> Summary {
-    let status = upgrade.status.clone().unwrap_or_default();
-    let phase = status.phase.unwrap_or_default();
-    let progressing = conditions::find(&status.conditions, types::PROGRESSING);
-    let waits = progressing.is_some_and(|known| EXPECTED_WAITS.contains(&&*known.reason));
-    let expects_progress = phase == UpgradePhase::Running && !upgrade.spec.paused && !waits;
-    let recovery = status
-        .recovery
-        .iter()
-        .flat_map(|it| it.nodes.values())
-        .filter_map(|node| Some(node.last_updated.as_ref()?.0));
-    let latest = status
-        .node_statuses
-        .values()
-        .filter_map(last_progress)
-        .chain(recovery)
-        .max();
-    Summary {
-        phase,
-        is_finished: is_finished(upgrade),
-        includes_new_nodes: upgrade.spec.rollout.include_new_nodes,
-        last_progress: latest.filter(|_| expects_progress),
-    }
-}
-
-/// Returns when a node finished, or when its current step started.
-fn last_progress(entry: &NodeStatus) -> Option<Timestamp> {
-    let time = if entry.phase.is_terminal() {
-        &entry.last_updated
-    } else {
-        &entry.since
-    };
-    time.as_ref().map(|time| time.0)
 }
 
 #[cfg(test)]
@@ -158,5 +130,17 @@ mod tests {
             assert!(summaries.is_finished(uid));
         }
         assert!(!summaries.is_finished("deleted"));
+    }
+
+    #[test]
+    fn a_deleted_upgrade_has_no_series_and_an_unreadable_one_is_initializing() {
+        let existing = json!({"metadata": {"name": "existing", "uid": "existing"}});
+        let existing: WatchedUpgrade = serde_json::from_value(existing).unwrap();
+        let summaries = Summaries::new(cache([existing.clone()]));
+        summaries.record(&upgrade("image: i"));
+        assert!(summaries.series().is_empty());
+        summaries.record_unreadable(&existing.metadata);
+        let line = summaries.series()[0][0].to_string();
+        assert!(line.contains("phase=\"Initializing\""), "{line}");
     }
 }

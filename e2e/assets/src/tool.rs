@@ -49,6 +49,8 @@ pub enum Tool {
     Kyverno,
     /// Signs images.
     Cosign,
+    /// Checks the dashboards against the schemas of Grafana.
+    CheckDashboards,
 }
 
 /// The binaries of a control plane.
@@ -183,6 +185,7 @@ impl Tool {
             Self::Kstatus => nowhere("kstatus").or_go("kstatus", ".", 20),
             Self::Kyverno => conda("kyverno", "kyverno-cli", "1.17.1"),
             Self::Cosign => conda("cosign", "cosign", "3.0.4"),
+            Self::CheckDashboards => nowhere("check-dashboards").or_go("check-dashboards", ".", 20),
             Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok", 80),
             Self::CoreDns => conda("coredns", "coredns", "1.8.4").or_go("coredns", ".", 60),
         }

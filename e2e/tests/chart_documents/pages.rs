@@ -22,8 +22,8 @@ pub(crate) fn pieces(page: &str) -> Vec<Piece> {
         match (&mut block, fence) {
             (None, Some(language)) => block = Some((language.trim().to_owned(), String::new())),
             (Some((language, text)), Some(_)) => {
-                // A diagram has nothing to run.
-                if language != "mermaid" {
+                // A diagram has nothing to run, and observe_controllers runs the query.
+                if !["mermaid", "promql"].contains(&&**language) {
                     pieces.push(piece(language, text));
                 }
                 block = None;

@@ -1,84 +1,120 @@
-//! Runs the queries of the chart's dashboards on a real Prometheus.
+//! Evaluates the panels of the chart's dashboards on a real Prometheus.
 
+use std::path::PathBuf;
+use std::process::Command;
+
+use e2e::assets::{self, Tool};
+use e2e::chart;
 use serde_json::Value;
 
-use crate::listed::metrics;
-use crate::prometheus::Prometheus;
+use crate::prometheus::{FOREIGN, Prometheus, Row, Rows, VALUE};
 
-const DASHBOARDS: [(&str, &str); 5] = [
-    (
-        "overview",
-        include_str!("../../../charts/kairos-operator/dashboards/overview.json"),
-    ),
-    (
-        "nodeop",
-        include_str!("../../../charts/kairos-operator/dashboards/nodeop.json"),
-    ),
-    (
-        "upgrade",
-        include_str!("../../../charts/kairos-operator/dashboards/upgrade.json"),
-    ),
-    (
-        "artifact",
-        include_str!("../../../charts/kairos-operator/dashboards/artifact.json"),
-    ),
-    (
-        "labeller",
-        include_str!("../../../charts/kairos-operator/dashboards/labeller.json"),
-    ),
-];
+const DASHBOARDS: [&str; 5] = ["overview", "nodeop", "upgrade", "artifact", "labeller"];
+
+fn path(dashboard: &str) -> PathBuf {
+    chart::directory().join(format!("dashboards/{dashboard}.json"))
+}
 
 #[test]
-fn every_metric_is_on_a_dashboard() {
-    for metric in metrics() {
-        let is_shown = DASHBOARDS
-            .iter()
-            .any(|(_, text)| text.contains(metric.name));
-        assert!(is_shown, "no panel shows {}", metric.name);
+fn the_dashboards_match_the_schemas_of_grafana() {
+    let output = Command::new(assets::tool(Tool::CheckDashboards).unwrap())
+        .args(DASHBOARDS.map(path))
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+}
+
+pub(crate) struct Panel(Value);
+
+impl Panel {
+    fn all(dashboard: &str) -> Vec<Self> {
+        let text = std::fs::read_to_string(path(dashboard)).unwrap();
+        let dashboard: Value = serde_json::from_str(&text).unwrap();
+        let panels = dashboard["panels"].as_array().unwrap();
+        panels.iter().cloned().map(Self).collect()
+    }
+
+    pub(crate) fn find(dashboard: &str, title: &str) -> Self {
+        Self::all(dashboard)
+            .into_iter()
+            .find(|panel| panel.0["title"] == title)
+            .unwrap_or_else(|| panic!("{dashboard} has no panel {title}"))
+    }
+
+    /// Returns the answer to each query, with this value of the variable `cluster`.
+    async fn answers(&self, prometheus: &Prometheus, cluster: &str) -> Vec<Rows> {
+        let mut answers = Vec::new();
+        for target in self.0["targets"].as_array().unwrap() {
+            let query = target["expr"]
+                .as_str()
+                .unwrap()
+                .replace("$cluster", cluster)
+                .replace("$name", ".*")
+                .replace("$__range", "7d");
+            answers.push(prometheus.query(&query).await);
+        }
+        answers
+    }
+
+    /// Returns the rows that the panel shows. Like Grafana, it merges the answers by the labels
+    /// that all of them have, and then renames the columns.
+    pub(crate) async fn rows(&self, prometheus: &Prometheus, cluster: &str) -> Rows {
+        let answers = self.answers(prometheus, cluster).await;
+        let is_key = |label: &String| {
+            let has_it = |rows: &Rows| rows.0.iter().any(|row| row.contains_key(label));
+            answers.iter().all(|rows| rows.0.is_empty() || has_it(rows))
+        };
+        let key = |row: &Row| -> Row {
+            let mut key = row.clone();
+            key.retain(|label, _| !label.starts_with(VALUE) && is_key(label));
+            key
+        };
+        let mut merged: Vec<Row> = Vec::new();
+        for (rows, id) in answers.iter().zip('A'..) {
+            for mut row in rows.0.clone() {
+                if answers.len() > 1 {
+                    let value = row.remove(VALUE).unwrap();
+                    row.insert(format!("{VALUE} #{id}"), value);
+                }
+                let same = merged.iter_mut().find(|known| key(known) == key(&row));
+                match same.filter(|_| id != 'A') {
+                    Some(known) => known.extend(row),
+                    None => merged.push(row),
+                }
+            }
+        }
+        let organize = self.0["transformations"]
+            .as_array()
+            .and_then(|it| it.last());
+        let header = |name: String| {
+            let renamed = organize.and_then(|it| it["options"]["renameByName"][&name].as_str());
+            renamed.map_or(name, str::to_owned)
+        };
+        let rename = |row: Row| {
+            row.into_iter()
+                .map(|(name, it)| (header(name), it))
+                .collect()
+        };
+        Rows(merged.into_iter().map(rename).collect())
     }
 }
 
-/// Value for `$__rate_interval`. Grafana uses at least four scrape intervals, which are one second
-/// here.
-const RATE_INTERVAL: &str = "15s";
-
-struct Query {
-    dashboard: &'static str,
-    panel: Value,
-    expression: String,
-}
-
-fn queries() -> Vec<Query> {
-    let mut queries = Vec::new();
-    for (dashboard, text) in DASHBOARDS {
-        let value: Value = serde_json::from_str(text).unwrap();
-        for panel in value["panels"].as_array().unwrap() {
-            for target in panel["targets"].as_array().into_iter().flatten() {
-                let expression = target["expr"].as_str().unwrap();
-                queries.push(Query {
-                    dashboard,
-                    panel: panel.clone(),
-                    expression: expression.replace("$__rate_interval", RATE_INTERVAL),
-                });
+/// Checks that every query has an answer, and that none shows a target that is not ours.
+pub(crate) async fn check_that_no_panel_is_empty_or_foreign(prometheus: &Prometheus) {
+    for dashboard in DASHBOARDS {
+        for panel in Panel::all(dashboard) {
+            let title = format!("{dashboard}, {}", panel.0["title"]);
+            let own = panel.answers(prometheus, ".*").await;
+            assert!(
+                own.iter().all(|rows| !rows.0.is_empty()),
+                "{title}: {own:?}"
+            );
+            // A number without data is 0.
+            let zero = Row::from([(VALUE.to_owned(), "0".to_owned())]);
+            for rows in panel.answers(prometheus, FOREIGN).await {
+                assert!(rows.0.iter().all(|row| *row == zero), "{title}: {rows:?}");
             }
         }
     }
-    queries
-}
-
-/// Returns every query without a result, or without a result that is a number.
-pub(crate) async fn panels_without_data(prometheus: &Prometheus) -> Vec<String> {
-    let queries = queries();
-    assert!(queries.len() > 60, "only {} queries", queries.len());
-    let mut empty = Vec::new();
-    for query in queries {
-        let series = prometheus.query(&query.expression).await;
-        let number = |series: &Value| series["value"][1].as_str()?.parse::<f64>().ok();
-        let is_number = |series: &Value| number(series).is_some_and(|value| !value.is_nan());
-        if !series.iter().any(is_number) {
-            let title = &query.panel["title"];
-            empty.push(format!("{} {title}: {}", query.dashboard, query.expression));
-        }
-    }
-    empty
 }

@@ -1,60 +1,38 @@
 //! Compares the metrics of a controller with the tables in `docs/metrics.md`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const PAGE: &str = include_str!("../../../docs/metrics.md");
 
 /// A row of a table.
-pub(crate) struct Metric {
+struct Metric {
     /// The controllers that show the metric.
     controllers: Vec<&'static str>,
-    pub(crate) name: &'static str,
+    name: &'static str,
     kind: &'static str,
-    labels: BTreeMap<&'static str, Values>,
-    /// Maximum number of series of one process.
-    series: usize,
-}
-
-enum Values {
-    All(Vec<&'static str>),
-    /// The name of the controller.
-    Own,
-    /// Values that are known only at run time, up to this many.
-    Other(usize),
-}
-
-impl Values {
-    fn read(text: &'static str) -> Self {
-        if let Some(rest) = text.strip_prefix("at most ") {
-            let (number, _) = rest.split_once(':').unwrap();
-            return Self::Other(number.parse().unwrap());
-        }
-        if text == "the controller's name" {
-            return Self::Own;
-        }
-        Self::All(text.split(", ").collect())
-    }
-
-    fn allow(&self, value: &str, controller: Option<&str>) -> bool {
-        match self {
-            Self::All(values) => values.contains(&value),
-            Self::Own => controller.is_none_or(|name| name == value),
-            Self::Other(_) => true,
-        }
-    }
+    /// The labels, each with its values if the page lists them.
+    labels: BTreeMap<&'static str, Option<Vec<&'static str>>>,
 }
 
 impl Metric {
-    /// Reports whether all series exist from the start. Other series appear with their first value.
-    fn is_known(&self) -> bool {
-        self.labels
-            .values()
-            .all(|values| !matches!(values, Values::Other(2..)))
+    /// Reports whether it is about the process. Such a metric exists from the start.
+    fn is_of_process(&self) -> bool {
+        self.labels.contains_key("controller")
+    }
+
+    fn check_labels(&self, labels: &BTreeMap<String, String>) {
+        for (label, value) in labels {
+            let is_listed = self
+                .labels
+                .get(&**label)
+                .is_some_and(|values| values.as_ref().is_none_or(|all| all.contains(&&**value)));
+            assert!(is_listed, "{} has no {label}=\"{value}\"", self.name);
+        }
     }
 }
 
 /// Returns all rows of the page.
-pub(crate) fn metrics() -> Vec<Metric> {
+fn metrics() -> Vec<Metric> {
     let mut controllers = Vec::new();
     let mut metrics = Vec::new();
     for line in PAGE.lines() {
@@ -62,23 +40,21 @@ pub(crate) fn metrics() -> Vec<Metric> {
             controllers = names.trim_end_matches('.').split(", ").collect();
         }
         let cells: Vec<&str> = line.split(" | ").collect();
-        let [name, kind, _, labels, series, _] = cells[..] else {
+        let [name, kind, labels, _] = cells[..] else {
             continue;
         };
         let Some(name) = name.strip_prefix("| `") else {
             continue;
         };
-        let labels = labels.split("; ").filter(|label| *label != "-");
-        let label = |text: &'static str| {
-            let (name, values) = text.split_once(": ").unwrap();
-            (name.trim_matches('`'), Values::read(values))
+        let label = |text: &'static str| match text.split_once(": ") {
+            Some((name, values)) => (name.trim_matches('`'), Some(values.split(", ").collect())),
+            None => (text.trim_matches('`'), None),
         };
         metrics.push(Metric {
             controllers: controllers.clone(),
             name: name.trim_end_matches('`'),
             kind,
-            labels: labels.map(label).collect(),
-            series: series.parse().unwrap(),
+            labels: labels.split("; ").map(label).collect(),
         });
     }
     metrics
@@ -91,49 +67,40 @@ struct Family {
     series: Vec<(BTreeMap<String, String>, f64)>,
 }
 
-/// Parses metrics in the OpenMetrics format. Families have the names of the page.
+/// Parses a scrape into its families.
 fn read(text: &str) -> BTreeMap<String, Family> {
     let mut families = BTreeMap::<String, Family>::new();
-    let mut name = String::new();
+    let mut name = "";
     for line in text.lines() {
         if let Some(declaration) = line.strip_prefix("# TYPE ") {
-            let (start, kind) = declaration.split_once(' ').unwrap();
-            let end = match kind {
-                "counter" => "_total",
-                "info" => "_info",
-                _ => "",
-            };
-            name = format!("{start}{end}");
-            kind.clone_into(&mut families.entry(name.clone()).or_default().kind);
+            let kind;
+            (name, kind) = declaration.split_once(' ').unwrap();
+            kind.clone_into(&mut families.entry(name.to_owned()).or_default().kind);
         }
         if !line.starts_with('#') {
             let (sample_name, labels, value) = sample(line);
-            assert!(sample_name.starts_with(&name), "{line} is not of {name}");
-            let family = families.get_mut(&name).unwrap();
-            family.series.push((labels, value));
+            assert!(sample_name.starts_with(name), "{line} is not of {name}");
+            families.get_mut(name).unwrap().series.push((labels, value));
         }
     }
     families
 }
 
-/// Parses a line into name, labels and value. Our label values contain no comma, quote or brace.
+/// Parses a line into name, labels and value. The label values of the tests contain no comma, quote
+/// or brace.
 fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
     let (series, value) = line.rsplit_once(' ').unwrap();
     let (name, braces) = series.split_once('{').unwrap_or((series, "}"));
-    (
-        name.to_owned(),
-        braces
-            .strip_suffix('}')
-            .unwrap()
-            .split(',')
-            .filter_map(|label| {
-                let (name, value) = label.split_once('=')?;
-                // The buckets of a histogram have it.
-                (name != "le").then(|| (name.to_owned(), value.trim_matches('"').to_owned()))
-            })
-            .collect(),
-        value.parse().unwrap(),
-    )
+    let labels = braces
+        .strip_suffix('}')
+        .unwrap()
+        .split(',')
+        .filter_map(|label| label.split_once('='))
+        // The buckets of a histogram have it.
+        .filter(|(name, _)| *name != "le")
+        .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
+        .collect();
+    (name.to_owned(), labels, value.parse().unwrap())
 }
 
 /// Checks that a controller can show this series. Prometheus adds the labels `instance` and
@@ -141,49 +108,40 @@ fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
 pub(crate) fn check_series(series: &str) {
     let (name, mut labels, _) = sample(&format!("{series} 0"));
     labels.retain(|label, _| !["cluster", "instance"].contains(&&**label));
-    let metrics = metrics();
-    let found = metrics.iter().find(|metric| metric.name == name);
-    let metric = found.unwrap_or_else(|| panic!("no metric {name}"));
-    for (label, value) in &labels {
-        let values = metric.labels.get(&**label);
-        let is_known = values.is_some_and(|values| values.allow(value, None));
-        assert!(is_known, "{name} has no {label}=\"{value}\"");
-    }
+    metrics()
+        .iter()
+        .find(|metric| metric.name == name)
+        .unwrap_or_else(|| panic!("no metric {name}"))
+        .check_labels(&labels);
 }
 
-/// Checks that each series has the expected value.
-pub(crate) fn check_counts(text: &str, counts: &[(&str, f64)]) {
-    for (series, count) in counts {
-        let found = text
-            .lines()
-            .filter_map(|line| line.rsplit_once(' '))
-            .find(|(name, _)| name == series);
-        let value = found.map(|(_, value)| value.parse());
-        assert_eq!(value, Some(Ok(*count)), "{series}");
-    }
-}
-
-/// Checks the metrics before any work: every series that is known in advance exists. Counters are
-/// 0, except for what the start itself counts.
+/// Checks the metrics before any work: those about the process exist with all listed values, and
+/// are 0 except for what the start itself counts. No object has a series.
 pub(crate) fn check_at_the_start(controller: &str, text: &str) {
     check_bounds(controller, text);
     let shown = read(text);
     for metric in metrics() {
-        let is_own = metric.controllers.contains(&controller);
-        if is_own && metric.is_known() {
-            let count = shown
-                .get(metric.name)
-                .map_or(0, |family| family.series.len());
-            assert_eq!(count, metric.series, "{controller}: {}", metric.name);
+        if !metric.controllers.contains(&controller) {
+            continue;
+        }
+        let name = metric.name;
+        let family = shown.get(name);
+        let series = &family.unwrap_or_else(|| panic!("no {name}")).series;
+        assert_eq!(!series.is_empty(), metric.is_of_process(), "{name}");
+        for (label, values) in metric.labels.iter().filter(|_| metric.is_of_process()) {
+            for value in values.iter().flatten() {
+                let exists = series.iter().any(|(labels, _)| labels[*label] == *value);
+                assert!(exists, "{controller}: {name} lacks {label}={value}");
+            }
         }
     }
     let may_count = [
-        "leader_election_",
         "process_",
-        "build_info",
-        "kubernetes_events",
-        "watches_out_of_sync",
-        "reconcile_loop_running",
+        "kairos_leader_election_",
+        "kairos_build_info",
+        "kairos_kubernetes_events",
+        "kairos_watches_out_of_sync",
+        "kairos_reconcile_loop_running",
     ];
     for (name, family) in shown {
         let is_zero = family.series.iter().all(|(_, value)| *value == 0.0);
@@ -194,31 +152,27 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
     }
 }
 
-/// Checks that the page lists each metric with its type, its labels, and a sufficient series limit.
+/// Checks that the page lists each metric with its type and its labels, and that the number of
+/// series about the process is within the bound that the page gives.
 pub(crate) fn check_bounds(controller: &str, text: &str) {
+    const MAX_SERIES_OF_PROCESS: usize = 200;
     let metrics = metrics();
     for (name, family) in read(text) {
-        let Some(metric) = metrics
+        let metric = metrics
             .iter()
-            .filter(|metric| metric.controllers.contains(&controller))
-            .find(|metric| metric.name == name)
-        else {
-            panic!("{controller}: {name} is not in docs/metrics.md");
-        };
+            .find(|metric| metric.name == name && metric.controllers.contains(&controller))
+            .unwrap_or_else(|| panic!("{controller}: {name} is not in docs/metrics.md"));
         assert_eq!(family.kind, metric.kind, "{controller}: type of {name}");
-        let count = family.series.len();
-        assert!(
-            count <= metric.series,
-            "{controller}: {name} has {count} series"
-        );
+        assert!(name.starts_with("kairos_") || name.starts_with("process_"));
         for (labels, _) in &family.series {
-            let names: BTreeSet<&str> = labels.keys().map(|label| &**label).collect();
-            let expected: BTreeSet<&str> = metric.labels.keys().copied().collect();
-            assert_eq!(names, expected, "{controller}: labels of {name}");
-            for (label, value) in labels {
-                let is_known = metric.labels[&**label].allow(value, Some(controller));
-                assert!(is_known, "{controller}: {name} has {label}={value}");
-            }
+            metric.check_labels(labels);
+            let owner = labels.get("controller").map(String::as_str);
+            assert_eq!(
+                owner,
+                metric.is_of_process().then_some(controller),
+                "{name}"
+            );
         }
     }
+    assert!(text.matches("controller=\"").count() <= MAX_SERIES_OF_PROCESS);
 }

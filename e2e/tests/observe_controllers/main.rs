@@ -1,5 +1,5 @@
 //! Tests the list of metrics against the running controllers, the alerts against sample series, and
-//! the queries of all dashboards on a real Prometheus.
+//! the dashboards by the answers of a real Prometheus.
 
 #![allow(
     clippy::panic,
@@ -7,44 +7,100 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod answers;
 mod dashboards;
+mod fleet;
 mod http;
 mod listed;
 mod prometheus;
 mod rules;
 mod world;
 
-use e2e::wait;
+use std::collections::BTreeSet;
+
+use api_types::nodeopupgrade::NodeOpUpgrade;
+use e2e::objects;
+use e2e::wait::eventually;
 use prometheus::Prometheus;
-use world::World;
+use serde_json::{Map, Value};
+use world::{Running, World};
 
 /// Tests everything in one run, because the cluster and the work on it take most of the time.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_listed_metrics_exist_and_every_dashboard_panel_has_data_after_some_work() {
-    let world = World::start().await;
+async fn metrics_dashboards_and_logs_describe_a_failed_and_a_running_upgrade() {
+    let mut world = World::start().await;
     for controller in &world.controllers {
-        let text = controller.metrics().await;
-        listed::check_at_the_start(controller.name, &text);
+        listed::check_at_the_start(controller.name, &controller.metrics().await);
     }
-    let prometheus = Prometheus::start(&world).await;
-    prometheus.has_seen_all_controllers(&world).await;
+    let prometheus = Prometheus::scraping(&world).await;
 
     Box::pin(world.work()).await;
 
+    answers::check(&prometheus).await;
+    dashboards::check_that_no_panel_is_empty_or_foreign(&prometheus).await;
+    prometheus.rules_are_healthy().await;
     for controller in &world.controllers {
         let text = controller.metrics().await;
         listed::check_bounds(controller.name, &text);
-        if controller.name == "artifact-controller" {
-            listed::check_counts(&text, &world::BUILDS);
-        }
+        rules::check_metrics(&text);
+        check_log(controller);
     }
-    prometheus.rules_are_healthy().await;
-    let mut empty = Vec::new();
-    // A controller that responds late has no data for a second.
-    wait::until(async || {
-        empty = dashboards::panels_without_data(&prometheus).await;
-        empty.is_empty()
-    })
-    .await;
-    assert!(empty.is_empty(), "no data for:\n{}", empty.join("\n"));
+
+    for index in 0..world.controllers.len() {
+        let before = object_series(&world.controllers[index]).await;
+        assert!(!before.is_empty());
+        let standby = world.controllers[index].standby(&world.cluster).await;
+        assert_eq!(object_series(&standby).await, BTreeSet::new());
+        drop(standby);
+        let restarted = world.controllers[index].restart(&world.cluster).await;
+        eventually(&format!("the series are again {before:#?}"), async || {
+            (object_series(&restarted).await == before).then_some(())
+        })
+        .await;
+        world.controllers[index] = restarted;
+    }
+
+    objects::delete(&world.api::<NodeOpUpgrade>(), "failed").await;
+    objects::delete(&world.node_api(), "worker-2").await;
+    for controller in &world.controllers {
+        eventually("deleted objects have no series", async || {
+            let text = controller.metrics().await;
+            (!text.contains("name=\"failed\"") && !text.contains("worker-2")).then_some(())
+        })
+        .await;
+    }
+}
+
+/// Returns the series that describe objects. Only they lack the label `controller`.
+async fn object_series(controller: &Running) -> BTreeSet<String> {
+    controller
+        .metrics()
+        .await
+        .lines()
+        .filter(|line| !line.starts_with('#') && !line.contains("controller=\""))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Checks that each line is flat, and that the object and the node can be searched by their keys.
+fn check_log(controller: &Running) {
+    let parse = |line: &str| {
+        let fields: Map<String, Value> = serde_json::from_str(line).unwrap();
+        let is_nested = |value: &Value| value.is_object() || value.is_array();
+        assert!(!fields.values().any(is_nested), "{line}");
+        // Of two equal keys, the parser has kept one.
+        assert_eq!(serde_json::to_string(&fields).unwrap().len(), line.len());
+        Value::Object(fields)
+    };
+    let lines: Vec<Value> = controller.log().lines().map(parse).collect();
+    let (kind, name, node) = match controller.name {
+        "nodeop-controller" => ("NodeOp", "broken", Some("worker-1")),
+        "upgrade-controller" => ("NodeOpUpgrade", "failed", Some("worker-2")),
+        "artifact-controller" => ("OSArtifact", "image", None),
+        _ => ("Node", "worker-0", Some("worker-0")),
+    };
+    let is_about_it = |line: &Value| {
+        line["kind"] == kind && line["name"] == name && line["node"].as_str() == node
+    };
+    assert!(lines.iter().any(is_about_it), "{}", controller.log());
 }

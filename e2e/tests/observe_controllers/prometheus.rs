@@ -1,4 +1,7 @@
-//! A Prometheus that scrapes the controllers every second and evaluates our alerts.
+//! A real Prometheus, and its answers.
+
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use e2e::assets::debian_binary;
 use e2e::port::Port;
@@ -10,6 +13,28 @@ use crate::http::http;
 use crate::rules::rule_files;
 use crate::world::World;
 
+/// The label `cluster` of a target that is not ours.
+pub(crate) const FOREIGN: &str = "foreign";
+/// The column with the value of a series.
+pub(crate) const VALUE: &str = "Value";
+
+/// The labels and the value of a series, or the cells of a table's row.
+pub(crate) type Row = BTreeMap<String, String>;
+
+#[derive(Debug)]
+pub(crate) struct Rows(pub(crate) Vec<Row>);
+
+impl Rows {
+    /// Returns these cells of each row. Names and cells are separated by `|`.
+    pub(crate) fn columns(&self, names: &str) -> Vec<String> {
+        let cells = |row: &Row| {
+            let cell = |name| row.get(name).map_or("", String::as_str);
+            names.split('|').map(cell).collect::<Vec<_>>().join("|")
+        };
+        self.0.iter().map(cells).collect()
+    }
+}
+
 pub(crate) struct Prometheus {
     address: String,
     _port: Port,
@@ -17,31 +42,17 @@ pub(crate) struct Prometheus {
 }
 
 impl Prometheus {
-    pub(crate) async fn start(world: &World) -> Self {
-        let directory = world.cluster.directory().join("prometheus");
-        std::fs::create_dir_all(&directory).unwrap();
-        let targets: Vec<Value> = world
-            .controllers
-            .iter()
-            .map(|controller| {
-                json!({
-                    "job_name": controller.name,
-                    "static_configs": [{"targets": [controller.address]}],
-                })
-            })
-            .collect();
-        let rules: Vec<String> = rule_files()
-            .map(|path| path.display().to_string())
-            .collect();
-        let config = json!({
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-            "rule_files": rules, "scrape_configs": targets,
-        });
-        let file = directory.join("prometheus.yml");
-        std::fs::write(&file, config.to_string()).unwrap();
+    /// Starts a Prometheus with its data in `directory/data`. `config` gets its address.
+    pub(crate) async fn start(
+        directory: &Path,
+        config: impl FnOnce(&str) -> Value,
+        spawn: impl FnOnce(Process) -> ProcessHandle,
+    ) -> Self {
         // Prometheus does not report which port it got for port 0.
         let port = Port::reserve().unwrap();
         let address = port.address.to_string();
+        let file = directory.join("prometheus.yml");
+        std::fs::write(&file, config(&address).to_string()).unwrap();
         let binary = debian_binary("prometheus", "prometheus").unwrap();
         let argv = [
             binary.display().to_string(),
@@ -50,18 +61,48 @@ impl Prometheus {
             format!("--web.listen-address={address}"),
         ];
         let log = directory.join("prometheus.log");
-        let running = world
-            .cluster
-            .spawn(Process::new("prometheus", argv, log))
-            .unwrap();
-        let prometheus = Self {
+        let running = spawn(Process::new("prometheus", argv, log));
+        eventually("Prometheus responds", async || {
+            let response = http(&address, "/-/ready").await?;
+            response.contains("Ready").then_some(())
+        })
+        .await;
+        Self {
             address,
             _port: port,
             _running: running,
+        }
+    }
+
+    /// Starts a Prometheus that evaluates our alerts, and scrapes the controllers with the labels
+    /// of a `ServiceMonitor`. It also scrapes itself, as a foreign target with one of our labels.
+    pub(crate) async fn scraping(world: &World) -> Self {
+        let directory = world.cluster.directory().join("prometheus");
+        std::fs::create_dir_all(&directory).unwrap();
+        let job = |name: &str, address: &str, labels: Value| json!({"job_name": name, "static_configs": [{"targets": [address], "labels": labels}]});
+        let config = |own_address: &str| {
+            let foreign = json!({"cluster": FOREIGN, "controller": "nodeop-controller"});
+            let jobs: Vec<Value> = world
+                .controllers
+                .iter()
+                .map(|controller| {
+                    let name = controller.name;
+                    let labels = json!({"namespace": "kairos-operator", "pod": name});
+                    job(name, &controller.address, labels)
+                })
+                .chain([job("prometheus", own_address, foreign)])
+                .collect();
+            json!({
+                "global": {"scrape_interval": "2s", "evaluation_interval": "2s"},
+                "rule_files": rule_files(), "scrape_configs": jobs,
+            })
         };
-        eventually("Prometheus responds", async || {
-            let response = http(&prometheus.address, "/-/ready").await?;
-            response.contains("Ready").then_some(())
+        let spawn = |process| world.cluster.spawn(process).unwrap();
+        let prometheus = Self::start(&directory, config, spawn).await;
+        // Later changes then count as an increase.
+        eventually("every target is scraped", async || {
+            let seen = prometheus.query("up == 1").await;
+            (seen.0.len() == world.controllers.len() + 1).then_some(())
         })
         .await;
         prometheus
@@ -74,46 +115,31 @@ impl Prometheus {
         response["data"].clone()
     }
 
-    /// Returns the current series of an expression, each with its value.
-    pub(crate) async fn query(&self, expression: &str) -> Vec<Value> {
-        let data = self
-            .get(&format!("/api/v1/query?query={}", encoded(expression)))
-            .await;
-        data["result"].as_array().unwrap().clone()
-    }
-
-    /// Waits until every controller has been scraped several times, so that later changes count as
-    /// an increase.
-    pub(crate) async fn has_seen_all_controllers(&self, world: &World) {
-        let all = world.controllers.len();
-        eventually("every controller is scraped", async || {
-            let seen = self.query("count_over_time(up[1m]) > 2 and up == 1").await;
-            (seen.len() == all).then_some(())
-        })
-        .await;
+    /// Returns the current series of an expression.
+    pub(crate) async fn query(&self, expression: &str) -> Rows {
+        let path = format!("/api/v1/query?query={}", encoded(expression));
+        let data = self.get(&path).await;
+        let row = |series: &Value| {
+            let mut row: Row = serde_json::from_value(series["metric"].clone()).unwrap();
+            let value = series["value"][1].as_str().unwrap();
+            row.insert(VALUE.to_owned(), value.to_owned());
+            row
+        };
+        Rows(data["result"].as_array().unwrap().iter().map(row).collect())
     }
 
     /// Checks that Prometheus could evaluate every rule.
     pub(crate) async fn rules_are_healthy(&self) {
         let data = self.get("/api/v1/rules").await;
         let groups = data["groups"].as_array().unwrap();
-        let rules: Vec<&Value> = groups
-            .iter()
-            .flat_map(|group| group["rules"].as_array().unwrap())
-            .collect();
-        assert!(rules.len() >= 20, "{rules:#?}");
-        for rule in rules {
+        assert_eq!(groups.len(), rule_files().len());
+        for rule in groups.iter().flat_map(|it| it["rules"].as_array().unwrap()) {
             assert_eq!(rule["health"], "ok", "{rule:#}");
         }
-        // A controller that responds late is missing for a second.
+        // A controller that responds late is missing for a moment.
         eventually("no alert says that a controller is missing", async || {
-            let data = self.get("/api/v1/alerts").await;
-            let mut alerts = data["alerts"].as_array().unwrap().iter();
-            let is_of_absence = |alert: &Value| {
-                let name = alert["labels"]["alertname"].as_str().unwrap();
-                ["Down", "NoLeader"].iter().any(|end| name.ends_with(end))
-            };
-            (!alerts.any(is_of_absence)).then_some(())
+            let alerts = r#"ALERTS{alertname=~".*(Down|NoLeader|Silent.*)"}"#;
+            self.query(alerts).await.0.is_empty().then_some(())
         })
         .await;
     }

@@ -1,22 +1,26 @@
-//! Tests the alert rules with promtool.
+//! Tests the alert rules and the metrics with promtool.
 
+use std::io::{Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::assets::debian_binary;
+use e2e::chart;
+use serde_json::Value;
 
 use crate::listed::check_series;
 
 /// Names of the rule files and of their tests.
-const NAMES: [&str; 4] = ["nodeop", "upgrade", "artifact", "labeller"];
+const NAMES: [&str; 5] = ["controllers", "nodeop", "upgrade", "artifact", "labeller"];
 
-fn promtool(arguments: &[&str], files: impl Iterator<Item = PathBuf>) {
-    let binary = debian_binary("prometheus", "promtool").unwrap();
-    let output = Command::new(binary)
-        .args(arguments)
-        .args(files)
-        .output()
-        .unwrap();
+fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(debian_binary("prometheus", "promtool").unwrap());
+    command.args(arguments);
+    command
+}
+
+fn succeed(command: &mut Command) {
+    let output = command.output().unwrap();
     assert!(
         output.status.success(),
         "{}{}",
@@ -25,19 +29,40 @@ fn promtool(arguments: &[&str], files: impl Iterator<Item = PathBuf>) {
     );
 }
 
-fn here() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/observe_controllers")
+/// Runs promtool, which must succeed.
+pub(crate) fn promtool(arguments: &[&str], files: impl IntoIterator<Item = PathBuf>) {
+    succeed(command(arguments).args(files));
 }
 
-/// Returns the path of a rule file in the chart.
-pub(crate) fn rule_file(name: &str) -> PathBuf {
-    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/kairos-operator");
-    chart.join(format!("alerts/{name}.yaml"))
+/// Checks a scrape with `promtool check metrics`.
+pub(crate) fn check_metrics(text: &str) {
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(text.as_bytes()).unwrap();
+    file.rewind().unwrap();
+    succeed(command(&["check", "metrics"]).stdin(file));
 }
 
-/// Returns the paths of all rule files.
-pub(crate) fn rule_files() -> impl Iterator<Item = PathBuf> {
-    NAMES.into_iter().map(rule_file)
+/// Returns the paths of the chart's rule files.
+pub(crate) fn rule_files() -> [PathBuf; NAMES.len()] {
+    NAMES.map(|name| chart::directory().join(format!("alerts/{name}.yaml")))
+}
+
+fn test_files() -> [PathBuf; NAMES.len()] {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/observe_controllers");
+    NAMES.map(|name| here.join(format!("rules/{name}.yaml")))
+}
+
+/// Returns the items of a top-level list in each of these YAML files.
+fn items(files: &[PathBuf], list: &str) -> Vec<Value> {
+    let read = |path: &PathBuf| {
+        let file: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+        file[list].as_array().unwrap().clone()
+    };
+    files.iter().flat_map(read).collect()
+}
+
+fn array(value: &Value) -> &[Value] {
+    value.as_array().unwrap()
 }
 
 #[test]
@@ -47,46 +72,59 @@ fn promtool_accepts_the_alert_rules() {
 
 #[test]
 fn alerts_fire_when_they_should_and_not_otherwise() {
-    promtool(
-        &["test", "rules"],
-        NAMES
-            .map(|name| here().join(format!("rules/{name}.yaml")))
-            .into_iter(),
-    );
+    promtool(&["test", "rules"], test_files());
 }
 
 #[test]
 fn alerts_are_tested_with_series_that_controllers_show() {
-    for name in NAMES {
-        let tests = std::fs::read_to_string(here().join(format!("rules/{name}.yaml"))).unwrap();
-        // Every target of Prometheus has the metric `up`.
-        let used = tests
-            .split("series: '")
-            .skip(1)
-            .filter_map(|rest| rest.split('\'').next())
-            .filter(|series| !series.starts_with("up{"));
-        for series in used {
-            check_series(series);
+    for test in items(&test_files(), "tests") {
+        for input in array(&test["input_series"]) {
+            let series = input["series"].as_str().unwrap();
+            // Every target of Prometheus has the metric `up`.
+            if !series.starts_with("up{") {
+                check_series(series);
+            }
         }
     }
 }
 
 #[test]
-fn every_alert_is_seen_to_fire_and_not_to_fire() {
-    for name in NAMES {
-        let rules = std::fs::read_to_string(rule_file(name)).unwrap();
-        let tests = std::fs::read_to_string(here().join(format!("rules/{name}.yaml"))).unwrap();
-        for alert in rules
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix("- alert: "))
-        {
-            let fires = format!("alertname: {alert}\n    exp_alerts:");
-            let is_silent = format!("alertname: {alert}}}");
-            assert!(tests.contains(&fires), "{alert} is never seen to fire");
-            assert!(
-                tests.contains(&is_silent),
-                "{alert} is never seen not to fire"
-            );
-        }
+fn every_alert_is_seen_to_fire_to_stay_and_to_resolve() {
+    let tests = items(&test_files(), "tests");
+    let groups = items(&rule_files(), "groups");
+    let alerts = groups
+        .iter()
+        .flat_map(|group| array(&group["rules"]))
+        .filter_map(|rule| rule["alert"].as_str());
+    for alert in alerts {
+        // The checks of a test are in the order of their times.
+        let shows_it = |test: &Value| {
+            let fires: Vec<bool> = array(&test["alert_rule_test"])
+                .iter()
+                .filter(|check| check["alertname"] == alert)
+                .map(|check| check["exp_alerts"].is_array())
+                .collect();
+            fires.windows(3).any(|checks| checks == [true, true, false])
+        };
+        assert!(tests.iter().any(shows_it), "{alert}");
     }
+}
+
+#[test]
+fn the_chart_expects_only_the_controllers_that_it_installs() {
+    let values = [
+        "--set=defaults.prometheusRule=true,labeller.enabled=false",
+        "--show-only=templates/monitoring/prometheus-rule.yaml",
+    ];
+    let rendered = chart::template(&values).unwrap();
+    assert!(!rendered.contains("node-labeller"), "{rendered}");
+    assert!(rendered.contains(r#"absent(kairos_build_info{controller="nodeop-controller"})"#));
+    let directory = tempfile::tempdir().unwrap();
+    let objects: Vec<Value> = serde_saphyr::from_multiple(&rendered).unwrap();
+    let files = objects.iter().enumerate().map(|(index, object)| {
+        let path = directory.path().join(index.to_string());
+        std::fs::write(&path, object["spec"].to_string()).unwrap();
+        path
+    });
+    promtool(&["check", "rules", "--lint-fatal"], files);
 }

@@ -1,5 +1,6 @@
 # Makes simulated nodes Ready and Pods succeed, so that all controllers have something to measure.
-# Each step of a build takes two seconds. Reboot Pods continue to run.
+# Each step of a build takes two seconds. Reboot Pods continue to run. worker-0 runs the new
+# release, and worker-2 has fallen back to its passive image.
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata: {name: node-is-ready}
@@ -36,11 +37,14 @@ spec:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .metadata.namespace, operator: In, values: [kairos-operator-detect]}
+    - {key: .spec.nodeName, operator: Exists}
     - {key: .status.phase, operator: NotIn, values: [Succeeded, Failed]}
   next:
     statusTemplate: |
       {{ $now := Now }}
-      {{ $message := "{\"boot-state\":\"active\",\"id\":\"kairos\",\"release\":\"v3.5.0\",\"version\":\"v3.5.0\"}" }}
+      {{ $boot := "active" }}{{ if eq .spec.nodeName "worker-2" }}{{ $boot = "passive" }}{{ end }}
+      {{ $release := "v3.5.0" }}{{ if eq .spec.nodeName "worker-0" }}{{ $release = "v3.6.0" }}{{ end }}
+      {{ $message := printf "{\"boot-state\":%q,\"id\":\"kairos\",\"release\":%q}" $boot $release }}
       phase: Succeeded
       startTime: {{ $now | Quote }}
       containerStatuses:
@@ -129,12 +133,13 @@ spec:
   next:
     statusTemplate: |
       {{ $now := Now }}
-      {{ $last := "" }}{{ range .spec.containers }}{{ range .command }}{{ $last = . }}{{ end }}{{ end }}
-      {{ $message := "" }}{{ if eq $last "verify" }}{{ $message = "Upgraded v3.6.0" }}{{ end }}
-      phase: Succeeded
+      {{ $verifies := false }}{{ range .spec.containers }}{{ range .command }}{{ if eq . "verify" }}{{ $verifies = true }}{{ end }}{{ end }}{{ end }}
+      {{ $message := "" }}{{ if $verifies }}{{ $message = "Upgraded v3.6.0" }}{{ end }}
+      {{ $code := 0 }}{{ if and $verifies (eq .spec.nodeName "worker-2") }}{{ $code = 1 }}{{ $message = "FellBack v3.5.0; v3.6.0 did not boot" }}{{ end }}
+      phase: {{ if $code }}Failed{{ else }}Succeeded{{ end }}
       containerStatuses:
       {{ range .spec.containers }}
-      - {name: {{ .name | Quote }}, image: {{ .image | Quote }}, imageID: "", ready: false, restartCount: 0, state: {terminated: {exitCode: 0, reason: Completed, message: {{ $message | Quote }}, startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}}}
+      - {name: {{ .name | Quote }}, image: {{ .image | Quote }}, imageID: "", ready: false, restartCount: 0, state: {terminated: {exitCode: {{ $code }}, message: {{ $message | Quote }}, startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}}}
       {{ end }}
 ---
 apiVersion: kwok.x-k8s.io/v1alpha1

@@ -1,7 +1,6 @@
 //! All four controllers on a cluster with simulated nodes, and work for each controller.
 
 use std::ops::Deref;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +22,8 @@ use serde_json::{Value, json};
 use crate::http::http;
 
 const NODES: usize = 4;
-
-/// Expected metrics of the two artifacts from [`World::build`]: both are built, and the exporter of
-/// one has failed.
-pub(crate) const BUILDS: [(&str, f64); 2] = [
-    ("artifact_failures_total{reason=\"ExportFailed\"}", 1.0),
-    ("artifact_failures_total{reason=\"BuildFailed\"}", 0.0),
-];
+/// The node that never comes back from its reboot.
+const REBOOTS_FOREVER: &str = "worker-3";
 
 pub(crate) struct World {
     pub(crate) controllers: Vec<Running>,
@@ -49,42 +43,61 @@ pub(crate) struct Running {
     pub(crate) name: &'static str,
     /// Address of the admin server.
     pub(crate) address: String,
-    _process: ProcessHandle,
+    controller: Controller,
+    process: ProcessHandle,
 }
 
 impl Running {
-    async fn start(cluster: &Cluster, name: &'static str, argument: &str) -> Self {
-        let mut controller = Controller::new(cluster, name, None).await.unwrap();
-        if !argument.is_empty() {
-            controller = controller.argument(argument);
-        }
+    /// Starts a process, and waits until it is ready. `leading` is the expected value of its gauge.
+    async fn start(
+        cluster: &Cluster,
+        name: &'static str,
+        controller: Controller,
+        leading: u8,
+    ) -> Self {
+        let log = || std::fs::read_to_string(controller.log()).unwrap_or_default();
+        let earlier = log();
         let process = controller.start(cluster).unwrap();
-        let log: PathBuf = controller.log().to_owned();
         let address = eventually("the controller logs its admin address", async || {
-            let log = std::fs::read_to_string(&log).ok()?;
-            let (_, after) = log.split_once("admin_address=")?;
-            let address = after.split_whitespace().next()?;
-            // With human-readable logs, color codes may surround the address.
-            Some(
-                address
-                    .trim_matches(|letter: char| !letter.is_ascii_digit())
-                    .to_owned(),
-            )
+            let log = log();
+            let (first, _) = log
+                .strip_prefix(&earlier)
+                .unwrap_or(&log)
+                .split_once('\n')?;
+            let first: Value = serde_json::from_str(first).unwrap();
+            first["admin_address"].as_str().map(str::to_owned)
         })
         .await;
-        let running = Self {
+        eventually("the controller is ready", async || {
+            let ready = http(&address, "/readyz").await?;
+            let line = format!("leader_election_leading{{controller=\"{name}\"}} {leading}");
+            let metrics = http(&address, "/metrics").await?;
+            (ready == "ok\n" && metrics.contains(&line)).then_some(())
+        })
+        .await;
+        Self {
             name,
             address,
-            _process: process,
-        };
-        eventually("the controller leads", async || {
-            let ready = http(&running.address, "/readyz").await?;
-            let leads = format!("leader_election_leading{{controller=\"{name}\"}} 1");
-            let metrics = running.metrics().await;
-            (ready == "ok\n" && metrics.contains(&leads)).then_some(())
-        })
-        .await;
-        running
+            controller,
+            process,
+        }
+    }
+
+    /// Starts a second replica.
+    pub(crate) async fn standby(&self, cluster: &Cluster) -> Self {
+        let controller = self.controller.clone().identity("standby");
+        Self::start(cluster, self.name, controller, 0).await
+    }
+
+    /// Kills the process, and starts one that takes over its Lease.
+    pub(crate) async fn restart(&self, cluster: &Cluster) -> Self {
+        self.process.kill().unwrap();
+        Self::start(cluster, self.name, self.controller.clone(), 1).await
+    }
+
+    /// Returns the log.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.process.log()).unwrap()
     }
 
     /// Returns the metrics.
@@ -109,11 +122,13 @@ impl World {
         let mut controllers = Vec::new();
         for (name, argument) in [
             ("nodeop-controller", &*agent),
-            ("upgrade-controller", ""),
+            ("upgrade-controller", "--log-level=info"),
             ("artifact-controller", "--worker-image=worker"),
             ("node-labeller", "--detect-image=detect"),
         ] {
-            controllers.push(Running::start(&cluster, name, argument).await);
+            let controller = Controller::new(&cluster, name, None).await.unwrap();
+            let controller = controller.argument(argument).argument("--log-format=json");
+            controllers.push(Running::start(&cluster, name, controller, 1).await);
         }
         Self {
             controllers,
@@ -121,8 +136,9 @@ impl World {
         }
     }
 
-    /// Creates work of every kind: nodes are labeled, drained, rebooted and upgraded, one command
-    /// fails, and images are built.
+    /// Creates work of every kind. Nodes are labeled, images are built, one command succeeds and
+    /// one fails. Of four upgrades, one completes on worker-0, one waits for its window on
+    /// worker-1, one falls back on worker-2, and one still waits for the reboot of worker-3.
     pub(crate) async fn work(&self) {
         for index in 0..NODES {
             self.join(&format!("worker-{index}")).await;
@@ -165,6 +181,9 @@ impl World {
             for pod in self.api::<Pod>().list(&reboots).await.unwrap() {
                 let spec = pod.spec.unwrap();
                 let node = spec.node_name.unwrap();
+                if node == REBOOTS_FOREVER {
+                    continue;
+                }
                 let found = self.node(&node).await;
                 let boot = found.status.unwrap().node_info.unwrap().boot_id;
                 if spec.containers[0]
@@ -208,17 +227,27 @@ impl World {
             }),
         )
         .await;
-        let upgrade = json!({
-            "metadata": {"name": "to-v360"},
-            "spec": {"image": "registry.example.com/kairos:v3.6.0", "concurrency": 2},
-        });
-        self.create::<NodeOpUpgrade>(upgrade).await;
-        for name in ["restart", "broken", "to-v360"] {
+        for name in ["restart", "broken"] {
             self.has_phase::<NodeOp>(name, &["Completed", "Failed"])
                 .await;
         }
-        self.has_phase::<NodeOpUpgrade>("to-v360", &["Completed"])
-            .await;
+        for (number, name) in ["done", "waiting", "failed", "running"]
+            .into_iter()
+            .enumerate()
+        {
+            let mut spec = json!({
+                "image": "registry.example.com/kairos:v3.6.0", "nodeSelector": one(number),
+            });
+            if name == "waiting" {
+                spec["maintenanceWindows"] = json!([{"schedule": "0 3 29 2 *", "duration": "1m"}]);
+            }
+            let upgrade = json!({"metadata": {"name": name}, "spec": spec});
+            self.create::<NodeOpUpgrade>(upgrade).await;
+        }
+        for name in ["done", "failed"] {
+            self.has_phase::<NodeOpUpgrade>(name, &["Completed", "Failed"])
+                .await;
+        }
     }
 
     async fn operation(&self, name: &str, spec: Value) {

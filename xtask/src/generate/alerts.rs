@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 /// The alert rules in the format of Prometheus.
-const ALERTS: [&str; 4] = [
+const ALERTS: [&str; 5] = [
+    include_str!("../../../charts/kairos-operator/alerts/controllers.yaml"),
     include_str!("../../../charts/kairos-operator/alerts/nodeop.yaml"),
     include_str!("../../../charts/kairos-operator/alerts/upgrade.yaml"),
     include_str!("../../../charts/kairos-operator/alerts/artifact.yaml"),
@@ -22,7 +23,9 @@ struct RuleGroup {
     rules: Vec<Rule>,
 }
 
-#[derive(Deserialize)]
+/// An alert, or with empty fields a recording rule.
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Rule {
     alert: String,
     labels: BTreeMap<String, String>,
@@ -34,6 +37,7 @@ fn rules(text: &str) -> Vec<Rule> {
     file.groups
         .into_iter()
         .flat_map(|group| group.rules)
+        .filter(|rule| !rule.alert.is_empty())
         .collect()
 }
 
@@ -56,7 +60,7 @@ fn every_alert_says_what_it_means_and_has_a_section_in_its_runbook() {
             "{}",
             rule.alert
         );
-        // The overview dashboard finds our alerts by this prefix.
+        // Users route our alerts by this prefix.
         assert!(rule.alert.starts_with("Kairos"), "{}", rule.alert);
         let (path, anchor) = rule.annotations["runbook_url"].split_once('#').unwrap();
         let runbook = std::fs::read_to_string(root.join(path)).unwrap();

@@ -489,7 +489,6 @@ pub enum RebootStatus {
     IntoStaticStr,
     VariantNames,
 )]
-#[strum(serialize_all = "snake_case")]
 pub enum NodeStep {
     /// A Pod pulls the images of the operation, and then runs the preflight command.
     Preflight,

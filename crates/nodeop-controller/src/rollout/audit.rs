@@ -2,19 +2,15 @@
 //! status.
 
 use api_types::conditions::{reasons, types};
-use api_types::nodeop::{
-    NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, Phase,
-};
+use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, Phase};
 use operator_runtime::conditions;
 use operator_runtime::names::short_hash;
 use operator_runtime::report::Report;
 
-use crate::cluster::claims::Owner;
 use crate::state::entry::{has_preflight, is_finished};
 
 /// Logs one line for each node that has entered a step or finished, and one for a new phase.
-pub(crate) fn log_transitions(node_op: &NodeOp, before: &NodeOpStatus, after: &NodeOpStatus) {
-    let _operation = tracing::info_span!("nodeop", nodeop = Owner::of(node_op).display()).entered();
+pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
     for (name, entry) in &after.node_statuses {
         let then = before.node_statuses.get(name);
         if then.is_some_and(|then| then.step == entry.step && then.phase == entry.phase) {

@@ -1,0 +1,141 @@
+//! What the metrics of NodeOps and upgrades say about a status. Dashboards and alerts depend on
+//! these values, which docs/metrics.md describes. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use serde::Serialize;
+
+use crate::conditions::{reasons, types};
+use crate::nodeop::{NodeCounts, NodePhase, NodeReason, NodeStatus, NodeStep};
+use crate::rollout::RolloutStatus;
+
+/// Maximum number of nodes of one operation that have a series of their own.
+const MAX_NODES: usize = 250;
+
+/// Whether an operation needs attention. Unlike the phase, it tells working from waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum RolloutState {
+    /// Nodes are in progress, or are about to start.
+    Running,
+    /// It waits as requested, for example for a maintenance window.
+    Waiting,
+    /// It waits for something that may need an administrator.
+    Blocked,
+    /// It has succeeded.
+    Completed,
+    /// It has failed.
+    Failed,
+}
+
+impl RolloutState {
+    /// Returns the state of an operation with these conditions.
+    pub fn of(conditions: &[Condition]) -> Self {
+        let find = |name: &str| conditions.iter().find(|known| known.type_ == name);
+        let is_true = |name: &str| find(name).is_some_and(|known| known.status == "True");
+        match find(types::PROGRESSING) {
+            _ if is_true(types::FAILED) => Self::Failed,
+            _ if is_true(types::COMPLETE) => Self::Completed,
+            _ if is_true(types::PROGRESSING) => Self::Running,
+            Some(wait) if reasons::is_problem(&wait.reason) => Self::Blocked,
+            _ => Self::Waiting,
+        }
+    }
+}
+
+/// Returns the number of nodes in each state. Unlike in the status, a skipped node is not also
+/// completed, so the numbers add up to the total.
+pub fn nodes_by_state(counts: &NodeCounts) -> [(&'static str, i64); 5] {
+    [
+        ("Pending", counts.pending),
+        ("Running", counts.running),
+        ("Completed", counts.completed.saturating_sub(counts.skipped)),
+        ("Skipped", counts.skipped),
+        ("Failed", counts.failed),
+    ]
+}
+
+/// Returns when the next maintenance window opens, unless one is open.
+pub fn next_window(rollout: Option<&RolloutStatus>) -> Option<Time> {
+    // The offset before the name of the time zone determines the instant.
+    let instant = rollout?.next_opening.as_deref()?.split('[').next()?;
+    instant.parse().ok().map(Time)
+}
+
+/// Returns the nodes that have failed, are in progress, or wait for more than a slot. If there are
+/// too many, those in this order are kept.
+pub fn notable_nodes(entries: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &NodeStatus)> {
+    let rank = |entry: &NodeStatus| match (entry.phase, entry.step) {
+        // An edit has interrupted the node, and the next NodeOp resumes it.
+        (NodePhase::Failed, _) if entry.reason == Some(NodeReason::Replaced) => None,
+        (NodePhase::Failed, _) => Some(0),
+        (NodePhase::Completed, _) | (_, None) => None,
+        (_, Some(NodeStep::Waiting)) if entry.reason.is_none() => None,
+        (_, Some(step)) => Some(if step.has_slot() { 1 } else { 2 }),
+    };
+    let mut nodes: Vec<_> = entries
+        .iter()
+        .filter(|(_, entry)| rank(entry).is_some())
+        .collect();
+    nodes.sort_by_key(|(_, entry)| rank(entry));
+    nodes.truncate(MAX_NODES);
+    nodes
+}
+
+/// Returns when a node entered its step, or failed. The start of 1970 if the status does not say.
+pub fn since(entry: &NodeStatus) -> i64 {
+    let entered = entry.since.as_ref().filter(|_| entry.step.is_some());
+    let time = entered.or(entry.last_updated.as_ref());
+    time.map_or(0, |time| time.0.as_second())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_requested_wait_is_not_blocked_and_not_running() {
+        for (type_, status, reason, expected) in [
+            ("Progressing", "True", "Running", RolloutState::Running),
+            ("Progressing", "False", "Paused", RolloutState::Waiting),
+            (
+                "Progressing",
+                "False",
+                "WindowClosed",
+                RolloutState::Waiting,
+            ),
+            ("Progressing", "False", "HealthCheck", RolloutState::Blocked),
+            ("Complete", "True", "Completed", RolloutState::Completed),
+            ("Failed", "True", "Stopped", RolloutState::Failed),
+        ] {
+            let condition = json!({"type": type_, "status": status, "reason": reason,
+                "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let conditions = [serde_json::from_value(condition).unwrap()];
+            assert_eq!(RolloutState::of(&conditions), expected, "{reason}");
+        }
+    }
+
+    #[test]
+    fn failed_nodes_are_kept_when_there_are_too_many() {
+        let entry = |entry| serde_json::from_value::<NodeStatus>(entry).unwrap();
+        let running = entry(json!({"phase": "Running", "step": "Running"}));
+        let mut entries: BTreeMap<_, _> = (0..MAX_NODES)
+            .map(|number| (format!("node-{number}"), running.clone()))
+            .collect();
+        entries.insert("z".to_owned(), entry(json!({"phase": "Failed"})));
+        let nodes = notable_nodes(&entries);
+        assert_eq!((nodes.len(), &**nodes[0].0), (MAX_NODES, "z"));
+    }
+
+    #[test]
+    fn the_next_window_is_an_instant() {
+        let rollout = RolloutStatus {
+            next_opening: Some("2026-12-26T22:00:00+01:00[Europe/Berlin]".to_owned()),
+            ..RolloutStatus::default()
+        };
+        let time = next_window(Some(&rollout)).unwrap();
+        assert_eq!(time.0.to_string(), "2026-12-26T21:00:00Z");
+    }
+}

@@ -1,0 +1,112 @@
+//! The series that describe NodeOps and their nodes. The cache has only the metadata of NodeOps, so
+//! each reconcile records them. A new leader reconciles every NodeOp once.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use api_types::conditions::types;
+use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
+use api_types::nodeop::{NodeOp, NodeOpStatus};
+use api_types::nodeopupgrade::NodeOpUpgrade;
+use kube::runtime::reflector::Store;
+use kube::{Resource as _, ResourceExt as _};
+use operator_runtime::conditions;
+use operator_runtime::metrics::{Labels, Metrics, ObjectGauge, ObjectSeries};
+use parking_lot::Mutex;
+
+use crate::cluster::context::WatchedNodeOp;
+use crate::state::observed::controller;
+
+const INFO: ObjectGauge = ObjectGauge {
+    name: "nodeop_info",
+    help: "1 for each NodeOp, with its state in the labels",
+};
+const NODES: ObjectGauge = ObjectGauge {
+    name: "nodeop_nodes",
+    help: "Selected nodes of a NodeOp, by state",
+};
+const START: ObjectGauge = ObjectGauge {
+    name: "nodeop_start_timestamp_seconds",
+    help: "When the first node of a NodeOp started",
+};
+const COMPLETION: ObjectGauge = ObjectGauge {
+    name: "nodeop_completion_timestamp_seconds",
+    help: "When a NodeOp completed or failed",
+};
+const NEXT_WINDOW: ObjectGauge = ObjectGauge {
+    name: "nodeop_next_window_timestamp_seconds",
+    help: "When the next maintenance window of a NodeOp opens",
+};
+const NODE: ObjectGauge = ObjectGauge {
+    name: "nodeop_node_since_timestamp_seconds",
+    help: "When a node of a NodeOp entered its step or failed",
+};
+
+/// The series of each operation that this process has reconciled, by UID. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Operations(Arc<Mutex<HashMap<String, ObjectSeries>>>);
+
+impl Operations {
+    /// Exports the series of the operations in this cache.
+    pub(crate) fn export(&self, metrics: &Metrics, node_ops: Store<WatchedNodeOp>) {
+        let recorded = Arc::clone(&self.0);
+        let gauges = &[&INFO, &NODES, &START, &COMPLETION, &NEXT_WINDOW, &NODE];
+        metrics.describe_objects(gauges, move || {
+            let recorded = recorded.lock();
+            node_ops
+                .state()
+                .iter()
+                .filter_map(|node_op| recorded.get(node_op.metadata.uid.as_ref()?).cloned())
+                .collect()
+        });
+    }
+
+    /// Records the status of an operation.
+    pub(crate) fn record(&self, node_op: &NodeOp, status: &NodeOpStatus) {
+        let uid = node_op.uid().unwrap_or_default();
+        self.0.lock().insert(uid, describe(node_op, status));
+    }
+
+    /// Forgets all operations but these.
+    pub(crate) fn retain(&self, existing: &HashSet<String>) {
+        self.0.lock().retain(|uid, _| existing.contains(uid));
+    }
+}
+
+fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
+    let upgrade = controller(&node_op.metadata)
+        .filter(|owner| owner.kind == NodeOpUpgrade::kind(&()))
+        .map(|owner| &owner.name);
+    let object = Labels::of(&node_op.metadata).with("upgrade", upgrade);
+    let ready = conditions::find(&status.conditions, types::READY);
+    let info = object
+        .clone()
+        .with("phase", status.phase.unwrap_or_default())
+        .with("state", RolloutState::of(&status.conditions))
+        .with("reason", ready.map(|condition| &condition.reason))
+        .with("image", &node_op.spec.image);
+    let counts = status
+        .summary
+        .iter()
+        .flat_map(nodes_by_state)
+        .map(|(state, count)| object.clone().with("state", state).series(&NODES, count));
+    let nodes = notable_nodes(&status.node_statuses)
+        .into_iter()
+        .map(|(name, entry)| {
+            object
+                .clone()
+                .with("node", name)
+                .with("phase", entry.phase)
+                .with("step", entry.step)
+                .with("reason", entry.cause())
+                .series(&NODE, since(entry))
+        });
+    [info.series(&INFO, 1)]
+        .into_iter()
+        .chain(counts)
+        .chain(object.timestamp(&START, status.start_time.as_ref()))
+        .chain(object.timestamp(&COMPLETION, status.completion_time.as_ref()))
+        .chain(object.timestamp(&NEXT_WINDOW, next_window(status.rollout.as_ref()).as_ref()))
+        .chain(nodes)
+        .collect()
+}

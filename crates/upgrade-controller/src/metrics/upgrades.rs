@@ -1,0 +1,229 @@
+//! The series that describe upgrades and their nodes. Pure.
+
+use std::collections::BTreeMap;
+
+use api_types::conditions::{reasons, types};
+use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
+use api_types::nodeop::{NodePhase, NodeStatus};
+use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use operator_runtime::conditions;
+use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
+
+use crate::decide::needs_new_node_op;
+
+const INFO: ObjectGauge = ObjectGauge {
+    name: "upgrade_info",
+    help: "1 for each NodeOpUpgrade, with its target and state in the labels",
+};
+const NODES: ObjectGauge = ObjectGauge {
+    name: "upgrade_nodes",
+    help: "Selected nodes of an upgrade, by state",
+};
+const START: ObjectGauge = ObjectGauge {
+    name: "upgrade_start_timestamp_seconds",
+    help: "When the first node of an upgrade started",
+};
+const COMPLETION: ObjectGauge = ObjectGauge {
+    name: "upgrade_completion_timestamp_seconds",
+    help: "When an upgrade completed or failed",
+};
+const PROGRESS: ObjectGauge = ObjectGauge {
+    name: "upgrade_last_progress_timestamp_seconds",
+    help: "When a node last finished or changed its step, while the upgrade should make progress",
+};
+const NEXT_WINDOW: ObjectGauge = ObjectGauge {
+    name: "upgrade_next_window_timestamp_seconds",
+    help: "When the next maintenance window of an upgrade opens",
+};
+const NODE: ObjectGauge = ObjectGauge {
+    name: "upgrade_node_since_timestamp_seconds",
+    help: "When a node of an upgrade entered its step or failed",
+};
+
+/// All gauges about upgrades, the most important one first.
+pub(crate) const GAUGES: &[&ObjectGauge] = &[
+    &INFO,
+    &NODES,
+    &START,
+    &COMPLETION,
+    &PROGRESS,
+    &NEXT_WINDOW,
+    &NODE,
+];
+
+/// Returns the series of an upgrade.
+pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
+    let none = NodeOpUpgradeStatus::default();
+    let status = upgrade.status.as_ref().unwrap_or(&none);
+    // The result of an earlier image must not pass for that of the image in the spec.
+    let is_outdated = status.phase == Some(UpgradePhase::Completed) && needs_new_node_op(upgrade);
+    let status = if is_outdated { &none } else { status };
+    let object = Labels::of(&upgrade.metadata);
+    let progressing = conditions::find(&status.conditions, types::PROGRESSING);
+    let ready = conditions::find(&status.conditions, types::READY);
+    let state = RolloutState::of(&status.conditions);
+    let info = object
+        .clone()
+        .with("phase", status.phase.unwrap_or_default())
+        .with("state", state)
+        .with("reason", ready.map(|condition| &condition.reason))
+        .with("target", target_version(&upgrade.spec.image))
+        .with("image", &upgrade.spec.image);
+    let counts = status
+        .summary
+        .iter()
+        .flat_map(nodes_by_state)
+        .map(|(state, count)| object.clone().with("state", state).series(&NODES, count));
+    let entries = entries(status);
+    let nodes = notable_nodes(&entries).into_iter().map(|(name, entry)| {
+        object
+            .clone()
+            .with("node", name)
+            .with("phase", entry.phase)
+            .with("step", entry.step)
+            .with("reason", entry.cause())
+            .series(&NODE, since(entry))
+    });
+    // A failing health check has an alert of its own.
+    let expects_progress = status.phase == Some(UpgradePhase::Running)
+        && state != RolloutState::Waiting
+        && !upgrade.spec.paused
+        && progressing.is_none_or(|wait| wait.reason != reasons::HEALTH_CHECK);
+    let progress = last_progress(status).filter(|_| expects_progress);
+    [info.series(&INFO, 1)]
+        .into_iter()
+        .chain(counts)
+        .chain(object.timestamp(&START, status.start_time.as_ref()))
+        .chain(object.timestamp(&COMPLETION, status.completion_time.as_ref()))
+        .chain(object.timestamp(&PROGRESS, progress))
+        .chain(object.timestamp(&NEXT_WINDOW, next_window(status.rollout.as_ref()).as_ref()))
+        .chain(nodes)
+        .collect()
+}
+
+/// Returns the series of an upgrade that does not fit its type, and therefore does not start.
+pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
+    let info = Labels::of(upgrade)
+        .with("phase", UpgradePhase::Initializing)
+        .with("state", RolloutState::Blocked)
+        .with("reason", reasons::INVALID_SPEC);
+    [info.series(&INFO, 1)].into()
+}
+
+/// Returns the entries of the nodes, where a failure of the recovery system is that of the node.
+fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
+    let recovery_failures = status
+        .recovery
+        .iter()
+        .flat_map(|recovery| &recovery.nodes)
+        .filter(|(_, node)| node.phase == NodePhase::Failed)
+        .map(|(name, node)| {
+            let entry = NodeStatus {
+                phase: node.phase,
+                reason: node.reason,
+                last_updated: node.last_updated.clone(),
+                ..NodeStatus::default()
+            };
+            (name.clone(), entry)
+        });
+    notable_nodes(&status.node_statuses)
+        .into_iter()
+        .map(|(name, entry)| (name.clone(), entry.clone()))
+        .chain(recovery_failures)
+        .collect()
+}
+
+/// Returns when a node last finished or entered a step.
+fn last_progress(status: &NodeOpUpgradeStatus) -> Option<&Time> {
+    let recovery = status
+        .recovery
+        .iter()
+        .flat_map(|recovery| recovery.nodes.values())
+        .map(|node| &node.last_updated);
+    status
+        .node_statuses
+        .values()
+        .map(|entry| {
+            if entry.phase.is_terminal() {
+                &entry.last_updated
+            } else {
+                &entry.since
+            }
+        })
+        .chain(recovery)
+        .flatten()
+        .max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::upgrade;
+
+    const NODE_STATUSES: &str = "nodeStatuses:
+  one: {phase: Completed, lastUpdated: '1970-01-01T00:01:00Z'}
+  two: {phase: Running, step: Draining, since: '1970-01-01T00:02:00Z',
+    lastUpdated: '1970-01-01T00:03:00Z'}";
+
+    fn status(phase: &str, type_: &str, holds: &str, reason: &str) -> String {
+        format!(
+            "phase: {phase}\nconditions: [{{type: {type_}, status: '{holds}', reason: {reason}, \
+             message: m, lastTransitionTime: 2026-01-01T00:00:00Z}}]\n{NODE_STATUSES}"
+        )
+    }
+
+    /// Returns the series of a gauge.
+    fn lines(gauge: &ObjectGauge, spec: &str, status: &str) -> Vec<String> {
+        let mut upgrade = upgrade(spec);
+        upgrade.status = Some(serde_saphyr::from_str(status).unwrap());
+        describe(&upgrade)
+            .iter()
+            .map(ToString::to_string)
+            .filter(|line| line.starts_with(&format!("{}{{", gauge.name)))
+            .collect()
+    }
+
+    #[test]
+    fn a_paused_waiting_or_finished_upgrade_is_not_stalled() {
+        let running = status("Running", "Progressing", "True", "Running");
+        assert!(lines(&PROGRESS, "image: i", &running)[0].ends_with("} 120"));
+        let waits = |reason| status("Running", "Progressing", "False", reason);
+        assert_eq!(
+            lines(&PROGRESS, "image: i", &waits("DrainBlocked")).len(),
+            1
+        );
+        for (paused, status) in [
+            (true, running),
+            (false, status("Failed", "Failed", "True", "Stopped")),
+            (false, waits("WindowClosed")),
+            (false, waits("HealthCheck")),
+            (false, waits("BeforeFirstNode")),
+        ] {
+            let spec = format!("image: i\npaused: {paused}");
+            assert_eq!(lines(&PROGRESS, &spec, &status), [""; 0], "{status}");
+        }
+    }
+
+    #[test]
+    fn an_upgrade_is_not_completed_with_an_image_that_it_has_not_started() {
+        let completed = status("Completed", "Complete", "True", "Completed");
+        let status =
+            format!("{completed}\naccepted: {{generation: 0, spec: '{{\"image\":\"a\"}}'}}");
+        assert!(lines(&INFO, "image: a", &status)[0].contains("state=\"Completed\""));
+        assert!(!lines(&INFO, "image: b", &status)[0].contains("Completed"));
+    }
+
+    #[test]
+    fn a_failed_node_has_its_most_precise_reason_also_in_the_recovery_stage() {
+        let status = "nodeStatuses:
+  a: {phase: Failed, reason: VerifyFailed, report: FellBack v1}
+  b: {phase: Completed}
+  c: {phase: Failed, reason: Replaced}
+recovery: {nodes: {b: {phase: Failed, reason: CommandFailed}}}";
+        let found = lines(&NODE, "image: i", status);
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].contains(r#"node="a",phase="Failed",reason="FellBack""#));
+        assert!(found[1].contains(r#"node="b",phase="Failed",reason="CommandFailed""#));
+    }
+}

@@ -1,0 +1,84 @@
+//! Tests the overview and the query of `docs/many-clusters.md` with the series of 200 clusters.
+
+use std::fmt::Write as _;
+use std::time::SystemTime;
+
+use e2e::supervisor::Supervisor;
+use serde_json::json;
+
+use crate::dashboards::Panel;
+use crate::listed::check_series;
+use crate::prometheus::Prometheus;
+use crate::rules::promtool;
+
+const CLUSTERS: usize = 200;
+const PAGE: &str = include_str!("../../../docs/many-clusters.md");
+
+/// Returns the series of the fleet in the `OpenMetrics` format. The first clusters are special.
+fn series(now: u64) -> String {
+    let mut text = String::new();
+    for number in 0..CLUSTERS {
+        let (state, target, releases, age) = match number {
+            0 => ("Failed", "v4.7.0", ["v4.6.0", "v4.6.0", "v4.7.0"], 0),
+            1 => ("Waiting", "v4.7.0", ["v4.6.0"; 3], 0),
+            // It has not got the commit.
+            2 => ("Completed", "v4.6.0", ["v4.6.0"; 3], 0),
+            // It completed, and has been silent for two days.
+            3 => ("Completed", "v4.7.0", ["v4.7.0"; 3], 2 * 24 * 3600),
+            // A node has returned to its previous image after the upgrade.
+            4 => ("Completed", "v4.7.0", ["v4.7.0", "v4.7.0", "v4.6.0"], 0),
+            _ => ("Completed", "v4.7.0", ["v4.7.0"; 3], 0),
+        };
+        let mut add = |name: &str, labels: &str| {
+            let series = format!("kairos_{name}{{cluster=\"site-{number}\",{labels}}}");
+            if number == 0 {
+                check_series(&series);
+            }
+            writeln!(text, "{series} 1 {}", now - age).unwrap();
+        };
+        add("build_info", "controller=\"upgrade-controller\"");
+        add(
+            "upgrade_info",
+            &format!("name=\"kairos\",state=\"{state}\",target=\"{target}\""),
+        );
+        for (node, release) in releases.into_iter().enumerate() {
+            let has_fallen_back = number == 4 && release != target;
+            let boot = if has_fallen_back { "passive" } else { "active" };
+            let labels = format!("node=\"{node}\",release=\"{release}\",boot_state=\"{boot}\"");
+            add("node_info", &labels);
+        }
+    }
+    text + "# EOF\n"
+}
+
+#[tokio::test]
+async fn each_of_200_clusters_has_a_row_and_those_that_block_a_promotion_are_listed() {
+    let supervisor = Supervisor::start().unwrap();
+    let directory = supervisor.directory();
+    let file = directory.join("fleet.txt");
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    std::fs::write(&file, series(now)).unwrap();
+    let backfill = ["tsdb", "create-blocks-from", "openmetrics"];
+    promtool(&backfill, [file, directory.join("data")]);
+    let spawn = |process| supervisor.spawn(&process).unwrap();
+    let prometheus = Prometheus::start(directory, |_| json!({}), spawn).await;
+
+    let panel = Panel::find("overview", "Clusters");
+    let rows = panel.rows(&prometheus, ".*").await;
+    let rows = rows.columns("Cluster|State|Runs|Target");
+    assert_eq!(rows.len(), CLUSTERS);
+    let need_attention = [
+        "site-3|Silent||",
+        "site-0|Failed|v4.6.0 + v4.7.0|v4.7.0",
+        "site-1|Waiting|v4.6.0|v4.7.0",
+    ];
+    assert_eq!(rows[..3], need_attention);
+    assert!(rows.contains(&"site-4|Completed|v4.7.0 + v4.6.0|v4.7.0".to_owned()));
+    assert_eq!(panel.rows(&prometheus, "site-(5|6)").await.0.len(), 2);
+
+    let (_, rest) = PAGE.split_once("```promql\n").unwrap();
+    let (query, _) = rest.split_once("```").unwrap();
+    let mut listed = prometheus.query(query).await.columns("cluster");
+    listed.sort();
+    assert_eq!(listed, ["site-0", "site-1", "site-2", "site-3", "site-4"]);
+}
