@@ -79,6 +79,20 @@ spec:
          format: int32
          minimum: 60.0
          type: integer
+        afterLastNode:
+         description: A post-rollout Job, such as a notification, that runs once each time a rollout that has started nodes completes or fails. It does not run after a deletion.
+         properties:
+          cronJob:
+           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, with Completed or Failed in the environment variable ROLLOUT_RESULT. If that Job fails, there is a Warning Event, and the result stays the same.
+           maxLength: 253
+           type: string
+           x-kubernetes-validations:
+            - 
+             message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
+             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+         required:
+          - cronJob
+         type: object
         allow:
          description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade."
          items:
@@ -745,6 +759,14 @@ spec:
         rollout:
          description: The next maintenance window, the state of the pre-rollout Job, and why new nodes are not included. Not set if there is nothing to report.
          properties:
+          afterLastNode:
+           description: The state of the post-rollout Job.
+           enum:
+            - Pending
+            - Running
+            - Succeeded
+            - Failed
+           type: string
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:

@@ -34,7 +34,7 @@ rules:
   # patch: terminates a Job that cannot make progress. delete: the Jobs of a deleted NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
-  # The CronJob in spec.beforeFirstNode.
+  # The CronJobs in spec.beforeFirstNode and spec.afterLastNode.
   resources: [cronjobs]
   verbs: [get]
 - apiGroups: [""]

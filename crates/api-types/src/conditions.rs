@@ -77,6 +77,8 @@ pub mod reasons {
     pub const BEFORE_FIRST_NODE: &str = "BeforeFirstNode";
     /// The Job of `spec.beforeFirstNode` failed or cannot be created, so no node was started.
     pub const BEFORE_FIRST_NODE_FAILED: &str = "BeforeFirstNodeFailed";
+    /// Only in an Event: the Job of `spec.afterLastNode` failed or cannot be created.
+    pub const AFTER_LAST_NODE_FAILED: &str = "AfterLastNodeFailed";
     /// In a preview: each reboot of a control-plane node may stop the Kubernetes API.
     pub const TWO_CONTROL_PLANE_NODES: &str = "TwoControlPlaneNodes";
     /// More nodes match than the status of one object can hold.

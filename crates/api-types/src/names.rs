@@ -172,5 +172,18 @@ pub const ENV_NODE_IS_DRAINED: &str = "NODE_IS_DRAINED";
 /// upgrade, which then also reports on a node that passes.
 pub const ENV_PREVIEW: &str = "PREVIEW";
 
+/// Environment variable of the post-rollout Job: the NodeOp or its upgrade, as
+/// `KIND/NAMESPACE/NAME`.
+pub const ENV_ROLLOUT_OBJECT: &str = "ROLLOUT_OBJECT";
+
+/// Environment variable of the post-rollout Job: `Completed` or `Failed`.
+pub const ENV_ROLLOUT_RESULT: &str = "ROLLOUT_RESULT";
+
+/// Environment variable of the post-rollout Job: the reason that `kubectl get` shows.
+pub const ENV_ROLLOUT_REASON: &str = "ROLLOUT_REASON";
+
+/// Environment variable of the post-rollout Job: the first 50 failed nodes, separated by spaces.
+pub const ENV_ROLLOUT_FAILED_NODES: &str = "ROLLOUT_FAILED_NODES";
+
 /// Image of a NodeOp without an image, unless the controller has another default.
 pub const DEFAULT_NODEOP_IMAGE: &str = "busybox:1.37";

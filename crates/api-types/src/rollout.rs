@@ -64,6 +64,11 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<BeforeFirstNode>,
 
+    /// A post-rollout Job, such as a notification, that runs once each time a rollout that has
+    /// started nodes completes or fails. It does not run after a deletion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_last_node: Option<AfterLastNode>,
+
     /// Also run on matching nodes that join later, even after the operation has finished, which
     /// then is Running again. A node is new if the operation has not seen the UID of its Node. No
     /// new node starts once the operation has stopped after a failure, or has lost a node that it
@@ -87,6 +92,17 @@ pub struct BeforeFirstNode {
     /// The name of a CronJob in the same namespace, which may be suspended. One Job is created from
     /// it, as with kubectl create job --from. If that Job fails, the operation fails and no node
     /// starts.
+    #[schemars(schema_with = "cron_job_schema")]
+    pub cron_job: String,
+}
+
+/// A post-rollout Job that runs once each time a rollout that has started nodes ends.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AfterLastNode {
+    /// The name of a CronJob in the same namespace, which may be suspended. One Job is created from
+    /// it, with Completed or Failed in the environment variable ROLLOUT_RESULT. If that Job fails,
+    /// there is a Warning Event, and the result stays the same.
     #[schemars(schema_with = "cron_job_schema")]
     pub cron_job: String,
 }
@@ -197,9 +213,39 @@ pub struct RolloutStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<PreRolloutJobState>,
 
+    /// The state of the post-rollout Job (spec.afterLastNode). Not set until a node has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after_last_node: Option<PostRolloutJobState>,
+
     /// Why new nodes are not included although spec.includeNewNodes is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_nodes_excluded: Option<String>,
+}
+
+impl RolloutStatus {
+    /// Returns the state of the post-rollout Job in `status.rollout`.
+    pub fn after_last_node_of(rollout: Option<&Self>) -> Option<PostRolloutJobState> {
+        rollout?.after_last_node
+    }
+
+    /// Sets that state, and removes `status.rollout` if it then reports nothing.
+    pub fn set_after_last_node(rollout: &mut Option<Self>, state: Option<PostRolloutJobState>) {
+        rollout.get_or_insert_default().after_last_node = state;
+        rollout.take_if(|rollout| *rollout == Self::default());
+    }
+}
+
+/// The state of the post-rollout Job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum PostRolloutJobState {
+    /// A node has started, so the Job runs when the rollout ends.
+    Pending,
+    /// The Job has no result yet.
+    Running,
+    /// The Job succeeded.
+    Succeeded,
+    /// The Job failed, was deleted or could not be created. An Event says why.
+    Failed,
 }
 
 /// The state of the pre-rollout Job.

@@ -3,6 +3,8 @@
 //! All Pods are bound to their node by name, so that they also start on cordoned nodes, and
 //! tolerate every taint.
 
+pub(crate) mod post_rollout;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

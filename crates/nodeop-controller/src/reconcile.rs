@@ -31,7 +31,9 @@ use crate::node::recheck;
 use crate::node::steps::reconcile_node;
 use crate::objects::role_of;
 use crate::rollout::selection::{self, Selection, View};
-use crate::rollout::{audit, gates, new_nodes, preview, restore, status, validate};
+use crate::rollout::{
+    after_last_node, audit, gates, new_nodes, preview, restore, status, validate,
+};
 use crate::state::blocker::Blocker;
 use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
 use crate::state::image;
@@ -172,6 +174,7 @@ async fn update_status(
     let selection = &decision.selection;
     let mut after = status::next(node_op, entries, selection, decision.rollout, now);
     after.preview = decision.preview;
+    after_last_node::record_started_nodes(&node_op.spec, &mut after);
     after.image.clone_from(&*pass.image.lock().await);
     if let Some(blocker) = rejection_of_node(errors) {
         status::block(&mut after, node_op.metadata.generation, blocker, now);
@@ -469,8 +472,10 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Pass> {
     let exclusion = with_new_nodes(context, node_op, |view| {
         new_nodes::exclusion(view, &selection::select(view))
     });
+    let post_rollout = after_last_node::advance(context, node_op).await?;
     let rollout = RolloutStatus {
         new_nodes_excluded: exclusion.flatten(),
+        after_last_node: post_rollout.state,
         ..status.rollout.clone().unwrap_or_default()
     };
     let acknowledged = NodeOpStatus {
@@ -487,6 +492,9 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Pass> {
         return Ok(CONFLICT);
     }
     restore::record_end(context, node_op).await?;
+    if let Some(delay) = post_rollout.recheck {
+        return Ok(Pass::Done(Outcome::Waiting(delay)));
+    }
     if node_op.spec.rollout.include_new_nodes {
         context.pacing.pause(&uid, status.node_statuses.len());
         return Ok(Pass::Done(Outcome::Idle));

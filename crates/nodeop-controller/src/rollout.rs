@@ -3,6 +3,7 @@
 //!
 //! May use `node` and what it uses.
 
+pub(crate) mod after_last_node;
 pub(crate) mod audit;
 pub(crate) mod gates;
 pub(crate) mod new_nodes;

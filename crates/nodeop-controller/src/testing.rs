@@ -362,7 +362,7 @@ impl World {
     pub(crate) async fn reconcile_with_stale(&mut self, watched: &Value) -> Result<Next> {
         sleep(Duration::from_secs(1)).await;
         self.fill_caches();
-        reconcile(&parse::<WatchedNodeOp>(watched), &self.context).await
+        Box::pin(reconcile(&parse::<WatchedNodeOp>(watched), &self.context)).await
     }
 
     /// Syncs the caches with the current objects.

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::decide::{Action, Observed, Plan, Then, decide, is_orphan, record_end};
 use crate::metrics::NodeLabels;
 use crate::observe::{observe, read_upgrade};
-use crate::status::{Report, is_terminal, reports, write_after};
+use crate::status::{Report, is_terminal, reports, with_after_last_node, write_after};
 use crate::summaries::WatchedUpgrade;
 
 /// Maximum time between two reconciles of an unfinished upgrade, in case a watch event was missed.
@@ -65,22 +65,25 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
                     .or(rejection);
                 last_action = Some(action);
             }
-            Plan::UpdateStatus(status, then) => match update_status(context, &upgrade, &status)
-                .await?
-            {
-                StatusUpdate::Written(written) if then == Then::DecideAgain => upgrade = *written,
-                update => {
-                    let stored = match &update {
-                        StatusUpdate::Written(written) => written,
-                        _ => &upgrade,
-                    };
-                    if let Some(patch) = record_end(stored) {
-                        context.requests.record_end(stored, &patch).await?;
+            Plan::UpdateStatus(status, then) => {
+                let status = with_after_last_node(&upgrade, observed.node_op, *status);
+                match update_status(context, &upgrade, &status).await? {
+                    StatusUpdate::Written(written) if then == Then::DecideAgain => {
+                        upgrade = *written;
                     }
-                    let rejection = rejection.as_deref();
-                    return Ok(requeue(&upgrade, &status, then, &update, rejection));
+                    update => {
+                        let stored = match &update {
+                            StatusUpdate::Written(written) => written,
+                            _ => &upgrade,
+                        };
+                        if let Some(patch) = record_end(stored) {
+                            context.requests.record_end(stored, &patch).await?;
+                        }
+                        let rejection = rejection.as_deref();
+                        return Ok(requeue(&upgrade, &status, then, &update, rejection));
+                    }
                 }
-            },
+            }
         }
     }
     // Another client is modifying the objects concurrently. Continue in the next reconcile.

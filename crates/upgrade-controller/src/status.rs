@@ -1,6 +1,7 @@
 //! Builds the status of a NodeOpUpgrade from that of its NodeOp, and decides when to write it.
 //! Pure.
 
+mod after_last_node;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
 use operator_runtime::names::truncate;
 
+pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.

@@ -135,6 +135,7 @@ pub fn get_cluster_binaries() -> anyhow::Result<()> {
     get(&CONTROL_PLANE)?;
     get(&OTHERS)?;
     debian_binary("prometheus", "prometheus")?;
+    debian_binary("prometheus-alertmanager", "amtool")?;
     faketime()?;
     // Without conda, only the tests that need it fail.
     conda::command().map_or(Ok(()), |_| get(&[Tool::ArgoCd]))

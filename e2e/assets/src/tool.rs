@@ -69,13 +69,14 @@ pub const NODE: [Tool; 4] = [
 ];
 
 /// The binaries that only tests need.
-pub const OTHERS: [Tool; 6] = [
+pub const OTHERS: [Tool; 7] = [
     Tool::Kwok,
     Tool::Kubectl,
     Tool::Helm,
     Tool::Crane,
     Tool::CoreDns,
     Tool::Kstatus,
+    Tool::CheckDashboards,
 ];
 
 /// A package that contains a prebuilt binary.

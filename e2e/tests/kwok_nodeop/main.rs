@@ -7,6 +7,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod after_last_node;
 mod commands;
 mod control_plane;
 mod gitops;

@@ -13,6 +13,7 @@ mod fleet;
 mod http;
 mod listed;
 mod prometheus;
+mod recipes;
 mod rules;
 mod world;
 

@@ -19,7 +19,8 @@ fn command(arguments: &[&str]) -> Command {
     command
 }
 
-fn succeed(command: &mut Command) {
+/// Runs a command, which must succeed.
+pub(crate) fn succeed(command: &mut Command) {
     let output = command.output().unwrap();
     assert!(
         output.status.success(),

@@ -2,7 +2,7 @@
 
 /// The images that defaults, examples and docs may name. After a new release, change its version
 /// here: the check then reports each place that has the old one.
-const IMAGES: [&str; 8] = [
+const IMAGES: [&str; 10] = [
     "quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
     // The last ones with an older Kubernetes, and of another distribution.
     "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1",
@@ -13,6 +13,9 @@ const IMAGES: [&str; 8] = [
     // The version whose web UI was tried, see deploy/examples/auroraboot.yaml.
     "quay.io/kairos/auroraboot:v0.26.2",
     "quay.io/containers/buildah:v1.43.1",
+    // The recipes for afterLastNode.
+    "quay.io/curl/curl:8.16.0",
+    "quay.io/prometheus/alertmanager:v0.28.1",
 ];
 const REGISTRY: &str = "quay.io/";
 /// The flags of the artifact-controller, with its default images and its default version.

@@ -97,6 +97,20 @@ spec:
            description: Start workers only after every selected control-plane node has succeeded or was skipped, and none if one is left out because of the annotation operator.kairos.io/do-not-disrupt. Set this if workers must not get ahead of the control plane. Defaults to false.
            type: boolean
          type: object
+        afterLastNode:
+         description: A post-rollout Job, such as a notification, that runs once each time a rollout that has started nodes completes or fails. It does not run after a deletion.
+         properties:
+          cronJob:
+           description: The name of a CronJob in the same namespace, which may be suspended. One Job is created from it, with Completed or Failed in the environment variable ROLLOUT_RESULT. If that Job fails, there is a Warning Event, and the result stays the same.
+           maxLength: 253
+           type: string
+           x-kubernetes-validations:
+            - 
+             message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
+             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+         required:
+          - cronJob
+         type: object
         allowControlPlaneParallel:
          default: false
          description: Allow several control-plane nodes to be cordoned or rebooted at once. This can cost the cluster its quorum. Defaults to false.
@@ -944,6 +958,14 @@ spec:
         rollout:
          description: The next maintenance window, the state of the pre-rollout Job, and why new nodes are not included. Not set if there is nothing to report.
          properties:
+          afterLastNode:
+           description: The state of the post-rollout Job.
+           enum:
+            - Pending
+            - Running
+            - Succeeded
+            - Failed
+           type: string
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:

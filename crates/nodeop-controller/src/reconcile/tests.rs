@@ -1,5 +1,6 @@
 //! Sequences of reconciles in a simulated cluster. Single decisions are tested beside their code.
 
+mod after_last_node;
 mod new_nodes;
 mod outcomes;
 mod safety;

@@ -106,6 +106,7 @@ pub(crate) fn recovery_spec(
         // These belong to the upgrade of the active system.
         rollout: Rollout {
             before_first_node: None,
+            after_last_node: None,
             min_ready_seconds: None,
             include_new_nodes: false,
             ..spec.rollout

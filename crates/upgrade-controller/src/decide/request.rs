@@ -23,8 +23,9 @@ const INCLUDE_NEW_NODES: &str = "includeNewNodes";
 const NODE_SELECTOR: &str = "nodeSelector";
 
 /// Fields that are updated in place on a running NodeOp. Both kinds have them.
-const IN_PLACE_FIELDS: [&str; 10] = [
+const IN_PLACE_FIELDS: [&str; 11] = [
     "activeDeadlineSeconds",
+    "afterLastNode",
     "concurrency",
     "healthChecks",
     INCLUDE_NEW_NODES,

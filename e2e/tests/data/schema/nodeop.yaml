@@ -339,6 +339,7 @@
     workloadTimeoutSeconds: 1200
     healthChecks: [{apiVersion: v1, kind: Pod, namespace: a, name: b, expression: 'object.status.phase == "Running"'}]
     beforeFirstNode: {cronJob: etcd-snapshot}
+    afterLastNode: {cronJob: notify}
 - case: a cron job of another namespace
   spec: {command: ["true"], beforeFirstNode: {cronJob: backup/etcd}}
   rejected: cronJob must be the name of a CronJob in the same namespace

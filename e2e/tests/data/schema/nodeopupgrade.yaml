@@ -169,6 +169,7 @@
     workloadTimeoutSeconds: 1200
     healthChecks: [{apiVersion: v1, kind: Pod, namespace: a, name: b, expression: 'object.status.phase == "Running"'}]
     beforeFirstNode: {cronJob: etcd-snapshot}
+    afterLastNode: {cronJob: notify}
 - case: a cron job of another namespace
   spec: {image: "kairos:v1", beforeFirstNode: {cronJob: backup/etcd}}
   rejected: cronJob must be the name of a CronJob in the same namespace

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use api_types::conditions::types;
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
 use api_types::nodeop::{NodeOp, NodeOpStatus};
-use api_types::nodeopupgrade::NodeOpUpgrade;
+use api_types::nodeopupgrade::upgrade_name;
+use kube::ResourceExt as _;
 use kube::runtime::reflector::Store;
-use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::conditions;
 use operator_runtime::metrics::{Labels, Metrics, ObjectGauge, ObjectSeries};
 use parking_lot::Mutex;
 
 use crate::cluster::context::WatchedNodeOp;
-use crate::state::observed::controller;
 
 const INFO: ObjectGauge = ObjectGauge {
     name: "nodeop_info",
@@ -74,10 +73,7 @@ impl Operations {
 }
 
 fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
-    let upgrade = controller(&node_op.metadata)
-        .filter(|owner| owner.kind == NodeOpUpgrade::kind(&()))
-        .map(|owner| &owner.name);
-    let object = Labels::of(&node_op.metadata).with("upgrade", upgrade);
+    let object = Labels::of(&node_op.metadata).with("upgrade", upgrade_name(node_op));
     let ready = conditions::find(&status.conditions, types::READY);
     let info = object
         .clone()

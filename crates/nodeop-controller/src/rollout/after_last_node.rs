@@ -1,0 +1,247 @@
+//! Runs the Job of `spec.afterLastNode`, once each time a rollout that has started nodes ends.
+//!
+//! The status says Pending from the start of a node, so that the Job is due after a crash too. An
+//! upgrade keeps that state while it replaces its NodeOp, and its first NodeOp runs the Job when
+//! the whole upgrade has ended.
+
+use std::time::Duration;
+
+use api_types::conditions::{has_finished, reasons, types};
+use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, Phase};
+use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use api_types::rollout::{PostRolloutJobState as State, RolloutStatus};
+use k8s_openapi::api::batch::v1::{CronJob, Job};
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{Resource as _, ResourceExt as _};
+use operator_runtime::api::{Creation, Result};
+use operator_runtime::conditions;
+use operator_runtime::owners::is_controlled_by;
+use operator_runtime::report::Report;
+
+use crate::cluster::admission::explain_error;
+use crate::cluster::context::Context;
+use crate::cluster::owning_upgrade;
+use crate::objects::post_rollout::{RolloutEnd, post_rollout_job, post_rollout_job_name};
+use crate::state::entry::is_in_progress;
+use crate::state::observed::{JobResult, annotation, controller, job_result};
+
+/// Interval of the checks whether the upgrade has ended, which no watch reports.
+const UPGRADE_POLL: Duration = Duration::from_secs(5);
+/// Interval of the checks of a running Job, in case a watch event was missed.
+const JOB_POLL: Duration = Duration::from_mins(1);
+
+/// How far a finished operation is with its Job.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// The state for the status.
+    pub state: Option<State>,
+    /// When to check again. `None` if nothing more will happen.
+    pub recheck: Option<Duration>,
+}
+
+/// The rollout that a finished NodeOp is part of.
+enum Rollout {
+    /// It has ended, and its Job is due.
+    Ended(Box<RolloutEnd>),
+    /// The upgrade continues, or has not seen the end of this NodeOp.
+    Continues,
+    /// It has started no node, or another NodeOp continues it, or the upgrade is being deleted.
+    NeedsNoJob,
+}
+
+/// Records in the status of an unfinished operation whether the Job will be due at its end.
+pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus) {
+    let before = RolloutStatus::after_last_node_of(status.rollout.as_ref());
+    let state = if status.node_statuses.values().any(is_in_progress) {
+        Some(State::Pending)
+    } else {
+        // Any other state is about an earlier end of an operation that includes new nodes.
+        before.filter(|state| *state == State::Pending || has_finished(&status.conditions))
+    };
+    let state = state.filter(|_| spec.rollout.after_last_node.is_some());
+    RolloutStatus::set_after_last_node(&mut status.rollout, state);
+}
+
+/// Creates the Job of a finished operation if it is due, and follows it.
+pub(crate) async fn advance(context: &Context, node_op: &NodeOp) -> Result<Progress> {
+    let rollout = node_op.status.as_ref().and_then(|it| it.rollout.as_ref());
+    let state = RolloutStatus::after_last_node_of(rollout);
+    let unchanged = |recheck| Ok(Progress { state, recheck });
+    match (state, &node_op.spec.rollout.after_last_node) {
+        (Some(State::Succeeded | State::Failed), _) => unchanged(None),
+        (Some(State::Running), _) => follow_job(context, node_op).await,
+        (Some(State::Pending) | None, None) => Ok(Progress::default()),
+        (Some(State::Pending) | None, Some(after)) => {
+            match read_rollout(context, node_op, state).await? {
+                Rollout::Ended(end) => create_job(context, node_op, &after.cron_job, &end).await,
+                Rollout::Continues => unchanged(Some(UPGRADE_POLL)),
+                Rollout::NeedsNoJob => unchanged(None),
+            }
+        }
+    }
+}
+
+async fn read_rollout(
+    context: &Context,
+    node_op: &NodeOp,
+    state: Option<State>,
+) -> Result<Rollout> {
+    let is_replaced = annotation(node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE);
+    let Some(status) = node_op.status.as_ref().filter(|_| !is_replaced) else {
+        return Ok(Rollout::NeedsNoJob);
+    };
+    let failed_nodes = status
+        .node_statuses
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Failed)
+        .map(|(name, _)| name.clone());
+    if upgrade_name(node_op).is_some() {
+        let upgrade = owning_upgrade::read(context, node_op).await?;
+        return Ok(match upgrade {
+            Some(upgrade) => rollout_of_upgrade(&upgrade, node_op, state),
+            None => Rollout::NeedsNoJob,
+        });
+    }
+    let object = node_op.object_ref(&());
+    Ok(match state {
+        Some(_) => ended(object, &status.conditions, failed_nodes.collect()),
+        None => Rollout::NeedsNoJob,
+    })
+}
+
+fn rollout_of_upgrade(upgrade: &NodeOpUpgrade, node_op: &NodeOp, state: Option<State>) -> Rollout {
+    if upgrade.metadata.deletion_timestamp.is_some() {
+        return Rollout::NeedsNoJob;
+    }
+    let own_end = node_op
+        .status
+        .as_ref()
+        .and_then(|it| it.completion_time.as_ref());
+    let Some(status) = upgrade.status.as_ref().filter(|status| {
+        has_finished(&status.conditions) && status.completion_time.as_ref() >= own_end
+    }) else {
+        return Rollout::Continues;
+    };
+    // An earlier NodeOp, or that of the recovery system, may have started the nodes.
+    let of_upgrade = RolloutStatus::after_last_node_of(status.rollout.as_ref());
+    if state.or(of_upgrade) != Some(State::Pending) {
+        return Rollout::NeedsNoJob;
+    }
+    let recovery = status.recovery.iter().flat_map(|recovery| &recovery.nodes);
+    let failed_nodes = status
+        .node_statuses
+        .iter()
+        .map(|(name, entry)| (name, entry.phase))
+        .chain(recovery.map(|(name, node)| (name, node.phase)))
+        .filter(|(_, phase)| *phase == NodePhase::Failed)
+        .map(|(name, _)| name.clone())
+        .collect();
+    ended(upgrade.object_ref(&()), &status.conditions, failed_nodes)
+}
+
+fn ended(object: ObjectReference, all: &[Condition], failed_nodes: Vec<String>) -> Rollout {
+    let ready = conditions::find(all, types::READY);
+    Rollout::Ended(Box::new(RolloutEnd {
+        object,
+        result: if conditions::is_true(all, types::COMPLETE) {
+            Phase::Completed
+        } else {
+            Phase::Failed
+        },
+        reason: ready.map(|ready| ready.reason.clone()).unwrap_or_default(),
+        failed_nodes,
+    }))
+}
+
+fn upgrade_reference(node_op: &NodeOp) -> Option<ObjectReference> {
+    let owner = controller(&node_op.metadata).filter(|it| it.kind == NodeOpUpgrade::kind(&()))?;
+    Some(ObjectReference {
+        api_version: Some(owner.api_version.clone()),
+        kind: Some(owner.kind.clone()),
+        namespace: node_op.namespace(),
+        name: Some(owner.name.clone()),
+        uid: Some(owner.uid.clone()),
+        ..ObjectReference::default()
+    })
+}
+
+/// The name of the Job follows from the operation and its end, so there is never a second one.
+async fn create_job(
+    context: &Context,
+    node_op: &NodeOp,
+    cron_job: &str,
+    end: &RolloutEnd,
+) -> Result<Progress> {
+    let requests = &context.requests;
+    let namespace = node_op.namespace().unwrap_or_default();
+    let cause = match requests.get_in::<CronJob>(&namespace, cron_job).await? {
+        None => format!("there is no CronJob {cron_job}"),
+        Some(template) => match requests
+            .create(&post_rollout_job(node_op, template, end))
+            .await?
+        {
+            Creation::Exists(job) if !is_controlled_by(&job, node_op) => {
+                format!("another client's Job has the name {}", job.name_any())
+            }
+            Creation::New(_) | Creation::Exists(_) => {
+                return Ok(Progress {
+                    state: Some(State::Running),
+                    recheck: Some(JOB_POLL),
+                });
+            }
+            Creation::Failed(error) => explain_error(&error).ok_or(error)?,
+        },
+    };
+    let problem = format!("cannot be created: {cause}; do its work by hand");
+    Ok(fail(context, node_op, &problem).await)
+}
+
+async fn follow_job(context: &Context, node_op: &NodeOp) -> Result<Progress> {
+    let namespace = node_op.namespace().unwrap_or_default();
+    let name = post_rollout_job_name(node_op);
+    let found = match context.job(node_op, &name) {
+        Some(cached) => Some((*cached).clone()),
+        // A cache proves no absence.
+        None => context.requests.get_in::<Job>(&namespace, &name).await?,
+    };
+    let own = found.filter(|job| is_controlled_by(job, node_op));
+    let (state, recheck) = match own.as_ref().map(job_result) {
+        Some(None) => (State::Running, Some(JOB_POLL)),
+        Some(Some(JobResult::Succeeded)) => (State::Succeeded, None),
+        Some(Some(JobResult::Failed { reason, .. })) => {
+            let logs = format!("kubectl logs --namespace {namespace} job/{name}");
+            let problem = format!("failed with {reason}; to see its output, run {logs}");
+            return Ok(fail(context, node_op, &problem).await);
+        }
+        None => {
+            let problem = "was deleted before its result was seen; check that its work is done";
+            return Ok(fail(context, node_op, problem).await);
+        }
+    };
+    Ok(Progress {
+        state: Some(state),
+        recheck,
+    })
+}
+
+/// Warns on the NodeOp and on its upgrade. Neither changes its result.
+async fn fail(context: &Context, node_op: &NodeOp, problem: &str) -> Progress {
+    let note = format!("the Job of spec.afterLastNode {problem}");
+    tracing::warn!("{note}");
+    for object in [node_op.object_ref(&())]
+        .into_iter()
+        .chain(upgrade_reference(node_op))
+    {
+        let report = Report::<()> {
+            key: post_rollout_job_name(node_op),
+            ..Report::warning(reasons::AFTER_LAST_NODE_FAILED, note.clone())
+        };
+        context.requests.publish(object, "Operate", report).await;
+    }
+    Progress {
+        state: Some(State::Failed),
+        recheck: None,
+    }
+}

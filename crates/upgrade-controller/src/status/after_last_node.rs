@@ -1,0 +1,87 @@
+//! Keeps `status.rollout.afterLastNode` of an upgrade, which outlives its NodeOps. The
+//! nodeop-controller reads it there, and runs the Job when the upgrade has ended. Pure.
+
+use api_types::nodeop::{NodeOp, NodePhase};
+use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
+use api_types::rollout::{PostRolloutJobState, RolloutStatus};
+use operator_runtime::owners::is_controlled_by;
+
+/// Returns the upgrade's next status with the state of its Job: the one that its NodeOp reports, or
+/// else Pending if an earlier NodeOp, or that of the recovery system, has started a node.
+pub(crate) fn with_after_last_node(
+    upgrade: &NodeOpUpgrade,
+    node_op: Option<&NodeOp>,
+    mut after: NodeOpUpgradeStatus,
+) -> NodeOpUpgradeStatus {
+    let reported = node_op
+        .filter(|node_op| is_controlled_by(*node_op, upgrade))
+        .and_then(|node_op| node_op.status.as_ref()?.rollout.as_ref()?.after_last_node);
+    let is_due = upgrade.status.as_ref().is_some_and(|before| {
+        let state = RolloutStatus::after_last_node_of(before.rollout.as_ref());
+        state == Some(PostRolloutJobState::Pending) || has_started_recovery(before, &after)
+    });
+    let is_due = is_due && upgrade.spec.rollout.after_last_node.is_some();
+    let state = reported.or(is_due.then_some(PostRolloutJobState::Pending));
+    RolloutStatus::set_after_last_node(&mut after.rollout, state);
+    after
+}
+
+/// Reports whether the recovery system of a node has started, or has got a result unobserved.
+fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> bool {
+    let mut nodes = after.recovery.iter().flat_map(|recovery| &recovery.nodes);
+    nodes.any(|(name, node)| {
+        let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
+        let has_started = match node.phase {
+            NodePhase::Pending | NodePhase::Preflight => false,
+            // One with a reason was skipped.
+            NodePhase::Completed => node.reason.is_none(),
+            NodePhase::Running | NodePhase::Failed => true,
+        };
+        has_started && then.is_none_or(|then| then.phase != node.phase)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build::BuildSettings;
+    use crate::build::node_op::node_op;
+    use crate::testing::upgrade;
+
+    #[test]
+    fn the_job_stays_due_until_a_node_op_has_run_it() {
+        const PENDING: &str = "rollout: {afterLastNode: Pending}";
+        const SUCCEEDED: &str = "rollout: {afterLastNode: Succeeded}";
+        const RECOVERED: &str = "recovery: {nodes: {a: {phase: Completed}}}";
+        const SKIPPED: &str = "recovery: {nodes: {a: {phase: Completed, reason: Skipped}}}";
+        let pending = Some(PostRolloutJobState::Pending);
+        for (before, reported, after, expected) in [
+            ("{}", Some(PENDING), "{}", pending),
+            // An edit replaces the NodeOp, and the next one starts no node.
+            (PENDING, None, "{}", pending),
+            (PENDING, Some("{}"), "{}", pending),
+            (
+                PENDING,
+                Some(SUCCEEDED),
+                "{}",
+                Some(PostRolloutJobState::Succeeded),
+            ),
+            // A retry starts a new rollout.
+            (SUCCEEDED, None, SUCCEEDED, None),
+            ("{}", Some("{}"), RECOVERED, pending),
+            (RECOVERED, Some("{}"), RECOVERED, None),
+            ("{}", Some("{}"), SKIPPED, None),
+        ] {
+            let mut upgrade = upgrade("image: i\nafterLastNode: {cronJob: notify}");
+            upgrade.status = Some(serde_saphyr::from_str(before).unwrap());
+            let node_op = reported.map(|status| NodeOp {
+                status: Some(serde_saphyr::from_str(status).unwrap()),
+                ..node_op(&upgrade, &BuildSettings::default())
+            });
+            let next = serde_saphyr::from_str(after).unwrap();
+            let next = with_after_last_node(&upgrade, node_op.as_ref(), next);
+            let state = RolloutStatus::after_last_node_of(next.rollout.as_ref());
+            assert_eq!(state, expected, "{before}, {reported:?}, {after}");
+        }
+    }
+}
