@@ -66,6 +66,11 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     if let Some(node_op) = node_op.filter(|node_op| restarts && admits_new_nodes(node_op)) {
         return act(observed, before, Action::stop(node_op), now);
     }
+    if let Some(pending) = node_op.and_then(|it| request::new_pending_retry(upgrade, it)) {
+        let mut status = before;
+        status.accepted.get_or_insert_default().pending_retry = Some(pending);
+        return Plan::update(status, Then::DecideAgain);
+    }
     if restarts && let Some(plan) = recovery::remove(observed, now) {
         return plan;
     }

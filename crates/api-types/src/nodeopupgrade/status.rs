@@ -213,6 +213,10 @@ pub struct AcceptedRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
+    /// A retry that waits for the nodes in progress. It does not accept their failures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_retry: Option<PendingRetry>,
+
     /// True if the upgrade had to wait for another one. It then skips nodes that run a newer
     /// version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -247,6 +251,16 @@ pub struct AcceptedRequest {
     #[serde(with = "json_text")]
     #[schemars(with = "String")]
     pub spec: Value,
+}
+
+/// A retry that was requested while nodes were in progress.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PendingRetry {
+    /// The value of the annotation operator.kairos.io/retry.
+    pub value: String,
+    /// The nodes that were in progress.
+    pub nodes: Vec<String>,
 }
 
 /// Stores a value as one line of JSON, so that `kubectl describe` does not show the spec twice.

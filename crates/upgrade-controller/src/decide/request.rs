@@ -7,8 +7,8 @@ use api_types::conditions::{reasons, types};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{
-    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus, RecoveryStatus,
-    UpgradePhase,
+    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus, PendingRetry,
+    RecoveryStatus, UpgradePhase,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -81,9 +81,38 @@ pub(super) fn has_finished_with_its_image(upgrade: &NodeOpUpgrade) -> bool {
         && accepted(upgrade).is_some_and(|accepted| is_same_attempt(upgrade, accepted))
 }
 
-/// Reports whether the failures of earlier NodeOps still count (G10).
+/// Reports whether all failures of earlier NodeOps still count (G10).
 fn is_same_attempt(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
     !is_retry(upgrade, accepted) && !differs(accepted, &upgrade.spec, &["image"])
+}
+
+/// Returns what has to be recorded about a new retry while the NodeOp has nodes in progress. Nobody
+/// has seen their results, so the retry cannot accept them.
+pub(super) fn new_pending_retry(upgrade: &NodeOpUpgrade, node_op: &NodeOp) -> Option<PendingRetry> {
+    let accepted = accepted(upgrade).filter(|accepted| is_retry(upgrade, accepted))?;
+    if pending_retry(upgrade, accepted).is_some() {
+        return None;
+    }
+    let nodes: Vec<String> = node_op
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses)
+        .filter(|(_, entry)| entry.phase == NodePhase::Running)
+        .map(|(name, _)| name.clone())
+        .collect();
+    let value = upgrade.annotations().get(ANNOTATION_RETRY_NODES)?.clone();
+    (!nodes.is_empty()).then_some(PendingRetry { value, nodes })
+}
+
+fn pending_retry<'a>(
+    upgrade: &NodeOpUpgrade,
+    accepted: &'a AcceptedRequest,
+) -> Option<&'a PendingRetry> {
+    let value = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
+    accepted
+        .pending_retry
+        .as_ref()
+        .filter(|pending| Some(&pending.value) == value)
 }
 
 /// Reports whether an edit would restart a finished upgrade, unless a later one has superseded it.
@@ -165,6 +194,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         has_new_selector: keeps_failure
             && (previous.has_new_selector || differs(&previous, &upgrade.spec, &[NODE_SELECTOR])),
         has_deferred_edit: false,
+        pending_retry: None,
         retry: retry.cloned().or(previous.retry),
         superseded_by: previous.superseded_by.filter(|_| !restarts),
         pinned_image: pinned_image(upgrade),
@@ -242,13 +272,17 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
         || is_retry(upgrade, accepted)
         || spec.force
         || !spec.first_stage().writes_active();
-    let keeps_failures = is_same_attempt(upgrade, accepted);
+    let is_same_attempt = is_same_attempt(upgrade, accepted);
+    let pending_retry =
+        pending_retry(upgrade, accepted).filter(|_| !differs(accepted, spec, &["image"]));
+    let keeps_failure =
+        |name| is_same_attempt || pending_retry.is_some_and(|it| it.nodes.contains(name));
     let may_be_deselected = has_new_selector || accepted.has_new_selector;
-    let carried_over = |entry: &NodeStatus| match entry.phase {
+    let carried_over = |name, entry: &NodeStatus| match entry.phase {
         NodePhase::Completed => {
             (is_same_installation && (stays_done || entry.is_inherited())).then(|| entry.clone())
         }
-        _ if keeps_failures && is_lasting_failure(entry) => Some(entry.clone()),
+        _ if is_lasting_failure(entry) && keeps_failure(name) => Some(entry.clone()),
         // Of the nodes that may no longer be selected, only interrupted ones are finished.
         _ if may_be_deselected && entry.reason != Some(NodeReason::Replaced) => None,
         _ if is_lasting_failure(entry) => Some(NodeStatus::default()),
@@ -257,7 +291,7 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
     status
         .node_statuses
         .iter()
-        .filter_map(|(name, entry)| Some((name.clone(), carried_over(entry)?)))
+        .filter_map(|(name, entry)| Some((name.clone(), carried_over(name, entry)?)))
         .collect()
 }
 

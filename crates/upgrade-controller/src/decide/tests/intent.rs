@@ -70,6 +70,21 @@ fn a_failure_after_the_command_counts_until_a_retry_or_another_image() {
 }
 
 #[test]
+fn a_retry_does_not_accept_a_failure_that_comes_after_it() {
+    let known = "b: {phase: Failed, reason: VerifyFailed, state: Unverified}";
+    let nodes = format!("a: {{phase: Running}}, {known}");
+    let mut fixture = Fixture::with_status("image: i", RUNNING, &nodes);
+    fixture.retry("1");
+    assert_eq!(fixture.reconcile(), "replaced");
+    fixture.report(REPLACED, &format!("{DOWN}, {known}"));
+    assert_eq!(fixture.reconcile(), "delete, create");
+    assert_eq!(inherited(&fixture), ["a"]);
+    fixture.retry("2");
+    fixture.reconcile();
+    assert_eq!(inherited(&fixture), [""; 0]);
+}
+
+#[test]
 fn a_watched_node_is_handed_over_unless_the_installation_changes() {
     for (edit, expected) in [("image: i\ndebug: true", &["a"][..]), ("image: other", &[])] {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
