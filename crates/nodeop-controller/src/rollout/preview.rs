@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::agent::NodeRole;
 use api_types::conditions::reasons;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
+use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeReason;
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::api::core::v1::Node;
@@ -65,6 +66,13 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     let mut warnings = warnings_of_cluster(pass);
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
+        if let Some(next_boot) = NextBoot::of(node).filter(|_| pass.node_op.spec.reboot_on_success)
+        {
+            warnings.push(PreviewBlocker {
+                node: Some((*name).clone()),
+                ..blocker(reasons::NEXT_BOOT, format!("the node {next_boot}"))
+            });
+        }
         if let Some((reason, message)) = of_node(view, name, node) {
             blocked.insert(*name);
             let list = match reason {

@@ -311,6 +311,27 @@ async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
+    for reboots in [true, false] {
+        let spec = json!({"command": ["true"], "paused": true, "rebootOnSuccess": reboots});
+        let mut world = World::new(&spec, &["a"]);
+        let mark = json!({"image": "os:v2", "bootID": "boot-1", "upgrade": "shop/to-v2",
+            "installation": "Finished"});
+        let annotations = json!({ANNOTATION_NEXT_BOOT: mark.to_string()});
+        world.patch(
+            &node_path("a"),
+            json!({"metadata": {"annotations": annotations}}),
+        );
+        world.reconcile().await.unwrap();
+        let warnings = world.status().preview.unwrap().warnings;
+        let is_named = warnings
+            .iter()
+            .any(|it| it.message.contains("boots os:v2 next"));
+        assert_eq!(is_named, reboots, "{warnings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restored_operation_runs_again_only_for_another_request() {
     for (command, runs) in [("true", false), ("other", true)] {
         let spec = json!({"command": ["true"], "includeNewNodes": true});
