@@ -500,6 +500,18 @@ spec:
           keepsNewer:
            description: True if the upgrade had to wait for another one. It then skips nodes that run a newer version.
            type: boolean
+          pendingRetry:
+           description: A retry that waits for the nodes in progress. It does not accept their failures.
+           properties:
+            nodes:
+             description: The nodes that were in progress.
+             items:
+              type: string
+             type: array
+            value:
+             description: The value of the annotation operator.kairos.io/retry.
+             type: string
+           type: object
           pinnedImage:
            description: spec.image with the digest that an earlier attempt has installed on some nodes. Set after a retry, or an edit of any field but image and force.
            type: string
