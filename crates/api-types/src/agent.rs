@@ -115,8 +115,8 @@ pub enum SkipPolicy {
 }
 
 impl UpgradeOptions {
-    /// Reports whether the failure of this check does not stop the upgrade. An upgrade that skips no
-    /// node may downgrade them too.
+    /// Reports whether the failure of this check does not stop the upgrade. An upgrade that skips
+    /// no node may downgrade them too.
     pub fn allows(&self, check: OverridableCheck) -> bool {
         self.allow.contains(&check)
             || check == OverridableCheck::Downgrade && self.skip == SkipPolicy::Never

@@ -81,7 +81,8 @@ pub mod reasons {
     pub const AFTER_LAST_NODE_FAILED: &str = "AfterLastNodeFailed";
     /// In a preview: each reboot of a control-plane node may stop the Kubernetes API.
     pub const TWO_CONTROL_PLANE_NODES: &str = "TwoControlPlaneNodes";
-    /// In a preview, and as an Event: an upgrade has written its image to a node without rebooting it.
+    /// In a preview, and as an Event: an upgrade has written its image to a node without rebooting
+    /// it.
     pub const NEXT_BOOT: &str = "NextBoot";
     /// More nodes match than the status of one object can hold.
     pub const TOO_MANY_NODES: &str = "TooManyNodes";

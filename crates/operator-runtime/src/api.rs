@@ -348,8 +348,8 @@ impl Requests {
         unless_changed(self.write(&action, request).await).map(|_| ())
     }
 
-    /// Merges the patch that records in its annotations that an object has finished. A rejection, as
-    /// by an admission policy that is newer than the object, is only published as an Event.
+    /// Merges the patch that records in its annotations that an object has finished. A rejection,
+    /// as by an admission policy that is newer than the object, is only published as an Event.
     pub async fn record_end<K: Namespaced>(&self, object: &K, patch: &Value) -> Result<()> {
         let action = format!("annotate {}", describe(object));
         let namespace = object.namespace();

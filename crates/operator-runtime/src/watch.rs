@@ -54,8 +54,8 @@ pub fn resilient_watch<K: Untrusted>(
 }
 
 /// Keeps a cache up to date, and returns each event only once the cache shows it. Use it instead of
-/// `reflect`, which returns the objects of a list before it stores them: kube drops the reconcile of
-/// an object that is not in the cache, so one that was created during a relist would get none.
+/// `reflect`, which returns the objects of a list before it stores them: kube drops the reconcile
+/// of an object that is not in the cache, so one that was created during a relist would get none.
 pub fn cached<K>(
     watch: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
     writer: Writer<K>,

@@ -94,8 +94,8 @@ pub(crate) fn is_orphan(node_op: &impl Resource, upgrade: &NodeOpUpgrade) -> boo
         && node_op.owner_references().is_empty()
 }
 
-/// Deletes the NodeOps of an upgrade that is being deleted. Kubernetes does so only once the upgrade
-/// is gone, which the finalizer of another client can delay.
+/// Deletes the NodeOps of an upgrade that is being deleted. Kubernetes does so only once the
+/// upgrade is gone, which the finalizer of another client can delay.
 fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
     let upgrade = observed.upgrade;
     if status.node_op_name.is_some() && !is_terminal(&status) {

@@ -408,8 +408,8 @@ impl NodeStatus {
             .find_map(|line| line.strip_prefix(Self::WARNING_PREFIX))
     }
 
-    /// Reports whether the next NodeOp of an upgrade starts with this entry of the upgrade's status:
-    /// a failure after the command has started, or a success that is still watched.
+    /// Reports whether the next NodeOp of an upgrade starts with this entry of the upgrade's
+    /// status: a failure after the command has started, or a success that is still watched.
     pub fn is_inherited(&self) -> bool {
         match self.phase {
             NodePhase::Failed => {

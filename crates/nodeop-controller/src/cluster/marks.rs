@@ -3,7 +3,8 @@
 //!
 //! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
 //!   preflight finds the image on it. The next success of an upgrade removes it.
-//! - `next-boot`: the node has not rebooted since. The [sweep](crate::teardown::sweep) removes it once it has.
+//! - `next-boot`: the node has not rebooted since. The [sweep](crate::teardown::sweep) removes it
+//!   once it has.
 
 use api_types::conditions::reasons;
 use api_types::names::{ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
@@ -85,8 +86,8 @@ fn is_unverified(node: &Node) -> bool {
     annotation(node, ANNOTATION_UNVERIFIED).is_some()
 }
 
-/// Reports whether the operation has to verify a node that is up to date, because an earlier one has
-/// left its cordon or its mark there.
+/// Reports whether the operation has to verify a node that is up to date, because an earlier one
+/// has left its cordon or its mark there.
 pub(crate) async fn needs_verification(
     context: &Context,
     node_op: &NodeOp,

@@ -1,8 +1,8 @@
 //! Removes the claims and cordons of operations that are gone or have finished, and the marks about
 //! a next boot that has taken place.
 //!
-//! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced deletion, and
-//! after a late write by a previous leader.
+//! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced
+//! deletion, and after a late write by a previous leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;

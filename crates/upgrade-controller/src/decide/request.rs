@@ -63,8 +63,8 @@ fn is_edited(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
         && requires_replacement(accepted, &upgrade.spec)
 }
 
-/// Reports whether the upgrade stays finished in spite of its edits (G11). One commit may add a pull
-/// secret to the upgrades of all past versions.
+/// Reports whether the upgrade stays finished in spite of its edits (G11). One commit may add a
+/// pull secret to the upgrades of all past versions.
 fn defers_edits(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
     let spec = &upgrade.spec;
     let phase = upgrade.status.as_ref().and_then(|status| status.phase);

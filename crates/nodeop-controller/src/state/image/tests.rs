@@ -21,7 +21,8 @@ impl Record {
         observe(&mut self.0, &observation(request, pull))
     }
 
-    /// Returns the record after the registry has failed twice, and a node has had a copy in between.
+    /// Returns the record after the registry has failed twice, and a node has had a copy in
+    /// between.
     fn without_registry() -> Self {
         let mut record = Self::after_outage();
         assert_eq!(record.observe(&local(NAME), A), Verdict::Replace);
