@@ -1,9 +1,10 @@
-# What the demo installs: the operator, and a database.
+# What the demo installs: the operator, a database and a replicated workload.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
 - ../../../../deploy/default
 - database.yaml
+- web.yaml
 patches:
 # The demo starts each controller before the step that needs it, because it may still be compiling.
 - patch: |

@@ -1,6 +1,7 @@
 //! `cargo xtask demo`: starts a local cluster and runs the README's commands against it. During the
 //! upgrade, the new image fails to boot on one node. Ctrl-C stops everything that the demo started.
 
+mod availability;
 mod readme;
 mod stand_in;
 
@@ -46,7 +47,8 @@ const NEXT_STEPS: &str = "\
 const LEFT_OUT: &str = "\
 - Left out here: real nodes, the node labels, a command on all nodes, and the image build.
   To see them, run cargo xtask demo as root, or let it use sudo.";
-const DATABASE_RUNS: &str = "kubectl rollout status statefulset/database --timeout 3m";
+const WORKLOADS_RUN: &str =
+    "kubectl rollout status statefulset/database deployment/web --timeout 3m";
 
 /// The commands of the README, in its order. It shows their output in this demo.
 const PREVIEW: &str = "kubectl kairos upgrade \
@@ -186,7 +188,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     let shell = Shell::new(started_at, &cluster, vec![directory_of(&kubectl)])?;
     heading(
         "Install the operator and label the nodes",
-        "Each controller is a Deployment. The node labeller starts first, next to a database, and \
+        "Each controller is a Deployment. The node labeller starts first, next to two workloads, and \
          reads each node's Kairos release.",
     );
     shell
@@ -194,7 +196,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
         .await?;
     shell.run(LABELED).await?;
     shell.run(NODES).await?;
-    shell.run(DATABASE_RUNS).await?;
+    shell.run(WORKLOADS_RUN).await?;
 
     between_steps(
         "compiling the next controllers",
@@ -209,7 +211,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     let last_step = spawn_blocking(move || prepare_last_step(&images));
     shell.run(START_CONTROLLERS).await?;
     shell.run(CONTROLLERS_RUN).await?;
-    show_upgrade(&shell).await?;
+    show_upgrade(&shell, &cluster).await?;
     heading(
         "Run a command on all nodes",
         "A NodeOp runs it with the node's root file system at /host.",
@@ -259,7 +261,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
 }
 
 /// Shows an upgrade that stops at the node whose new system does not boot.
-async fn show_upgrade(shell: &Shell) -> anyhow::Result<()> {
+async fn show_upgrade(shell: &Shell, cluster: &Cluster) -> anyhow::Result<()> {
     heading(
         "Preview an upgrade",
         "The preview checks the image on the nodes and shows their order. It changes nothing.",
@@ -272,11 +274,15 @@ async fn show_upgrade(shell: &Shell) -> anyhow::Result<()> {
              previous image, and the upgrade stops there."
         ),
     );
-    shell.run(UPGRADE).await?;
-    let has_succeeded = shell.show(&format!("{STATUS} --watch")).await?;
-    ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
+    let upgrade = async {
+        shell.run(UPGRADE).await?;
+        shell.show(&format!("{STATUS} --watch")).await
+    };
+    let (has_succeeded, samples) = availability::sample(cluster.client()?, upgrade).await?;
+    ensure!(!has_succeeded?, "the new system boots on {UNLUCKY} too");
     shell.run(STATUS).await?;
     shell.compare_with_readme(STATUS).await?;
+    println!("\n{}", availability::summary(&samples)?);
     shell.run(LABELED_AGAIN).await?;
     shell.run(NODES).await
 }

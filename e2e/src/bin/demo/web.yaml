@@ -1,0 +1,23 @@
+# A replicated workload, one Pod on each node, whose Pods take a moment to become Ready.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: default}
+spec:
+  replicas: 4
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      tolerations: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+      topologySpreadConstraints:
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+        nodeTaintsPolicy: Honor
+        labelSelector: {matchLabels: {app: web}}
+      containers:
+      - name: web
+        image: busybox
+        command: [sleep, "100000"]
+        readinessProbe: {exec: {command: ["true"]}, initialDelaySeconds: 3, periodSeconds: 2}
