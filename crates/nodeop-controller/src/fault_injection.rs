@@ -25,9 +25,7 @@ use crate::rollout::status::is_terminal;
 use crate::state::entry::is_in_progress;
 use crate::state::observed::is_control_plane;
 use crate::teardown::sweep::sweep_forever;
-use crate::testing::{
-    Watches, answer, context, list, node, node_path, parse, requests, time_since,
-};
+use crate::testing::{Watches, context, node, node_path, parse, requests, time_since};
 
 /// Number of schedules if `MODEL_TIMES` does not multiply it.
 const SCHEDULES: u64 = 100;
@@ -136,11 +134,7 @@ impl Cluster {
             query: String::new(),
             body,
         };
-        drop(answer(
-            &mut self.objects,
-            &call,
-            time_since(self.started_at),
-        ));
+        drop(self.objects.serve_at(&call, time_since(self.started_at)));
     }
 
     /// Serves a leader's request. The response may be delayed or lost, or the request dropped.
@@ -157,7 +151,10 @@ impl Cluster {
             return Reply::rejection(500, "InternalError");
         }
         let before = self.objects.get(&call.path).cloned();
-        let Reply::Json(code, body) = answer(&mut self.objects, call, time_since(self.started_at))
+        let Reply::Json(code, body) = self
+            .objects
+            .serve_at(call, time_since(self.started_at))
+            .into()
         else {
             unreachable!("all answers come at once");
         };
@@ -178,7 +175,8 @@ impl Cluster {
     }
 
     fn node_ops(&self) -> Vec<NodeOp> {
-        list(&self.objects, "nodeops", "")
+        self.objects
+            .of_kind("nodeops")
             .into_iter()
             .map(parse)
             .collect()
@@ -189,7 +187,7 @@ impl Cluster {
             let owner = &after["metadata"]["ownerReferences"][0]["uid"];
             let node = &after["metadata"]["labels"][LABEL_NODE];
             // The Job goes with its owner, and a process may not know yet that both are gone.
-            let is_wanted = list(&self.objects, "nodeops", "").iter().any(|node_op| {
+            let is_wanted = self.objects.of_kind("nodeops").iter().any(|node_op| {
                 let metadata = &node_op["metadata"];
                 metadata["uid"] == *owner && metadata["deletionTimestamp"].is_null()
             });
@@ -208,7 +206,7 @@ impl Cluster {
             format!("the cordon that an administrator has set on {name} is gone")
         });
         let node_ops = self.node_ops();
-        let nodes = list(&self.objects, "nodes", "");
+        let nodes = self.objects.of_kind("nodes");
         let mut disrupted: Vec<String> = Vec::new();
         for node in nodes.into_iter().map(parse) {
             let Some(by) = claimed_by(&node).filter(|_| is_control_plane(&node)) else {
@@ -387,7 +385,7 @@ impl Cluster {
     }
 
     fn has_finished(&self) -> bool {
-        let node_ops = list(&self.objects, "nodeops", "");
+        let node_ops = self.objects.of_kind("nodeops");
         let has_finished = |node_op: &&Value| {
             let finalizers = node_op["metadata"]["finalizers"].as_array();
             finalizers.is_none_or(Vec::is_empty) && node_op["status"]["completionTime"].is_string()
@@ -414,7 +412,7 @@ impl Cluster {
             })
         };
         let objects = std::mem::take(&mut self.objects);
-        for node in list(&objects, "nodes", "") {
+        for node in objects.of_kind("nodes") {
             let name = node["metadata"]["name"].as_str().unwrap().to_owned();
             let annotations = &node["metadata"]["annotations"];
             let claimant = &annotations[ANNOTATION_CLAIMED_BY];
@@ -428,7 +426,7 @@ impl Cluster {
                 format!("{name} is left cordoned by {by}")
             });
         }
-        for pod in list(&objects, "pods", "") {
+        for pod in objects.of_kind("pods") {
             let name = pod["metadata"]["name"].as_str().unwrap();
             let can_reboot = name.ends_with("-reboot") && pod["status"]["phase"] != "Failed";
             self.check(!can_reboot, || format!("{name} is left"));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus, NodeStep};
-use fake_apiserver::{ApiServer, Call, Objects, Reply, merge};
+use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -155,7 +155,7 @@ impl Watches {
 
     /// Syncs the cache of one kind with the current objects.
     pub(crate) fn show(&mut self, kind: &str, objects: &Objects) {
-        let objects = list(objects, kind, "");
+        let objects = objects.of_kind(kind);
         match kind {
             "nodes" => fill(&mut self.nodes, &objects, trim_node),
             "jobs" => fill(&mut self.jobs, &objects, |_| {}),
@@ -181,16 +181,6 @@ where
 /// The path of the `NodeOp` of a [`World`].
 pub(crate) const NODE_OP: &str =
     "/apis/operator.kairos.io/v1alpha1/namespaces/shop/nodeops/rollout";
-/// Kinds whose lists the controller reads.
-const LISTS: [&str; 7] = [
-    "nodes",
-    "pods",
-    "jobs",
-    "events",
-    "persistentvolumes",
-    "poddisruptionbudgets",
-    "volumeattachments",
-];
 
 /// Requests that the API server of a [`World`] rejects.
 enum Rejected {
@@ -246,7 +236,11 @@ impl World {
                     code => Reply::rejection(code, "Forbidden"),
                 };
             }
-            answer(&mut stored.lock().unwrap(), call, time_since(started_at))
+            stored
+                .lock()
+                .unwrap()
+                .serve_at(call, time_since(started_at))
+                .into()
         });
         let now = Arc::new(move || time_since(started_at));
         let requests = requests(server.client()).with_clock(now);
@@ -493,65 +487,4 @@ impl World {
 /// Returns the path of a Node.
 pub(crate) fn node_path(name: &str) -> String {
     format!("/api/v1/nodes/{name}")
-}
-
-/// Returns the objects of a kind under a request's collection path.
-pub(crate) fn list<'a>(objects: &'a Objects, kind: &str, directory: &str) -> Vec<&'a Value> {
-    let is_of_kind =
-        |path: &str| path.rsplit('/').nth(1) == Some(kind) && path.starts_with(directory);
-    objects
-        .objects
-        .iter()
-        .filter(|(path, _)| is_of_kind(path))
-        .map(|(_, object)| object)
-        .collect()
-}
-
-/// Serves a request. Label selectors are ignored, because the controller also checks owners.
-pub(crate) fn answer(objects: &mut Objects, call: &Call, now: Timestamp) -> Reply {
-    let last = call.path.rsplit('/').next().unwrap_or_default();
-    if call.is_read() && LISTS.contains(&last) {
-        let directory = if call.path.contains("/namespaces/") {
-            &*call.path
-        } else {
-            ""
-        };
-        let mut items = list(objects, last, directory);
-        if let Some((_, node)) = call.query.split_once("spec.nodeName%3D") {
-            let node = node.split('&').next();
-            items.retain(|pod| pod["spec"]["nodeName"].as_str() == node);
-        }
-        if let Some((_, namespace)) = call.query.split_once("metadata.namespace%3D") {
-            let namespace = namespace.split('&').next();
-            items.retain(|item| item["metadata"]["namespace"].as_str() == namespace);
-        }
-        return Reply::Json(
-            200,
-            json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}),
-        );
-    }
-    if let Some(pod) = call.path.strip_suffix("/eviction") {
-        if !call.query.contains("dryRun") {
-            objects.objects.remove(pod);
-        }
-        return Reply::Json(201, json!({}));
-    }
-    let mut call = call.clone();
-    if call.method == "POST" {
-        merge(
-            &mut call.body,
-            &json!({"metadata": {"creationTimestamp": now}}),
-        );
-        if call.query.contains("dryRun") {
-            return Reply::Json(201, call.body);
-        }
-    }
-    let answer = objects.serve(&call);
-    if let Some(object) = objects.objects.get_mut(&call.path)
-        && call.method == "DELETE"
-        && answer.0 == 200
-    {
-        object["metadata"]["deletionTimestamp"] = json!(now);
-    }
-    answer.into()
 }

@@ -1,4 +1,4 @@
-//! A request to a simulated API server, and its response.
+//! A request to a fake API server, and its response.
 
 use std::sync::Arc;
 
@@ -21,6 +21,13 @@ impl Call {
     /// Reports whether the request changes nothing.
     pub fn is_read(&self) -> bool {
         self.method == "GET"
+    }
+
+    /// Returns the decoded value of a query parameter.
+    pub fn parameter(&self, name: &str) -> Option<String> {
+        form_urlencoded::parse(self.query.as_bytes())
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value.into_owned())
     }
 
     /// Returns the name of the namespaced object that the request refers to, or an empty string.

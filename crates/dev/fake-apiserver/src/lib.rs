@@ -3,12 +3,12 @@
 //!
 //! - [`ApiServer`] provides a real [`kube::Client`] and records each request as a [`Call`]. The
 //!   test supplies a function that chooses each [`Reply`], such as an error or a delay.
-//! - [`Objects`] serves requests from stored objects instead. It enforces preconditions and
-//!   finalizers, and applies patches with [`merge`].
+//! - [`Objects`] serves requests from stored objects instead. It has lists, selectors, watches,
+//!   evictions and dry runs, enforces preconditions and finalizers, and patches with [`merge`].
 //! - [`cache()`] returns a filled reflector store, in place of a watch.
 //! - [`hostile`] and [`places`] show where user input appears in a built object.
 //!
-//! Nothing here acts by itself: there are no kubelets, watches or built-in controllers. The crate
+//! Nothing here acts by itself: there are no kubelets or built-in controllers. The crate
 //! `cluster-model` has those.
 
 #![allow(
@@ -22,6 +22,7 @@
 mod cache;
 mod call;
 mod objects;
+mod selector;
 mod server;
 mod user_input;
 

@@ -1,4 +1,4 @@
-//! A simulated API server whose responses come from a function.
+//! A fake API server whose responses come from a function.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,6 +12,8 @@ use tower_test::mock::SendResponse;
 
 use crate::call::{Answer, Call, rejection};
 use crate::objects::Objects;
+
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 type Responder = SendResponse<Response<Body>>;
 
@@ -39,6 +41,16 @@ fn response(code: u16, body: &Value) -> Response<Body> {
     Response::builder().status(code).body(body).unwrap()
 }
 
+async fn watch(objects: Arc<Mutex<Objects>>, call: Call, responder: Responder) {
+    loop {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        let events = objects.lock().unwrap().events(&call);
+        if !events.is_empty() {
+            return responder.send_response(Response::new(Body::from(events.into_bytes())));
+        }
+    }
+}
+
 /// How an [`ApiServer`] reacts to a request.
 #[derive(Clone, Debug)]
 pub enum Reply {
@@ -46,6 +58,8 @@ pub enum Reply {
     Json(u16, Value),
     /// Respond after this delay.
     Later(Duration, u16, Value),
+    /// Answer a watch as soon as these objects have events for it. The client then resumes it.
+    Watch(Arc<Mutex<Objects>>),
     /// Never respond.
     Never,
 }
@@ -88,7 +102,7 @@ impl ApiServer {
         let mut unanswered = Vec::new();
         let client = connect(move |call, responder| {
             let reply = reply(&call);
-            log.lock().unwrap().push(call);
+            log.lock().unwrap().push(call.clone());
             let mut open = waiting.lock().unwrap();
             open.most = open.most.max(open.now + 1);
             match reply {
@@ -102,6 +116,7 @@ impl ApiServer {
                         responder.send_response(response(code, &body));
                     });
                 }
+                Reply::Watch(objects) => drop(tokio::spawn(watch(objects, call, responder))),
                 Reply::Never => {
                     open.now += 1;
                     unanswered.push(responder);

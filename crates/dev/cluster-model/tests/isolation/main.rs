@@ -3,25 +3,25 @@
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
 
-mod server;
+mod store;
 mod tenant;
 
 use std::env;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::Parser as _;
+use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use fastrand::Rng;
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::admin::Readiness;
 use operator_runtime::api::Requests;
 use operator_runtime::metrics::Metrics;
 use operator_runtime::run::Runtime;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use server::{Store, text};
+use store::text;
 use tenant::HOSTILE;
 
 const SEEDS: u64 = 8;
@@ -40,7 +40,7 @@ const OPERATIONS: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/shop";
 /// An ordinary operation.
 struct Case {
     /// Creates its objects, and returns the path of the one that shows its result.
-    create: fn(&mut Store) -> String,
+    create: fn(&mut Objects) -> String,
     /// A JSON pointer into this object, and the value that it has after a success.
     success: (&'static str, &'static str),
 }
@@ -52,24 +52,25 @@ async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime
     for seed in 0..SEEDS * times {
         println!("seed {seed}");
         let mut rng = Rng::with_seed(seed);
-        let store = Arc::new(Mutex::new(Store::default()));
-        let path = (case.create)(&mut store.lock());
+        let store = Arc::new(Mutex::new(Objects::default()));
+        let path = (case.create)(&mut store.lock().unwrap());
         for number in 0..OBJECTS_AT_START {
-            tenant::add_copy(&mut store.lock(), &mut rng, number);
+            tenant::add_copy(&mut store.lock().unwrap(), &mut rng, number);
         }
         let start = Timestamp::now();
         let started = Instant::now();
         let now = Arc::new(move || start + started.elapsed());
-        let runtime = || {
-            let client = server::client(&store, now.clone());
-            Runtime {
-                requests: Requests::for_tests(client, Duration::from_secs(30))
-                    .with_clock(now.clone()),
-                readiness: Readiness::default(),
-                metrics: Metrics::new("test", "0"),
-                #[allow(clippy::default_trait_access, reason = "saves a dependency")]
-                shutdown: Default::default(),
-            }
+        let server = ApiServer::start({
+            let (store, now) = (Arc::clone(&store), Arc::clone(&now));
+            move |call| reply(&store, call, now())
+        });
+        let runtime = || Runtime {
+            requests: Requests::for_tests(server.client(), Duration::from_secs(30))
+                .with_clock(now.clone()),
+            readiness: Readiness::default(),
+            metrics: Metrics::new("test", "0"),
+            #[allow(clippy::default_trait_access, reason = "saves a dependency")]
+            shutdown: Default::default(),
         };
         let restart_after = STEP * rng.u32(2..12);
         let processes = async {
@@ -82,24 +83,39 @@ async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime
             ended = processes => panic!("the controller ended: {ended:?}"),
             () = run_until_success(case, &store, &path, &mut rng) => {}
         }
-        let store = store.lock();
         // A hostile custom resource gets a status and dependents, and a hostile Node gets labels.
         let is_foreign = |path: &str| {
             ["pods", "jobs"]
                 .iter()
                 .any(|plural| path.contains(&format!("/namespaces/shop/{plural}/{HOSTILE}")))
         };
-        let foreign = store.writes.iter().find(|(_, path)| is_foreign(path));
+        let foreign = server
+            .requests()
+            .into_iter()
+            .filter(|call| !call.is_read() && !call.path.ends_with("/eviction"))
+            .map(|call| call.path)
+            .find(|path| is_foreign(path));
         assert_eq!(foreign, None, "the controller has trusted a forged owner");
     }
 }
 
-async fn run_until_success(case: &Case, store: &Mutex<Store>, path: &str, rng: &mut Rng) {
+fn reply(store: &Arc<Mutex<Objects>>, call: &Call, now: Timestamp) -> Reply {
+    if call.parameter("watch").is_some() {
+        Reply::Watch(Arc::clone(store))
+    } else if !call.is_read() && call.path.contains("/events") {
+        // Not stored, so that the tenant copies only objects that a controller reads.
+        Reply::Json(201, call.body.clone())
+    } else {
+        store.lock().unwrap().serve_at(call, now).into()
+    }
+}
+
+async fn run_until_success(case: &Case, store: &Mutex<Objects>, path: &str, rng: &mut Rng) {
     let (pointer, expected) = case.success;
     for step in 1..MAX_STEPS {
         sleep(STEP).await;
-        let mut store = store.lock();
-        let result = store.get(path).pointer(pointer);
+        let mut store = store.lock().unwrap();
+        let result = store::get(&store, path).pointer(pointer);
         if result.is_some_and(|result| result == expected) {
             return;
         }
@@ -111,17 +127,17 @@ async fn run_until_success(case: &Case, store: &Mutex<Store>, path: &str, rng: &
             finish_work(&mut store);
         }
     }
-    panic!("no success: {:#}", store.lock().get(path));
+    panic!("no success: {:#}", store::get(&store.lock().unwrap(), path));
 }
 
 /// Lets all genuine Pods, Jobs and NodeOps of upgrades succeed.
-fn finish_work(store: &mut Store) {
+fn finish_work(store: &mut Objects) {
     let complete = json!([{
         "type": "Complete", "status": "True", "reason": "Completed", "message": "",
         "lastTransitionTime": "2026-01-01T00:00:00Z",
     }]);
-    for path in store.paths("/namespaces/") {
-        let object = store.get(&path);
+    for path in store::paths(store, "/namespaces/") {
+        let object = store::get(store, &path);
         let is_dependent = object["metadata"]["ownerReferences"].is_array();
         if path.contains(HOSTILE) || !is_dependent || !object["status"].is_null() {
             continue;
@@ -166,38 +182,38 @@ fn object(api_version: &str, kind: &str, spec: &Value) -> Value {
     json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
 }
 
-fn create_node(store: &mut Store) -> String {
+fn create_node(store: &mut Objects) -> String {
     let ready =
         json!({"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"});
     let node = json!({
         "metadata": {"name": "worker", "labels": {"pool": "shop"}},
         "status": {"conditions": [ready], "nodeInfo": {"operatingSystem": "linux", "bootID": "1"}},
     });
-    store.create(NODES, node)
+    store::create(store, NODES, node)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_op_completes_among_hostile_objects() {
-    let create = |store: &mut Store| {
+    let create = |store: &mut Objects| {
         create_node(store);
         // A workload gives the drain a reason to read PDBs.
         let mut pod = object("v1", "Pod", &json!({"nodeName": "worker"}));
         pod["status"] = json!({"phase": "Running"});
-        store.create("/api/v1/namespaces/shop/pods", pod);
+        store::create(store, "/api/v1/namespaces/shop/pods", pod);
         let budget = object(
             "policy/v1",
             "PodDisruptionBudget",
             &json!({"minAvailable": 0}),
         );
         let budgets = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets";
-        store.create(budgets, budget);
+        store::create(store, budgets, budget);
         let spec = json!({
             "command": ["true"], "nodeSelector": {"matchLabels": {"pool": "shop"}},
             "cordon": true,
             "drainOptions": {"enabled": true, "force": true, "deleteEmptyDirData": true},
         });
         let node_op = object("operator.kairos.io/v1alpha1", "NodeOp", &spec);
-        store.create(&format!("{OPERATIONS}/nodeops"), node_op)
+        store::create(store, &format!("{OPERATIONS}/nodeops"), node_op)
     };
     let success = ("/status/phase", "Completed");
     let args = nodeop_controller::args::Args::parse_from(["test", "--agent-image=agent"]);
@@ -208,10 +224,10 @@ async fn a_node_op_completes_among_hostile_objects() {
 
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_completes_among_hostile_objects() {
-    let create = |store: &mut Store| {
+    let create = |store: &mut Objects| {
         let spec = json!({"image": "kairos:v2", "nodeSelector": {"matchLabels": {"pool": "shop"}}});
         let upgrade = object("operator.kairos.io/v1alpha1", "NodeOpUpgrade", &spec);
-        store.create(&format!("{OPERATIONS}/nodeopupgrades"), upgrade)
+        store::create(store, &format!("{OPERATIONS}/nodeopupgrades"), upgrade)
     };
     let success = ("/status/phase", "Completed");
     let args = upgrade_controller::args::Args::parse_from(["test"]);
@@ -222,13 +238,13 @@ async fn an_upgrade_completes_among_hostile_objects() {
 
 #[tokio::test(start_paused = true)]
 async fn a_build_and_its_exporter_complete_among_hostile_objects() {
-    let create = |store: &mut Store| {
+    let create = |store: &mut Objects| {
         let container = json!({"name": "upload", "image": "upload"});
         let exporter = json!({"template": {"spec": {"containers": [container]}}});
         let spec = json!({"imageName": "kairos:v2", "iso": true, "exporters": [exporter]});
         let artifact = object("build.kairos.io/v1alpha2", "OSArtifact", &spec);
         let artifacts = "/apis/build.kairos.io/v1alpha2/namespaces/shop/osartifacts";
-        store.create(artifacts, artifact)
+        store::create(store, artifacts, artifact)
     };
     let success = ("/status/phase", "Ready");
     let flags = [

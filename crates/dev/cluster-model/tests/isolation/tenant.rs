@@ -1,10 +1,11 @@
 //! Creates hostile objects: copies of the cluster's objects with their labels and owners, which
 //! report a failure and have extreme values in random fields.
 
+use fake_apiserver::Objects;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use crate::server::{Store, text};
+use crate::store::{self, text};
 
 /// Prefix of the names of all hostile objects.
 pub(crate) const HOSTILE: &str = "hostile-";
@@ -20,11 +21,11 @@ const TIMES: [&str; 4] = [
 const KEPT: [&str; 6] = ["apiVersion", "kind", "name", "namespace", "uid", "pool"];
 
 /// Adds a hostile copy of a random object. `number` makes its name unique.
-pub(crate) fn add_copy(store: &mut Store, rng: &mut Rng, number: usize) {
-    let mut originals = store.paths("/");
+pub(crate) fn add_copy(store: &mut Objects, rng: &mut Rng, number: usize) {
+    let mut originals = store::paths(store, "/");
     originals.retain(|path| !path.contains(HOSTILE));
     let path = rng.choice(originals).unwrap();
-    let mut object = store.get(&path).clone();
+    let mut object = store::get(store, &path).clone();
     let mut collection = path.rsplit_once('/').unwrap().0.to_owned();
     let plural = collection.rsplit('/').next().unwrap().to_owned();
     object["metadata"]["name"] = json!(format!("{HOSTILE}{number}"));
@@ -50,13 +51,13 @@ pub(crate) fn add_copy(store: &mut Store, rng: &mut Rng, number: usize) {
             object["metadata"]["annotations"][index.to_string()] = json!("x".repeat(8 << 10));
         }
     }
-    store.create(&collection, object);
+    store::create(store, &collection, object);
 }
 
 /// Moves the hostile Pods off the node, because anyone may delay a drain with their own Pods.
-pub(crate) fn leave_node(store: &mut Store) {
-    for path in store.paths(&format!("/pods/{HOSTILE}")) {
-        if store.get(&path)["spec"]["nodeName"] == "worker" {
+pub(crate) fn leave_node(store: &mut Objects) {
+    for path in store::paths(store, &format!("/pods/{HOSTILE}")) {
+        if store::get(store, &path)["spec"]["nodeName"] == "worker" {
             store.write("PATCH", &path, json!({"spec": {"nodeName": "elsewhere"}}));
         }
     }
