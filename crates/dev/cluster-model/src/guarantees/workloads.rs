@@ -2,6 +2,7 @@
 
 use super::REACTION;
 use crate::machines::claimant;
+use crate::state::machine::Power;
 use crate::state::workload::Profile;
 use crate::store::Object;
 use crate::time::Seconds;
@@ -152,13 +153,30 @@ impl World {
         }
     }
 
+    /// Reports whether a Pod is serving, or whether nobody can know yet that it is not, because its
+    /// machine has gone down by itself.
+    fn seems_back(&self, pod: &Object) -> bool {
+        let node = &self.pods[pod.name()].node;
+        let is_down_by_itself = self.machines.get(node).is_some_and(|machine| {
+            let is_rebooted = self
+                .history
+                .operations
+                .values()
+                .filter_map(|record| record.work.get(node))
+                .any(|work| work.reboots > 0 && work.boot == machine.boot);
+            machine.power != Power::On && !is_rebooted
+        });
+        self.is_serving(pod) || shows_ready(pod) && is_down_by_itself
+    }
+
     /// Forgets the workloads that are back, or that now want fewer Pods.
     pub(crate) fn observe_workloads(&mut self) {
         let mut requests = std::mem::take(&mut self.history.requests);
         for attempt in requests.values_mut().flat_map(|it| it.nodes.values_mut()) {
             attempt.awaited.retain(|&profile, needed| {
                 let wanted = self.workload(profile).map_or(0, |it| it.nodes.len());
-                self.serving(profile) < wanted.min(*needed)
+                let pods = self.pods_of(profile);
+                pods.iter().filter(|pod| self.seems_back(pod)).count() < wanted.min(*needed)
             });
         }
         self.history.requests = requests;
