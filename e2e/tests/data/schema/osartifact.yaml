@@ -191,6 +191,8 @@
         templateValuesFrom: {name: values}
         templateValues: {A: b}
         buildContextVolume: mine
+        inline: FROM debian:13
+        secrets: [{id: token, name: subscription, key: password}]
       buildImage: {registry: "registry.example.com:5000", repository: edge/debian, tag: v1}
       push: true
       imageCredentialsSecretRef: {name: login}
