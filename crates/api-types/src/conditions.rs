@@ -84,6 +84,8 @@ pub mod reasons {
     /// In a preview, and as an Event: an upgrade has written its image to a node without rebooting
     /// it.
     pub const NEXT_BOOT: &str = "NextBoot";
+    /// In a preview: the selector needs labels that the node-labeller could not set on some nodes.
+    pub const NODES_NOT_EXAMINED: &str = "NodesNotExamined";
     /// More nodes match than the status of one object can hold.
     pub const TOO_MANY_NODES: &str = "TooManyNodes";
 

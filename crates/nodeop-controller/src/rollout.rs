@@ -11,5 +11,6 @@ pub(crate) mod preview;
 pub(crate) mod restore;
 pub(crate) mod selection;
 pub(crate) mod status;
+pub(crate) mod unexamined;
 pub(crate) mod validate;
 pub(crate) mod windows;

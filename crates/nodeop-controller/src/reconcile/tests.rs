@@ -885,3 +885,31 @@ async fn a_plain_command_that_waits_for_its_jobs_is_read_again_only_after_a_chan
         assert_eq!(reads(&world), before + 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_the_labeller_could_not_examine_is_named_in_the_preview_and_the_result() {
+    let managed = json!({"kairos.io/managed": "true"});
+    let mut spec = plain();
+    spec["paused"] = json!(true);
+    spec["nodeSelector"] = json!({"matchLabels": managed});
+    let mut world = World::new(&spec, &["a", "pi"]);
+    world.patch(&node_path("a"), json!({"metadata": {"labels": managed}}));
+    let failed = json!({"operator.kairos.io/detected": r#"{"result":"Failed"}"#});
+    world.patch(
+        &node_path("pi"),
+        json!({"metadata": {"annotations": failed}}),
+    );
+    let note = "could not examine them (see their Events): pi";
+    world.reconcile().await.unwrap();
+    let warnings = world.status().preview.unwrap().warnings;
+    assert_eq!(warnings[0].reason, reasons::NODES_NOT_EXAMINED);
+    assert!(warnings[0].message.ends_with(note), "{warnings:?}");
+
+    world.patch(NODE_OP, json!({"spec": {"paused": false}}));
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reconcile().await.unwrap();
+    let status = world.status();
+    assert_eq!(status.phase, Some(Phase::Completed));
+    assert!(status.message.unwrap().contains(note));
+}

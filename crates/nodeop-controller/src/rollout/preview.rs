@@ -19,9 +19,9 @@ use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{IF_GONE, is_serialized, other_down};
 use crate::objects::role_of;
-use crate::rollout::gates;
 use crate::rollout::selection::{View, selected};
 use crate::rollout::status::signed;
+use crate::rollout::{gates, unexamined};
 use crate::state::observed::{
     has_disk_pressure, is_control_plane, is_protected, readiness, unsuitable,
 };
@@ -64,6 +64,10 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     let selected = selected(view);
     let mut blockers = of_operation(pass, selected.first().map(|(name, _)| name.as_str())).await?;
     let mut warnings = warnings_of_cluster(pass);
+    let unexamined = unexamined::names(&view.node_op.spec, view.selector, view.nodes);
+    if let Some(message) = unexamined::explanation(&unexamined) {
+        warnings.push(blocker(reasons::NODES_NOT_EXAMINED, message));
+    }
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
         if let Some(next_boot) = NextBoot::of(node).filter(|_| pass.node_op.spec.reboot_on_success)

@@ -19,6 +19,7 @@ use crate::cluster::claims::{Owner, cordoned_by};
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::objects::role_of;
+use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
 use crate::state::entry::{
     StepOutcome, has_preflight, is_failed_worker, is_finished, is_in_progress, is_lost, role,
@@ -99,6 +100,8 @@ pub(crate) struct Selection {
     pub pending: Vec<String>,
     /// Nodes that the annotation `do-not-disrupt` protects.
     pub protected: Vec<String>,
+    /// Nodes that are not selected, but might be if the node-labeller had examined them.
+    pub unexamined: Vec<String>,
     /// Unfinished nodes that have the cordon of an earlier NodeOp of the same name.
     pub inherited_cordons: Vec<String>,
     /// Why no further node will ever start.
@@ -345,6 +348,7 @@ pub(crate) fn select(view: &View<'_>) -> Selection {
     let mut selection = Selection {
         stop: stop(view, scope),
         inherited_cordons: inherited_cordons(view),
+        unexamined: unexamined::names(spec, view.selector, view.nodes),
         scope,
         ..Selection::default()
     };

@@ -19,6 +19,7 @@ use operator_runtime::conditions;
 use operator_runtime::names::truncate;
 
 use crate::rollout::selection::{Selection, Stop};
+use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
 use crate::state::entry::{is_finished, is_in_progress, is_lost};
 use crate::state::observed::label;
@@ -311,7 +312,8 @@ fn verdict(
     }
     if counts.total == 0 {
         let message = "no node matches spec.nodeSelector; label the nodes or correct the selector";
-        return waiting(reasons::NO_MATCHING_NODES, message.to_owned());
+        let message = format!("{message}{}", not_examined(selection));
+        return waiting(reasons::NO_MATCHING_NODES, message);
     }
     if entries.is_empty() && selection.pending.is_empty() {
         let message = format!(
@@ -362,6 +364,7 @@ fn final_verdict(
 ) -> Verdict {
     let left_out = [
         protected(selection),
+        not_examined(selection),
         still_cordoned(entries, selection),
         new_nodes(node_op, entries, selection),
     ]
@@ -401,6 +404,12 @@ fn final_verdict(
         reason,
         message: format!("{results}{not_started}{why}{left_out}{retry}"),
     }
+}
+
+fn not_examined(selection: &Selection) -> String {
+    unexamined::explanation(&selection.unexamined)
+        .map(|explanation| format!("; {explanation}"))
+        .unwrap_or_default()
 }
 
 fn protected(selection: &Selection) -> String {
