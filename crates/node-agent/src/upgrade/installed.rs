@@ -2,7 +2,8 @@
 //! system. kairos-agent exits with 0 if a hook fails, if files do not fit, and if a cloud config
 //! has selected another slot.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::path::Path;
 
 use api_types::agent::UpgradeCode;
@@ -250,6 +251,9 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
             "the content of {name} was not checked, because {cause}"
         ))
     };
+    if is_squashfs(file) {
+        return unchecked("it is compressed");
+    }
     let commands = target.commands;
     if commands.find("debugfs").is_none() {
         return unchecked("the image has no debugfs");
@@ -269,4 +273,11 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
         (None, _) => return unchecked("the image has no digest, and no version in its own file"),
     };
     Finding::require(is_same, &format!("{name} does not hold the image"))
+}
+
+/// A cloud config can select this file system, which debugfs cannot read.
+fn is_squashfs(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    let read = File::open(path).and_then(|mut file| file.read_exact(&mut magic));
+    read.is_ok() && magic == *b"hsqs"
 }

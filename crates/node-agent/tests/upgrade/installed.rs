@@ -120,6 +120,11 @@ fn a_check_that_cannot_be_made_is_a_warning_and_does_not_pass() {
         let line = format!("check {check}: not checked");
         assert!(outcome.output.contains(&line), "{}", outcome.output);
     }
+    let compressed = node("nothing");
+    compressed.add_recovery();
+    compressed.write("image/tmp/recovery/cOS/recovery.img", "hsqs");
+    let outcome = compressed.run(RECOVERY);
+    assert!(warning(&outcome).unwrap().contains("it is compressed"));
     // As on a node that runs its recovery system.
     let node = node("");
     std::fs::remove_dir_all(node.path(STATE)).unwrap();
