@@ -28,6 +28,7 @@ use crate::node::recheck;
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
 use crate::state::reason::{FailureReason, WaitReason};
+use crate::state::timeouts::restart_workloads;
 use crate::state::unreadable::explain_unreadable;
 
 /// Reconciles one node. Returns its next entry, or `None` if the operation forgets the node because
@@ -123,6 +124,7 @@ async fn run_step(
         Some(NodeStep::Verifying) => verify::verifying(pass, node, entry).await,
         Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
             entry.soak = None;
+            restart_workloads(entry, pass.now);
             Ok(StepOutcome::Next(NodeStep::Verifying))
         }
         Some(NodeStep::Soaking) => verify::soaking(pass, node, entry).await,

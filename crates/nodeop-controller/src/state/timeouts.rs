@@ -431,9 +431,19 @@ pub(crate) fn restart_preflight(entry: &mut NodeStatus) {
 
 /// Resets the timer of a drain that has not started.
 pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
+    restart(entry, Timer::Drain, now);
+}
+
+/// Resets the timer of the wait for workloads, which start anew in another boot. A node that keeps
+/// rebooting still times out, because its verifications add up.
+pub(crate) fn restart_workloads(entry: &mut NodeStatus, now: Timestamp) {
+    restart(entry, Timer::Workloads, now);
+}
+
+fn restart(entry: &mut NodeStatus, timer: Timer, now: Timestamp) {
     if let Some(timers) = &mut entry.timers {
-        timers.elapsed_seconds.remove(Timer::Drain.as_ref());
-        if timers.running.as_deref() == Some(Timer::Drain.as_ref()) {
+        timers.elapsed_seconds.remove(timer.as_ref());
+        if timers.running.as_deref() == Some(timer.as_ref()) {
             timers.updated = Time(after(now, 0).unwrap_or(now));
         }
     }

@@ -18,7 +18,7 @@ use operator_runtime::report::Report;
 use operator_runtime::stored::{self, Stored};
 use serde_json::{Value, json};
 
-use crate::cluster::claims::{self, Cordon, Owner, claimed_by};
+use crate::cluster::claims::{self, Cordon, Ending, Owner, claimed_by};
 use crate::cluster::cleanup::{self, is_reboot_pod};
 use crate::cluster::context::{Context, WatchedNodeOp};
 use crate::cluster::marks;
@@ -69,16 +69,20 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let is_in_time = now.duration_since(deleted) < MAX_RELEASE_WAIT;
 
     let mut waits = stop_work(context, watched, now).await?;
+    let mut changed = Vec::new();
     if let Stored::Readable(node_op) = &stored {
-        // The mark comes first, because a node that is released may be rebooted.
-        if let Err(error) = mark_nodes(context, node_op, &waits).await
-            && is_in_time
-        {
-            return Err(error);
+        for (name, entry) in changed_nodes(context, node_op, &waits) {
+            // The mark comes first, because a node that is released may be rebooted.
+            if let Err(error) = marks::set(context, node_op, name, entry).await
+                && is_in_time
+            {
+                return Err(error);
+            }
+            changed.push(name);
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
     }
-    if let Some(error) = release_nodes(context, &Owner::of(watched), &waits).await?
+    if let Some(error) = release_nodes(context, &Owner::of(watched), &waits, &changed).await?
         && is_in_time
     {
         return Err(error);
@@ -150,19 +154,25 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
     Ok(waits)
 }
 
-/// Marks the claimed nodes on which the command may have run.
-async fn mark_nodes(context: &Context, node_op: &NodeOp, waits: &Waits) -> Result<()> {
-    let entries = node_op.status.iter().flat_map(|it| &it.node_statuses);
-    for (name, entry) in entries.filter(|(_, entry)| is_disrupted(entry)) {
-        // In Starting, the Job may exist before the status says so.
-        let has_job = entry.step > Some(NodeStep::Starting)
+/// Returns the nodes on which an operation that reboots may have run its command, without a result.
+fn changed_nodes<'a>(
+    context: &Context,
+    node_op: &'a NodeOp,
+    waits: &Waits,
+) -> Vec<(&'a String, &'a NodeStatus)> {
+    // In Starting, the Job may exist before the status says so.
+    let has_job = |name: &String, entry: &NodeStatus| {
+        entry.step > Some(NodeStep::Starting)
             || waits.contains_key(name)
-            || context.job(node_op, &job_name(node_op, name)).is_some();
-        if has_job {
-            marks::set(context, node_op, name, entry).await?;
-        }
-    }
-    Ok(())
+            || context.job(node_op, &job_name(node_op, name)).is_some()
+    };
+    node_op
+        .status
+        .iter()
+        .filter(|_| node_op.spec.reboot_on_success)
+        .flat_map(|status| &status.node_statuses)
+        .filter(|(name, entry)| is_disrupted(entry) && has_job(name, entry))
+        .collect()
 }
 
 /// Returns the control-plane nodes that may be down without other operations seeing it. The lock of
@@ -227,6 +237,7 @@ async fn release_nodes(
     context: &Context,
     owner: &Owner,
     waits: &Waits,
+    changed: &[&String],
 ) -> Result<Option<ApiError>> {
     // The cache may not show the last claim yet, and the label may have been removed.
     let selector = format!("{LABEL_OPERATION}={}", label_value(&owner.name));
@@ -244,7 +255,14 @@ async fn release_nodes(
     names.dedup();
     let mut failure = None;
     for name in names.iter().filter(|name| !waits.contains_key(*name)) {
-        if let Err(error) = claims::release(context, name, owner, Cordon::RemoveOwn).await {
+        // The next operation has to know which workloads this one may have broken.
+        let ending = if changed.contains(&name) {
+            Ending::Failed
+        } else {
+            Ending::Other
+        };
+        let release = claims::release_after(context, name, owner, Cordon::RemoveOwn, ending);
+        if let Err(error) = release.await {
             tracing::warn!(node = name, %error, "failed to release a node of a deleted nodeop");
             failure = Some(error);
         }

@@ -410,6 +410,28 @@ async fn a_pod_that_is_between_two_crashes_at_the_timeout_fails_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_daemon_set_has_the_whole_timeout_again_in_another_boot() {
+    let mut world = broken_daemon_set(&["a", "b"]).await;
+    world.reconcile_after(500).await;
+    world.boot("a", "boot-3");
+    settle(&mut world).await;
+    pass_verification(&mut world).await;
+    world.reconcile_after(200).await;
+    assert_eq!(reason(&world, "a"), "WorkloadsNotReady");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_outlives_an_operation_that_is_deleted_after_its_command() {
+    let mut world = broken_daemon_set(&["a", "b"]).await;
+    let deleted = json!({"metadata": {"deletionTimestamp": world.now()}});
+    world.patch(NODE_OP, deleted);
+    world.reconcile().await.unwrap();
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    assert!(world.get(&node_path("a"))["metadata"]["annotations"][RECORD].is_string());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_daemon_set_without_a_pod_counts_unless_it_is_gone_or_no_longer_selects_the_node() {
     for is_deleted in [true, false] {
         let mut world = broken_daemon_set(&["a", "b"]).await;
