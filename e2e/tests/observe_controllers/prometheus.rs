@@ -79,7 +79,10 @@ impl Prometheus {
     pub(crate) async fn scraping(world: &World) -> Self {
         let directory = world.cluster.directory().join("prometheus");
         std::fs::create_dir_all(&directory).unwrap();
-        let job = |name: &str, address: &str, labels: Value| json!({"job_name": name, "static_configs": [{"targets": [address], "labels": labels}]});
+        let job = |name: &str, address: &str, labels: Value| {
+            let target = json!({"targets": [address], "labels": labels});
+            json!({"job_name": name, "static_configs": [target]})
+        };
         let config = |own_address: &str| {
             let foreign = json!({"cluster": FOREIGN, "controller": "nodeop-controller"});
             let jobs: Vec<Value> = world

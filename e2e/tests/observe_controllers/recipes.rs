@@ -19,8 +19,8 @@ use crate::rules::succeed;
 const SILENCE: &str = include_str!("../../../deploy/examples/silence-alerts.yaml");
 const WEBHOOK: &str = include_str!("../../../deploy/examples/webhook.yaml");
 const ALERTMANAGER: &str = "prometheus-alertmanager";
-/// Debian's Alertmanager (`$0`) reads its templates from a fixed path, where an unpacked package has
-/// none. This runs a copy (`$1`) in which that path is relative to the package.
+/// Debian's Alertmanager (`$0`) reads its templates from a fixed path, where an unpacked package
+/// has none. This runs a copy (`$1`) in which that path is relative to the package.
 const RUN_UNPACKED: &str = r#"sed 's|/usr/share/prometheus/|usr//share/prometheus/|g' "$0" >"$1"
 chmod +x "$1"
 cd "${0%/usr/bin/*}"

@@ -159,7 +159,8 @@ async fn the_node_op_of_an_upgrade_waits_for_the_result_of_the_whole_upgrade() {
     world.put(UPGRADE, upgrade);
     let owner = json!({"apiVersion": api_version, "kind": "NodeOpUpgrade", "name": "rollout",
         "uid": "of-upgrade", "controller": true});
-    world.patch(NODE_OP, json!({"metadata": {"ownerReferences": [owner], "labels": {LABEL_NODEOPUPGRADE: "rollout"}}}));
+    let metadata = json!({"ownerReferences": [owner], "labels": {LABEL_NODEOPUPGRADE: "rollout"}});
+    world.patch(NODE_OP, json!({"metadata": metadata}));
     finish(&mut world, "a", "Complete").await;
     assert_eq!(world.status().phase, Some(Phase::Completed));
     assert_eq!(
@@ -175,7 +176,8 @@ async fn the_node_op_of_an_upgrade_waits_for_the_result_of_the_whole_upgrade() {
             "lastTransitionTime": now})
     });
     let status = json!({"conditions": conditions, "completionTime": now,
-        "rollout": {"afterLastNode": "Pending"}, "recovery": {"nodes": {"a": {"phase": "Failed"}}}});
+        "rollout": {"afterLastNode": "Pending"},
+        "recovery": {"nodes": {"a": {"phase": "Failed"}}}});
     world.patch(UPGRADE, json!({"status": status}));
     world.reconcile_after(5).await;
     assert_eq!(
