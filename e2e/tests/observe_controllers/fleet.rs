@@ -37,9 +37,12 @@ fn series(now: u64) -> String {
             writeln!(text, "{series} 1 {}", now - age).unwrap();
         };
         add("build_info", "controller=\"upgrade-controller\"");
+        // This one has not got a commit that changes only Kubernetes.
+        let kubernetes = if number == 5 { "v1.36.3" } else { "v1.37.2" };
+        let image = format!("hadron:standard-amd64-generic-{target}-k3s-{kubernetes}-k3s1");
         add(
             "upgrade_info",
-            &format!("name=\"kairos\",state=\"{state}\",target=\"{target}\""),
+            &format!("name=\"kairos\",state=\"{state}\",target=\"{target}\",image=\"{image}\""),
         );
         for (node, release) in releases.into_iter().enumerate() {
             let has_fallen_back = number == 4 && release != target;
@@ -80,5 +83,6 @@ async fn each_of_200_clusters_has_a_row_and_those_that_block_a_promotion_are_lis
     let (query, _) = rest.split_once("```").unwrap();
     let mut listed = prometheus.query(query).await.columns("cluster");
     listed.sort();
-    assert_eq!(listed, ["site-0", "site-1", "site-2", "site-3", "site-4"]);
+    let expected: Vec<_> = (0..=5).map(|number| format!("site-{number}")).collect();
+    assert_eq!(listed, expected);
 }
