@@ -266,7 +266,7 @@ fn advice(state: NodeState, reason: NodeReason) -> Option<&'static str> {
             Some("do not reboot it, because it still has Pods")
         }
         (NodeState::Down, _) => Some("check its console, power and network"),
-        (NodeState::Unverified, NodeReason::VerifyFailed) => {
+        (NodeState::Unverified, NodeReason::VerifyFailed | NodeReason::DaemonSetNotReady) => {
             Some("repair it or roll back the change")
         }
         _ => None,
