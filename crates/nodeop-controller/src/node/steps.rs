@@ -23,7 +23,7 @@ use crate::cluster::admission::explain_error;
 use crate::cluster::claims;
 use crate::cluster::cleanup::{self, FailedPods};
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::node::control_plane::{self, IF_GONE};
+use crate::node::control_plane;
 use crate::node::recheck;
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
@@ -195,7 +195,7 @@ async fn node_is_gone(
     {
         let message = format!(
             "control-plane node {name} was deleted during its disruption, and counts as down until \
-             a replacement is Ready; {IF_GONE}"
+             a replacement is Ready; if its machine is gone, remove its etcd member"
         );
         return Ok(StepOutcome::Wait(WaitReason::ControlPlaneNodeLost, message));
     }

@@ -327,7 +327,7 @@ fn verdict(
     let failed = counts.failed;
     let state = match common_wait(entries) {
         Some(blocker) => format!("; {blocker}"),
-        None if running == 0 => format!(", {failed} failed; images are being pulled"),
+        None if running == 0 => format!(", {failed} failed; nodes are in their preflight"),
         None => format!(", {running} running, {failed} failed"),
     };
     Verdict {

@@ -484,13 +484,13 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Request, _) => "the API server rejected or did not answer a request for",
         (Timer::Check, NodeReason::PreflightFailed) => "the preflight did not finish within",
         (Timer::Check, _) => "no Pod succeeded on the node within",
-        (Timer::NodeReady, _) => "the node was not Ready for",
-        (Timer::ControlPlane, _) => "another control-plane node was down for",
+        // The message of these waits already says what is missing.
+        (Timer::NodeReady | Timer::ControlPlane, _)
+        | (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "timed out after",
         (Timer::Drain, _) => "the drain exceeded drainOptions.timeoutSeconds,",
         (Timer::JobCreation, _) => "the Job of the command was not created within",
         (Timer::Termination, _) => "the Pod of the command did not end within",
         (Timer::Detach, _) => "volumes were not detached within",
-        (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "no replacement joined within",
         (Timer::Reboot, _) => "the node was not Ready with a new boot ID within",
         (Timer::Workloads, _) => "workloads were not Ready within",
         (Timer::Soak, _) => "the node was not stable and Ready within",

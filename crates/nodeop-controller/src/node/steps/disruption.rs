@@ -195,7 +195,7 @@ async fn claim_first(
         }
         budgets.clone_from(plan.staying_budgets());
         if let Some((_, why)) = plan.permanent_blocker(context).await? {
-            let message = format!("not cordoned, because the drain cannot finish: {why}");
+            let message = format!("the drain cannot finish: {why}");
             let failure = StepOutcome::Failed(FailureReason::DrainForbidden, message);
             return Ok(Some(failure));
         }

@@ -239,7 +239,7 @@ fn describe_state(state: NodeState) -> Option<&'static str> {
     match state {
         NodeState::NotStarted | NodeState::Unchanged => Some("is unchanged"),
         NodeState::Changed | NodeState::Unverified => None,
-        NodeState::NotRebooted => Some("has not rebooted since the command succeeded"),
+        NodeState::NotRebooted => Some("has not rebooted after the command"),
         NodeState::Down => Some("is down"),
     }
 }
@@ -260,7 +260,7 @@ fn advice(state: NodeState, reason: NodeReason) -> Option<&'static str> {
             Some("reboot it yourself while it is drained")
         }
         (NodeState::NotRebooted, NodeReason::ControlPlaneNotReady) => {
-            Some("do not reboot it before the other control-plane nodes are Ready")
+            Some("do not reboot it before that")
         }
         (NodeState::NotRebooted, NodeReason::DrainTimedOut) => {
             Some("do not reboot it, because it still has Pods")

@@ -2,6 +2,7 @@
 //! of reconciles that once violated a guarantee. They read the status as JSON, as other clients do.
 
 mod details;
+mod messages;
 mod workloads;
 
 use api_types::names::ANNOTATION_REPLACED;

@@ -33,7 +33,7 @@ fn add_pod(world: &World, kind: &str, name: &str, node: &str, changes: &Value) {
 }
 
 /// Adds a workload with the Pods `APP-0`, `APP-1` and so on, on these nodes.
-fn deploy(world: &World, kind: &str, app: &str, nodes: &[&str], changes: &Value) {
+pub(super) fn deploy(world: &World, kind: &str, app: &str, nodes: &[&str], changes: &Value) {
     let owner = json!({"metadata": {"name": app, "namespace": "shop"},
         "spec": {"replicas": nodes.len(), "template": {"spec": {}}}});
     world.put(&owner_path(kind, app), owner);
@@ -50,7 +50,7 @@ fn set_pod_ready(world: &World, name: &str, is_ready: bool) {
 
 /// Sets a PDB that requires `desired` of `expected` Pods. Evictions are denied if it has none to
 /// spare.
-fn set_budget(world: &World, app: &str, [desired, healthy, expected]: [u32; 3]) {
+pub(super) fn set_budget(world: &World, app: &str, [desired, healthy, expected]: [u32; 3]) {
     let budget = json!({
         "metadata": {"name": app, "namespace": "shop", "generation": 1},
         "spec": {"selector": {"matchLabels": {"app": app}}},
@@ -72,7 +72,7 @@ fn owned_by_custom_resource() -> Value {
 }
 
 /// Makes a Pod fit no other node, as a local volume does.
-fn pinned() -> Value {
+pub(super) fn pinned() -> Value {
     json!({"spec": {"nodeSelector": {"disk": "local"}}})
 }
 
@@ -89,7 +89,7 @@ fn reason(world: &World, node: &str) -> Value {
 }
 
 /// Returns a cluster in which an operation drains and reboots one node at a time.
-fn rolling(nodes: &[&str], fields: &Value) -> World {
+pub(super) fn rolling(nodes: &[&str], fields: &Value) -> World {
     let limits = json!({"concurrency": 1, "stopOnFailure": true});
     World::new(&with(with(drain_and_reboot(), &limits), fields), nodes)
 }
@@ -343,7 +343,7 @@ async fn a_blocked_storage_pod_names_the_kept_pods_with_volumes_and_the_option()
 // A node is back when its workloads are.
 
 /// Returns a cluster in which node `a` has passed its verification, but its DaemonSet Pod crashes.
-async fn broken_daemon_set(nodes: &[&str]) -> World {
+pub(super) async fn broken_daemon_set(nodes: &[&str]) -> World {
     let mut world = rolling(nodes, &json!({}));
     deploy(&world, "DaemonSet", "agent", nodes, &json!({}));
     world.reach("a", NodeStep::Verifying).await;
