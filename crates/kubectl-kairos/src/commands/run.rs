@@ -15,7 +15,7 @@ use crate::client::connection::Connection;
 use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Mode};
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
-use crate::output::terminal::note;
+use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
 use crate::state::operation::Kind;
@@ -133,7 +133,7 @@ async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode>
             shown = finished;
         }
         if operation.is_finished() {
-            for line in groups(&operation) {
+            for line in groups(&operation).iter().flat_map(|line| paragraph(line)) {
                 note(&line);
             }
             return Ok(operation.exit_code());

@@ -164,7 +164,7 @@ async fn show_preview(
             .map_err(|_| anyhow!("timed out waiting for the nodeop-controller; check its log"))
             .flatten()
             .context("failed to get a preview")?;
-        terminal::print(&preview::lines(&preview))?;
+        terminal::print(&preview::lines(&preview, terminal::wrap()))?;
         terminal::print(&to_apply)?;
         if with_preflight {
             return run_preflight(&connection, upgrade, &preview).await;
@@ -218,7 +218,7 @@ async fn run_preflight(
         if !preview::is_failing_to_pull(&checked) {
             last_progress = Instant::now();
         } else if !may_use_copies(connection, &checked).await {
-            terminal::print(&preview::results(&checked))?;
+            terminal::print(&preview::results(&checked, terminal::wrap()))?;
             terminal::note(
                 "the image cannot be pulled; check its name, or set --image-pull-secret",
             );
@@ -230,7 +230,7 @@ async fn run_preflight(
             break checked;
         }
     };
-    terminal::print(&preview::results(&checked))?;
+    terminal::print(&preview::results(&checked, terminal::wrap()))?;
     if !checked.is_finished() {
         let waited = duration(started.elapsed().as_secs().cast_signed());
         terminal::note(&format!("stopped waiting for the check after {waited}"));

@@ -34,16 +34,17 @@ pub(crate) fn width() -> usize {
     Term::stdout().size().1.into()
 }
 
-/// Returns a paragraph as lines that fit the terminal, or as one line for a pipe.
-pub(crate) fn paragraph(text: &str) -> Vec<String> {
-    if !is_interactive() {
-        return vec![text.to_owned()];
-    }
-    let wrap = Wrap {
+/// Returns how to wrap text for the terminal. `None` for a pipe, whose lines may have any length.
+pub(crate) fn wrap() -> Option<Wrap> {
+    is_interactive().then(|| Wrap {
         width: width(),
         max_lines: None,
-    };
-    wrap.lines(text)
+    })
+}
+
+/// Returns a paragraph as lines that fit the terminal, or as one line for a pipe.
+pub(crate) fn paragraph(text: &str) -> Vec<String> {
+    wrap().map_or_else(|| vec![text.to_owned()], |wrap| wrap.lines(text))
 }
 
 /// Returns the number of rows of the terminal.

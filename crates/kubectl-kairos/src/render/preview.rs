@@ -7,24 +7,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
 use crate::build::manifest::manifest;
-use crate::output::text::{Severity, table};
+use crate::output::text::{Severity, Wrap, wrapped_table};
 use crate::render::summary::abbreviate_names;
 use crate::state::operation::{Operation, node_message, node_state};
 
 /// Returns the nodes in starting order, the blockers and the warnings.
-pub(crate) fn lines(preview: &Preview) -> Vec<String> {
+pub(crate) fn lines(preview: &Preview, wrap: Option<Wrap>) -> Vec<String> {
     let groups = preview.groups.iter().map(|group| {
         let nodes = usize::try_from(group.nodes).unwrap_or_default();
         let names = abbreviate_names(&group.first, nodes);
         vec![group.name.clone(), nodes.to_string(), names]
     });
     let mut lines = vec![format!("nodes in starting order: {}", preview.nodes)];
-    lines.extend(table(&["GROUP", "NODES", "FIRST"], groups));
+    lines.extend(wrapped_table(&["GROUP", "NODES", "FIRST"], groups, wrap));
     let blockers = (preview.blocker_count, &*preview.blockers);
-    lines.extend(section("blockers", Severity::Error, blockers));
+    lines.extend(section("blockers", Severity::Error, blockers, wrap));
     if preview.warning_count > 0 {
         let warnings = (preview.warning_count, &*preview.warnings);
-        lines.extend(section("warnings", Severity::Warning, warnings));
+        lines.extend(section("warnings", Severity::Warning, warnings, wrap));
     }
     lines
 }
@@ -33,6 +33,7 @@ fn section(
     title: &str,
     severity: Severity,
     (count, shown): (i64, &[PreviewBlocker]),
+    wrap: Option<Wrap>,
 ) -> Vec<String> {
     let mut lines = vec![String::new(), format!("{title}: {count}")];
     if !shown.is_empty() {
@@ -40,13 +41,13 @@ fn section(
             let node = found.node.clone().unwrap_or_default();
             vec![node, severity.paint(&found.reason), found.message.clone()]
         });
-        lines.extend(table(&["NODE", "REASON", "MESSAGE"], rows));
+        lines.extend(wrapped_table(&["NODE", "REASON", "MESSAGE"], rows, wrap));
     }
     lines
 }
 
 /// Returns the result of the preflight on each node.
-pub(crate) fn results(checked: &Operation) -> Vec<String> {
+pub(crate) fn results(checked: &Operation, wrap: Option<Wrap>) -> Vec<String> {
     let rows = checked.status.node_statuses.iter().map(|(name, node)| {
         let (severity, word) = node_state(node);
         let result = match node_message(node) {
@@ -56,7 +57,7 @@ pub(crate) fn results(checked: &Operation) -> Vec<String> {
         vec![name.clone(), severity.paint(result)]
     });
     let mut lines = vec![String::new()];
-    lines.extend(table(&["NODE", "CHECK"], rows));
+    lines.extend(wrapped_table(&["NODE", "CHECK"], rows, wrap));
     lines
 }
 
@@ -178,7 +179,7 @@ mod tests {
             ],
         });
         let preview = serde_json::from_value(stored).unwrap();
-        insta::assert_snapshot!(plain(&lines(&preview)), @r"
+        insta::assert_snapshot!(plain(&lines(&preview, None)), @r"
         nodes in starting order: 100
         GROUP          NODES   FIRST
         ControlPlane   3       control-1, control-2, control-3
@@ -208,7 +209,7 @@ mod tests {
             ("worker-2".to_owned(), node("Completed", "")),
         ];
         let checked = operation("Failed", &nodes);
-        insta::assert_snapshot!(plain(&results(&checked)), @r"
+        insta::assert_snapshot!(plain(&results(&checked, None)), @r"
 
         NODE        CHECK
         control-1   the node can be upgraded

@@ -212,7 +212,7 @@ fn render_operation(
     let operation = recovery.as_ref().unwrap_or(operation);
     if let Some(preview) = &operation.status.preview {
         lines.push(String::new());
-        lines.extend(preview::lines(preview));
+        lines.extend(preview::lines(preview, viewport.wrap()));
     }
     lines.extend(operation.manifest.iter().cloned());
     let mut rows: Vec<Row<'_>> = operation
