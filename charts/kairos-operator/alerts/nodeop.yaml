@@ -23,10 +23,11 @@ groups:
         The NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed{{ with $labels.node }} on {{ . }}{{ end }} with the reason {{ $labels.reason }}. Its status says what to do.
       runbook_url: docs/runbooks/nodeop.md#kairosoperationfailed
+  # A node that is queued behind another one has not been cordoned yet.
   - alert: KairosNodeStuckDraining
     expr: >-
       time() - max by (cluster, resource_namespace, name, node) (
-        kairos_nodeop_node_since_timestamp_seconds{step="Draining"}
+        kairos_nodeop_node_since_timestamp_seconds{step="Draining", reason!~"BudgetBusy|ControlPlaneBusy"}
       ) > 1800
     for: 5m
     labels:

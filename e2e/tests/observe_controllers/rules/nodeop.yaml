@@ -42,7 +42,7 @@ tests:
   - {eval_time: 33m, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 10h, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 11h, alertname: KairosOperationFailed}
-- name: one node drains for too long, whatever its reason, and one finishes in time
+- name: one node drains for too long, whatever its reason, one finishes in time, and one is queued
   interval: 1m
   input_series:
   - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-1",step="Draining",reason="DrainBlocked"}'
@@ -53,6 +53,8 @@ tests:
     values: '0x29 stale'
   - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-2",step="Running"}'
     values: '_x30 1800x70'
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-3",step="Draining",reason="BudgetBusy"}'
+    values: '0x90'
   alert_rule_test:
   - {eval_time: 35m, alertname: KairosNodeStuckDraining}
   - eval_time: 37m
