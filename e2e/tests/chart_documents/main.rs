@@ -43,6 +43,7 @@ const PAGES: &[&str] = &[
     "docs/upgrade.md",
     "docs/images.md",
     "docs/rollback.md",
+    "docs/backups.md",
     "docs/rollouts.md",
     "docs/labels.md",
     "docs/tested.md",
