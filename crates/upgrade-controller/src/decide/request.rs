@@ -67,9 +67,16 @@ fn is_edited(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
 /// pull secret to the upgrades of all past versions.
 fn defers_edits(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
     let spec = &upgrade.spec;
-    let phase = upgrade.status.as_ref().and_then(|status| status.phase);
-    let has_work = phase != Some(UpgradePhase::Completed)
-        || spec.rollout.include_new_nodes
+    let has_nodes_left = upgrade.status.as_ref().is_none_or(|status| {
+        // A restored upgrade no longer knows which nodes have failed or were rolled back.
+        let is_restored = status
+            .conditions
+            .iter()
+            .any(|it| it.reason == reasons::RESTORED);
+        let is_completed = status.phase == Some(UpgradePhase::Completed);
+        !is_restored && (!is_completed || spec.rollout.include_new_nodes)
+    });
+    let has_work = has_nodes_left
         || differs(accepted, spec, &INSTALLATION_FIELDS)
         || differs(accepted, spec, &[NODE_SELECTOR]);
     has_finished_with_its_image(upgrade) && (accepted.superseded_by.is_some() || !has_work)

@@ -167,6 +167,8 @@ fn a_restored_upgrade_stays_finished_until_it_is_retried_or_asks_for_something_e
             "it includes no new nodes"
         );
         assert_eq!(record_end(&fixture.upgrade), None, "it keeps its order");
+        fixture.edit(&format!("{spec}\ndebug: true"));
+        assert_eq!(fixture.reconcile(), "");
         fixture.retry("1");
         assert_eq!(fixture.reconcile(), "create");
     }
