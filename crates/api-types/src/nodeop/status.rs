@@ -54,8 +54,8 @@ pub struct NodeOpStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
-    /// Properties of the operation that later edits of the spec or of node labels cannot reduce.
-    /// Set when the first node starts.
+    /// Unstable. Properties of the operation that later edits of the spec or of node labels cannot
+    /// reduce. Set when the first node starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<OperationScope>,
 
@@ -81,7 +81,8 @@ pub struct NodeOpStatus {
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// The state of each node, keyed by node name.
+    /// The state of each node, keyed by node name. Fields that are marked as unstable are the
+    /// controller's bookkeeping, and may change or disappear in any version.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub node_statuses: BTreeMap<String, NodeStatus>,
@@ -224,47 +225,50 @@ pub struct NodeStatus {
     #[schemars(with = "NodeRole")]
     pub role: Option<NodeRole>,
 
-    /// Time that has counted against each timeout so far.
+    /// Unstable. Time that has counted against each timeout so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timers: Option<Timers>,
 
-    /// The node state on which the preflight result is based. If the node reboots before its
-    /// command starts, or another operation runs on it, the preflight runs again.
+    /// Unstable. The node state on which the preflight result is based. If the node reboots before
+    /// its command starts, or another operation runs on it, the preflight runs again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightBasis>,
 
-    /// Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the
-    /// cordon are not evicted, because they would return.
+    /// Unstable. Time at which the operation claimed and cordoned the node. Newer Pods that
+    /// tolerate the cordon are not evicted, because they would return.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim_time: Option<Time>,
 
-    /// Time after which the reboot Pod neither requests nor forces a reboot.
+    /// Unstable. Time after which the reboot Pod neither requests nor forces a reboot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
-    /// The wait for the node's workloads after its reboot. Not set once they are back.
+    /// Unstable. The wait for the node's workloads after its reboot. Not set once they are back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadWait>,
 
-    /// The period for which the node has been continuously Ready, for minReadySeconds.
+    /// Unstable. The period for which the node has been continuously Ready, for minReadySeconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
 
-    /// The ID of the boot in which the node was verified after its reboot. In any other boot, it is
-    /// verified again.
+    /// Unstable. The ID of the boot in which the node was verified after its reboot. In any other
+    /// boot, it is verified again.
     #[serde(rename = "verifiedBootID", skip_serializing_if = "Option::is_none")]
     pub verified_boot_id: Option<String>,
 
-    /// Time until which the node is in progress again if it goes down or reboots after its success.
+    /// Unstable. Time until which the node is in progress again if it goes down or reboots after
+    /// its success.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watched_until: Option<Time>,
 
-    /// Why the node is verified without running the command. Other nodes wait for its result.
+    /// Unstable. Why the node is verified without running the command. Other nodes wait for its
+    /// result.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Recheck")]
     pub recheck: Option<Recheck>,
 
-    /// The UID of the Node when it started, used to detect that another machine has taken its name.
+    /// Unstable. The UID of the Node when it started, used to detect that another machine has taken
+    /// its name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
 
@@ -272,8 +276,8 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joined_later: bool,
 
-    /// The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready
-    /// with a different boot ID.
+    /// Unstable. The ID of the boot in which the command runs. A reboot is confirmed when the node
+    /// is Ready with a different boot ID.
     #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
 }

@@ -3,7 +3,7 @@
 //!
 //! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
 //!   preflight finds the image on it. The next success of an upgrade removes it.
-//! - `next-boot`: the node has not rebooted since. The [sweep](crate::teardown::sweep) removes it
+//! - `next-boot`: the node has not rebooted since. The sweep removes it
 //!   once it has.
 
 use api_types::conditions::reasons;
