@@ -971,8 +971,10 @@ async fn a_deletion_that_waits_says_so_in_the_status() {
 async fn a_pod_without_a_network_is_explained_by_its_event() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Verifying).await;
+    let pod = world.get(&world.paths("-verify")[0]);
     let event = json!({
-        "metadata": {"name": "sandbox", "namespace": "shop"}, "involvedObject": {},
+        "metadata": {"name": "sandbox", "namespace": "shop"},
+        "involvedObject": {"uid": pod["metadata"]["uid"]},
         "type": "Warning", "reason": "FailedCreatePodSandBox", "lastTimestamp": world.now(),
         "message": "Failed to create pod sandbox: rpc error: code = Unknown desc = no CNI plugin",
     });
