@@ -39,17 +39,18 @@ const ON_REQUEST: [&str; 2] = ["api_recipes", "kairos_build"];
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
 
-/// The test files that take minutes, the longest first, so that none runs alone at the end. Those
-/// with real nodes mostly wait, and the others need the CPUs, so they alternate.
+/// The test files that take minutes, the longest first, so that none runs alone at the end. Each
+/// real node has a cgroup of its own, and starves the processes outside it. So the two busiest
+/// files with real nodes run beside tests that have no deadlines, and not beside `kwok_nodeop`.
 const LONG_TESTS: [&str; 13] = [
-    "kwok_nodeop",
     "artifact_build",
-    "chart_documents",
     "node_upgrade",
     UNIT,
+    "guarantees",
+    "chart_documents",
+    "kwok_nodeop",
     "chart_cluster",
     "node_reboot",
-    "guarantees",
     "node_kairos",
     "kwok_crash",
     "node_single",

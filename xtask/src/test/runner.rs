@@ -18,10 +18,10 @@ use crate::{
 };
 
 /// Number of test files that run at once, because most of them wait for Pods, reboots and leases.
-const CONCURRENT_FILES: usize = 4;
+const CONCURRENT_FILES: usize = 3;
 /// Kills a test file that hangs. Its output then names the test, which has been running for over 60
-/// seconds. The longest file takes 10 minutes on a slow machine.
-const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "25m"];
+/// seconds. The longest file takes 20 minutes on a busy machine.
+const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "40m"];
 
 /// What to run, and how.
 pub(super) struct Plan<'a> {
