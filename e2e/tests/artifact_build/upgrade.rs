@@ -66,9 +66,9 @@ pub(crate) async fn an_edit_of_the_dockerfile_reaches_the_node(
 
 /// By default, test nodes pull every image from the read-only registry.
 async fn let_node_pull_pushed_images(fixture: &Fixture) {
-    let script = format!(
-        "mkdir /hosts/{PUSHED}; echo 'server = \"http://{PUSHED}\"' > /hosts/{PUSHED}/hosts.toml"
-    );
+    // containerd 1.7 ignores a file without a host.
+    let hosts = format!("server = \"http://{PUSHED}\"\n[host.\"http://{PUSHED}\"]");
+    let script = format!("mkdir /hosts/{PUSHED}; echo '{hosts}' > /hosts/{PUSHED}/hosts.toml");
     let spec = json!({
         "containers": [{
             "name": "write", "image": "busybox", "command": ["sh", "-ec", script],
