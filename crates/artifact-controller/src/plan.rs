@@ -1,8 +1,6 @@
 //! The plan of a build: the spec of an `OSArtifact` in either form, validated, and completed with
 //! the settings of the controller. The worker gets it in an environment variable. Pure.
 
-mod legacy;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::names::{ANNOTATION_DISK_PREFIX, ANNOTATION_REBUILD};
@@ -208,7 +206,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         let files = spec.artifacts.clone().unwrap_or_default();
         (spec.image.clone().unwrap_or_default(), files, None)
     } else {
-        legacy::nested_form(&spec.legacy)
+        nested_form(spec)
     };
     let output_volume = spec.own_volume();
     if output_volume.is_some_and(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
@@ -318,6 +316,50 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         )),
         None => Ok(plan),
     }
+}
+
+/// Returns the legacy fields converted to the nested form, and the name of the image to build.
+fn nested_form(spec: &OSArtifactSpec) -> (ImageSpec, ArtifactsSpec, Option<String>) {
+    let bindings = spec.volume_bindings.clone().unwrap_or_default();
+    let mut name = spec.image_name.clone();
+    let mut image = ImageSpec::default();
+    if let Some(mut file) = spec.base_image_dockerfile.clone() {
+        set_key(&mut file, "Dockerfile");
+        image.oci_spec = Some(OciSpec {
+            reference: Some(file),
+            template_values_from: spec.dockerfile_template_values_from.clone(),
+            template_values: spec.dockerfile_template_values.clone(),
+            build_context_volume: bindings.build_context,
+            ..OciSpec::default()
+        });
+    } else if spec.base_image_name.is_some() {
+        image.build_options = Some(BuildOptions {
+            version: LATEST.to_owned(),
+            base_image: spec.base_image_name.clone(),
+            ..BuildOptions::default()
+        });
+    } else {
+        image.reference = name.take();
+    }
+    let files = ArtifactsSpec {
+        iso: spec.iso,
+        cloud_image: spec.cloud_image,
+        azure_image: spec.azure_image,
+        gce_image: spec.gce_image,
+        netboot: spec.netboot,
+        netboot_url: spec.netboot_url.clone(),
+        disk_size: spec.disk_size.clone(),
+        arch: spec.arch,
+        cloud_config_ref: spec.cloud_config_ref.clone(),
+        grub_config: spec.grub_config.clone(),
+        os_release: spec.os_release.clone(),
+        kairos_release: spec.kairos_release.clone(),
+        bundles: spec.bundles.clone(),
+        overlay_iso_volume: bindings.overlay_iso,
+        overlay_rootfs_volume: bindings.overlay_rootfs,
+        ..ArtifactsSpec::default()
+    };
+    (image, files, name)
 }
 
 /// Returns the spec without empty strings, which the official web UI sends for fields that are not
