@@ -60,7 +60,7 @@ async fn a_build_is_followed_to_its_files_and_an_edit_restarts_it() {
 
     let path = cluster().await.directory().join("artifact-controller.log");
     let log = std::fs::read_to_string(path).unwrap();
-    let span = format!("osartifact{{namespace=\"{}\" name=\"my\"}}", world.name());
+    let span = format!("OSArtifact namespace=\"{}\" name=\"my\"}}", world.name());
     assert_eq!(
         log.lines()
             .filter(|line| line.contains(&span))
