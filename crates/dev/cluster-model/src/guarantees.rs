@@ -220,7 +220,11 @@ impl World {
             }
             // The first status of an upgrade's NodeOp may repeat the results of its predecessor.
             let is_first = before.is_none_or(|it| entries(it).next().is_none());
-            if !is_terminal(entry) || is_first && self.history.operations[uid].is_upgrade() {
+            if !is_terminal(entry) {
+                continue;
+            }
+            if is_first && self.history.operations[uid].is_upgrade() {
+                self.history.work(uid, node).is_inherited = true;
                 continue;
             }
             self.check_result(uid, node);

@@ -52,7 +52,9 @@ impl World {
         let mut workers = 0;
         let mut control_plane = 0;
         for (node, entry) in entries(&record.object).filter(|(_, entry)| has_failed(entry)) {
-            let never_ready = entry["reason"] == "NodeNotReady" && record.work[node].jobs == 0;
+            let work = &record.work[node];
+            let has_run = work.jobs > 0 || work.is_inherited;
+            let never_ready = entry["reason"] == "NodeNotReady" && !has_run;
             workers += usize::from(is_worker(node) && !never_ready);
             control_plane += usize::from(!is_worker(node));
         }

@@ -39,6 +39,8 @@ pub(crate) struct Work {
     pub(crate) started_at: Option<Seconds>,
     /// The machine ran the target image when it was claimed.
     pub(crate) was_up_to_date: bool,
+    /// The NodeOp has started with the result of its predecessor.
+    pub(crate) is_inherited: bool,
     pub(crate) jobs: u32,
     /// An administrator deleted the Job.
     pub(crate) job_deleted: bool,
