@@ -49,6 +49,7 @@ if [ -e /etc/node/kairos ]; then
     ctr oci spec | sed "1s|{|{$hook|" > /etc/containerd/base.json
 fi
 # As the unit of containerd 2 does. Tools that assume 1048576 open files fail on such nodes.
+# shellcheck disable=SC3045 # dash and busybox have both options.
 [ "$(ulimit -Hn)" -le 524288 ] || ulimit -n 524288
 supervise containerd --config /etc/containerd/config.toml --log-level info &
 until [ -S /run/containerd/containerd.sock ]; do
