@@ -21,3 +21,9 @@ spec:
         image: busybox
         command: [sleep, "100000"]
         readinessProbe: {exec: {command: ["true"]}, initialDelaySeconds: 3, periodSeconds: 2}
+---
+# After the first drain, one node has two of the Pods. Without this, both would be evicted at once.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: web, namespace: default}
+spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}
