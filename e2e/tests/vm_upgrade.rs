@@ -31,6 +31,9 @@ done
 diff /run/operator.list /run/agent.list || true
 "#;
 
+/// Prints what the commands are in which Hadron differs from other distributions.
+const COMMANDS: &str = "for name in sh sed ip; do basename $(realpath $(command -v $name)); done";
+
 /// Prints the files of our node agent in the running system, which the operator wrote.
 const AGENT_FILES: &str = r"
 mkdir /run/installed
@@ -64,6 +67,8 @@ const KILLED: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_boot() {
     let mut fixture = Fixture::start("upgrade").await.unwrap();
+    let commands = fixture.machine.run(COMMANDS).await.unwrap();
+    assert_eq!(commands, "bash\nbusybox\nbusybox\n");
     let has_k3s = matches!(fixture.distribution, Distribution::K3s(_));
     let mut images = None;
     if has_k3s {
@@ -127,6 +132,8 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     assert!(preview.contains("the node can be upgraded"), "{preview}");
     assert!(!preview.contains("has no automatic fallback"), "{preview}");
     assert_eq!(upgraded.report, Some(report));
+    // A check before the reboot that cannot be made is a warning.
+    assert_eq!(upgraded.warnings, []);
     assert_eq!(after_upgrade, "v3.7.0 COS_ACTIVE");
     // Not the system that was written before the edit, which has never booted.
     assert!(passive.contains(INSTALLED), "{passive}");

@@ -51,6 +51,11 @@ rm -f "$root"/boot/initrd*
 $trusted_boot || inside dracut --quiet --force /boot/initrd "$kernel"
 # Kairos would generate an RSA key at the first boot, which takes minutes without KVM.
 inside ssh-keygen -A
+# As in Hadron. Last, because dracut needs GNU sed.
+ln -sf bash "$root/usr/bin/sh"
+for command in bin/sed bin/ip sbin/ip; do
+    ln -sf /usr/bin/busybox "$root/usr/$command"
+done
 umount -R "$root/dev" "$root/sys" "$root/proc"
 rm -rf "$root/kairos-init" "$root"/var/lib/apt/lists/*
 # Each machine generates its own.

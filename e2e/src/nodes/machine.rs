@@ -53,6 +53,7 @@ const PACKAGES: [&str; 8] = [
 /// Debian packages of the Kairos system: those of the table in kairos-init that a virtual machine
 /// needs, and what Kubernetes needs.
 const SYSTEM_PACKAGES: &[&str] = &[
+    "busybox",
     "ca-certificates",
     "conntrack",
     "containernetworking-plugins",
@@ -60,36 +61,39 @@ const SYSTEM_PACKAGES: &[&str] = &[
     "curl",
     "dbus",
     "dosfstools",
-    "dracut",
-    "dracut-live",
-    "dracut-network",
     "e2fsprogs",
     "fdisk",
     "gawk",
     "gdisk",
     "gettext-base",
-    "grub-efi-amd64-bin",
-    "grub-pc-bin",
-    "grub2-common",
     "iproute2",
     "iptables",
-    "isc-dhcp-client",
     "jq",
     "kmod",
     "linux-image-cloud-amd64",
     "lvm2",
-    "lz4",
     "openssh-server",
     "parted",
     "procps",
     "rsync",
     "runc",
-    "squashfs-tools",
     "sudo",
     "systemd-resolved",
     "systemd-sysv",
     "systemd-timesyncd",
     "udev",
+];
+/// What a system that boots with GRUB needs in addition.
+const GRUB_PACKAGES: &[&str] = &[
+    "dracut",
+    "dracut-live",
+    "dracut-network",
+    "grub-efi-amd64-bin",
+    "grub-pc-bin",
+    "grub2-common",
+    "isc-dhcp-client",
+    "lz4",
+    "squashfs-tools",
 ];
 
 /// The last step of the Kairos installer: installs the GRUB file that falls back from an image that
@@ -190,15 +194,18 @@ impl System {
         let init = assets::kairos_binary("kairos-init")?
             .context("failed to make a Kairos system: supply kairos-init with --kairos-tools")?;
         assets::apt_install(&PACKAGES)?;
-        let cache = assets::cache_directory()?;
-        let debian = match mode {
-            BootMode::Grub => root_file_system::with_packages(&cache, SYSTEM_PACKAGES)?,
+        let for_boot = match mode {
+            BootMode::Grub => GRUB_PACKAGES,
             BootMode::TrustedBoot => {
                 assets::apt_install(trusted_boot::PACKAGES)?;
-                let release = trusted_boot::DEBIAN_RELEASE;
-                root_file_system::of_release(&cache, release, trusted_boot::SYSTEM_PACKAGES)?
+                trusted_boot::SYSTEM_PACKAGES
             }
         };
+        let debian = root_file_system::of_release(
+            &assets::cache_directory()?,
+            root_file_system::MACHINE_RELEASE,
+            &[SYSTEM_PACKAGES, for_boot].concat(),
+        )?;
         let scripts = directory.join("scripts");
         let root = directory.join(version);
         let write = || -> std::io::Result<()> {
@@ -535,16 +542,17 @@ fn boot_id(node: &KubernetesNode) -> String {
 }
 
 /// Returns the QEMU command line. It emulates an old CPU model, because emulating newer
-/// instructions costs more than they save.
+/// instructions costs more than they save, and one CPU, because emulated CPUs spin while they wait
+/// for each other.
 fn qemu(firmware: &str, disk: &Path, console: &Path) -> Vec<String> {
     let accelerator = if has_hardware_virtualization() {
-        "-accel kvm -cpu host"
+        "-accel kvm -cpu host -smp 2"
     } else {
-        "-accel tcg,thread=multi,tb-size=1024 -cpu Nehalem"
+        "-accel tcg,tb-size=1024 -cpu Nehalem -smp 1"
     };
     let [card, link] = CARDS;
     format!(
-        "qemu-system-x86_64 {accelerator} {firmware} -smp 2 -display none \
+        "qemu-system-x86_64 {accelerator} {firmware} -display none \
          -machine graphics=off -no-user-config -nodefaults \
          -serial file:{} -drive file={},if=none,id=disk,format=raw,cache=unsafe,discard=unmap \
          -device virtio-blk-pci,drive=disk,bootindex=0 \

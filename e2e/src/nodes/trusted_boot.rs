@@ -5,7 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::disk::run_script;
-use crate::assets::{self, root_file_system};
+use crate::assets::root_file_system::{self, MACHINE_RELEASE};
+use crate::assets;
 use crate::images::{Image, ImageConfig};
 use crate::supervisor::Process;
 
@@ -13,45 +14,15 @@ const SCRIPT: &str = include_str!("../../assets/machine/trusted-boot.sh");
 /// A cloud config that runs the installer of Kairos when the machine boots from the medium.
 const INSTALL: &str = include_str!("../../assets/machine/install.yaml");
 
-/// The installer encrypts the disk with systemd 255 or newer.
-pub(super) const DEBIAN_RELEASE: &str = "trixie";
 /// Debian packages that the machine's host needs, besides those for any machine.
 pub(super) const PACKAGES: &[&str] = &["swtpm"];
-/// Debian packages of the Kairos system.
+/// Debian packages that the Kairos system needs, besides those of any system.
 pub(super) const SYSTEM_PACKAGES: &[&str] = &[
-    "ca-certificates",
-    "conntrack",
-    "containernetworking-plugins",
-    "cryptsetup-bin",
-    "curl",
-    "dbus",
-    "dosfstools",
-    "e2fsprogs",
-    "fdisk",
-    "gawk",
-    "gdisk",
-    "gettext-base",
-    "iproute2",
-    "iptables",
-    "jq",
-    "kmod",
     "libtss2-rc0t64",
-    "linux-image-cloud-amd64",
-    "lvm2",
-    "openssh-server",
-    "parted",
-    "procps",
-    "rsync",
-    "runc",
-    "sudo",
     "systemd-boot",
     "systemd-cryptsetup",
-    "systemd-resolved",
-    "systemd-sysv",
-    "systemd-timesyncd",
     "tiny-initramfs",
     "tpm2-tools",
-    "udev",
 ];
 /// Debian packages that `trusted-boot.sh` uses.
 const TOOLS: &[&str] = &[
@@ -98,7 +69,7 @@ impl Signing {
     pub const INSTALLED: Self = Self {
         key: "db",
         pcr_key: "pcr",
-        loader_release: DEBIAN_RELEASE,
+        loader_release: MACHINE_RELEASE,
         files: ".",
     };
 }
@@ -124,7 +95,7 @@ impl TrustedBoot {
 
     fn run(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let cache = assets::cache_directory()?;
-        let tools = root_file_system::of_release(&cache, DEBIAN_RELEASE, TOOLS)?;
+        let tools = root_file_system::of_release(&cache, MACHINE_RELEASE, TOOLS)?;
         let mut all = vec![self.directory.clone(), tools];
         all.extend(arguments.iter().map(PathBuf::from));
         run_script(&self.directory.join("trusted-boot.sh"), &all)
