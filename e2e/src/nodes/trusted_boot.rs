@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::disk::run_script;
-use crate::assets::root_file_system::{self, MACHINE_RELEASE};
 use crate::assets;
+use crate::assets::root_file_system::{self, MACHINE_RELEASE};
 use crate::images::{Image, ImageConfig};
 use crate::supervisor::Process;
 

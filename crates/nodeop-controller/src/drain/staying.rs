@@ -5,29 +5,10 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::untrusted;
 
-use super::{PodAction, RemainingPod, Rules, budgets, placement};
+use super::pod::{Cause, PodAction, RemainingPod, Rules};
+use super::{budgets, placement};
 use crate::state::observed::phase;
 use crate::state::workloads::is_available;
-
-/// Why a Pod cannot run on another node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// It fits no other node. If it is evicted, its replacement starts after the uncordon.
-    Pinned,
-    /// It is not to be evicted for this reason, and no option would let it move.
-    Immovable(&'static str),
-    /// It fits another node, but this option forbids its eviction.
-    Option(&'static str),
-}
-
-impl Cause {
-    fn describe(self) -> &'static str {
-        match self {
-            Self::Pinned => "it fits no other node",
-            Self::Immovable(why) | Self::Option(why) => why,
-        }
-    }
-}
 
 /// A PDB, with those of its Pods that go down with the node.
 pub(super) struct Loss<'a> {

@@ -1,6 +1,19 @@
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use api_types::nodeop::{DrainOptions, NodeReason};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use super::*;
+use super::budgets;
+use super::choose::*;
+use super::evict::*;
+use super::pod::*;
+use super::read::*;
+use crate::state::observed::OwnerId;
+use crate::state::reason::WaitReason;
 use crate::testing::{as_read, at, node, parse};
 
 fn options() -> DrainOptions {

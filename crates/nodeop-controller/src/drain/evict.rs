@@ -1,0 +1,216 @@
+//! Evicts the Pods of a plan, and explains why those that remain have not gone.
+
+use std::collections::BTreeMap;
+
+use api_types::nodeop::DrainOptions;
+use futures::{StreamExt as _, stream};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
+use kube::ResourceExt as _;
+use operator_runtime::api::{ApiError, Result};
+use operator_runtime::names::truncate;
+use operator_runtime::webhook;
+use tokio::time::Instant;
+
+use super::choose::counted;
+use super::plan::DrainPlan;
+use super::pod::RemainingPod;
+use super::{budgets, last_ready};
+use crate::cluster::context::Context;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::state::observed::name;
+use crate::state::reason::WaitReason;
+use crate::state::workloads::Workload;
+
+/// Maximum number of evictions of one node that are in flight.
+const EVICTIONS_IN_FLIGHT: usize = 8;
+/// Maximum size of the API server's message about a denied eviction, in bytes.
+const MAX_DENIAL_BYTES: usize = 250;
+/// Cause in a 429 by a PodDisruptionBudget. A 429 without it is throttling.
+/// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/#how-api-initiated-eviction-works>
+const CAUSE_BUDGET: &str = "DisruptionBudget";
+/// Why a Pod is left after a 429 with `Retry-After`.
+const THROTTLED: &str = "the API server is throttling evictions";
+/// Priority classes of Pods that others depend on, such as storage and DNS.
+const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
+
+/// The progress of a drain.
+#[derive(Debug)]
+pub(crate) struct Drain {
+    /// The Pods that still have to go. The drain is done if there are none.
+    pub left: Vec<RemainingPod>,
+}
+
+impl Drain {
+    /// Returns the reason and the message for the status of the node.
+    pub(crate) fn wait_reason(&self) -> (WaitReason, String) {
+        let is_blocked = self.left.iter().any(|left| left.is_blocked);
+        let reason = if is_blocked {
+            WaitReason::DrainBlocked
+        } else {
+            WaitReason::Draining
+        };
+        (
+            reason,
+            format!("the drain waits for {}", counted(&self.left)),
+        )
+    }
+}
+
+impl DrainPlan {
+    /// Tries one eviction as a dry run. Returns `None` if there is no Pod to evict.
+    pub(crate) async fn dry_run(&self, context: &Context) -> Option<Result<()>> {
+        let mut eviction = eviction(self.choice.evict.first()?, &self.options);
+        eviction.delete_options.get_or_insert_default().dry_run = Some(vec!["All".to_owned()]);
+        Some(context.requests.evict(&eviction).await)
+    }
+
+    /// Evicts the Pods that have to leave, and returns those that are still there.
+    pub(crate) async fn evict(self, pass: &ReconcileContext<'_>, node: &str) -> Result<Drain> {
+        let context = pass.context;
+        let choice = &self.choice;
+        let last_ready = last_ready::find(pass, node, &self.replicated).await?;
+        // Other nodes may be waiting for the memory of this plan.
+        let deadline = Instant::now() + context.requests.timeout / 2;
+        let (critical, others): (Vec<&Pod>, Vec<&Pod>) =
+            choice.evict.iter().partition(|pod| is_critical(pod));
+        let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
+        let one = |pod| self.evict_one(context, node, pod, &last_ready, deadline);
+        left.extend(run_evictions(others.into_iter().map(one).collect()).await);
+        // A Pod that may not go does not count: its PDB may be waiting for a critical Pod's volume.
+        if left.iter().all(|left| left.is_blocked) {
+            left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
+        } else {
+            let why = "it is critical, so it is evicted last";
+            left.extend(critical.iter().map(|pod| RemainingPod::new(pod, why)));
+        }
+        Ok(Drain { left })
+    }
+
+    async fn evict_one(
+        &self,
+        context: &Context,
+        node: &str,
+        pod: &Pod,
+        last_ready: &BTreeMap<Workload, String>,
+        deadline: Instant,
+    ) -> RemainingPod {
+        if let Some(workload) = Workload::of(pod)
+            && last_ready.get(&workload) == pod.metadata.name.as_ref()
+        {
+            let why = format!("the last Ready Pod of {workload}, until a replacement is Ready");
+            return RemainingPod::new(pod, why);
+        }
+        if context.eviction_throttles.is_throttled(node) {
+            return RemainingPod::blocked(pod, THROTTLED);
+        }
+        if Instant::now() > deadline {
+            return RemainingPod::new(pod, "not evicted yet");
+        }
+        let result = context.requests.evict(&eviction(pod, &self.options)).await;
+        context.metrics.evicted(result.as_ref().err());
+        let Err(error) = result else {
+            let namespace = pod.namespace();
+            tracing::info!(namespace, pod = name(pod), "evicted a pod");
+            return RemainingPod::new(pod, "terminating");
+        };
+        if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
+            context.eviction_throttles.throttle(node, delay);
+        }
+        let mut left = not_evicted(pod, &error, &self.budgets);
+        let is_storage = budgets::covering(&self.budgets, pod)
+            .iter()
+            .any(|budget| budgets::custom_resource(budget, pod).is_some());
+        // Longhorn lifts its PDB only when no volume is attached to the node.
+        if let Some(kept) = self.choice.with_claims.first()
+            && is_storage
+            && may_be_budget(&error)
+        {
+            left.why = format!(
+                "{}; it may be waiting for the volume of {}, which stays: {}",
+                left.why, kept.pod, kept.why
+            );
+        }
+        left
+    }
+}
+
+async fn run_evictions(evictions: Vec<impl Future<Output = RemainingPod>>) -> Vec<RemainingPod> {
+    stream::iter(evictions)
+        .buffer_unordered(EVICTIONS_IN_FLIGHT)
+        .collect()
+        .await
+}
+
+fn is_critical(pod: &Pod) -> bool {
+    let class = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.priority_class_name.as_deref());
+    class.is_some_and(|class| CRITICAL_CLASSES.contains(&class))
+}
+
+/// Explains a failed eviction.
+pub(super) fn not_evicted(
+    pod: &Pod,
+    error: &ApiError,
+    budgets: &[PodDisruptionBudget],
+) -> RemainingPod {
+    if may_be_budget(error)
+        && let Some(why) = budgets::explain(&budgets::covering(budgets, pod), pod)
+    {
+        return RemainingPod::blocked(pod, why);
+    }
+    match error.rejection() {
+        // The Pod is gone or was replaced, which the next list shows.
+        Some((404 | 409, _)) => RemainingPod::new(pod, "terminating"),
+        Some((429, _)) if error.retry_after().is_some() => RemainingPod::blocked(pod, THROTTLED),
+        // Admission webhooks deny evictions with 429, so that drains retry.
+        Some((429, message)) => {
+            let message = truncate(message, MAX_DENIAL_BYTES);
+            RemainingPod::blocked(pod, format!("its eviction was denied: {message}"))
+        }
+        rejection => {
+            let why = rejection.and_then(|(code, message)| webhook::explain(code, message));
+            RemainingPod::blocked(pod, why.unwrap_or_else(|| error.to_string()))
+        }
+    }
+}
+
+/// Reports whether a PodDisruptionBudget may be the cause: either the error names it, or several
+/// PDBs select the Pod, which results in a 500 without a cause.
+fn may_be_budget(error: &ApiError) -> bool {
+    let Some(status) = error.status() else {
+        return false;
+    };
+    let mut reasons = status
+        .details
+        .iter()
+        .flat_map(|details| &details.causes)
+        .map(|cause| cause.reason.as_str());
+    status.code == 500 || reasons.any(|reason| reason == CAUSE_BUDGET)
+}
+
+/// Returns the eviction of a Pod. It names the UID, so that a later Pod of the same name is safe.
+pub(super) fn eviction(pod: &Pod, options: &DrainOptions) -> Eviction {
+    Eviction {
+        metadata: ObjectMeta {
+            name: pod.metadata.name.clone(),
+            namespace: pod.namespace(),
+            ..ObjectMeta::default()
+        },
+        delete_options: Some(DeleteOptions {
+            // A negative value stands for the Pod's own grace period, as in kubectl.
+            grace_period_seconds: options
+                .grace_period_seconds
+                .filter(|seconds| *seconds >= 0)
+                .map(i64::from),
+            preconditions: Some(Preconditions {
+                uid: pod.uid(),
+                resource_version: None,
+            }),
+            ..DeleteOptions::default()
+        }),
+    }
+}

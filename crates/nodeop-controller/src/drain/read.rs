@@ -1,0 +1,288 @@
+//! Reads what a drain depends on: the Pods of a node, and their PDBs, volumes and owners.
+
+use std::collections::{BTreeSet, HashMap};
+use std::pin::pin;
+
+use api_types::nodeop::DrainOptions;
+use futures::TryStreamExt as _;
+use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::storage::v1::VolumeAttachment;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use operator_runtime::api::{ApiError, Result};
+use operator_runtime::untrusted;
+
+use super::budgets;
+use super::choose::{ANNOTATION_MIRROR, claims, fate_of, is_terminal, volumes};
+use super::pod::{Fate, PodAction, Rules};
+use crate::cluster::claims::cordoned_by;
+use crate::cluster::context::Context;
+use crate::cluster::drain_memory_limit::{Reservation, Size};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::workloads::{self, Desired};
+use crate::state::observed::{OwnerId, is_cordoned, name, phase};
+use crate::state::workloads::Workload;
+
+/// Maximum number of owners that one plan reads to learn whether they name the node.
+const MAX_OWNERS_READ: usize = 16;
+
+/// Returns the workloads whose Pod template names the node. Only the owner shows that, so it is read
+/// for the Pods that have appeared since the cordon, and for those that would block a reboot.
+pub(super) async fn bound_workloads(
+    context: &Context,
+    pods: &[Pod],
+    rules: &Rules<'_>,
+) -> Result<BTreeSet<Workload>> {
+    let blocks = |pod: &Pod| {
+        budgets::permanent_blocker(&budgets::covering(&rules.budgets, pod), pod).is_some()
+    };
+    let candidates: BTreeSet<Workload> = pods
+        .iter()
+        .filter(|pod| matches!(fate_of(pod, rules), Fate::Decided(PodAction::Evict)))
+        .filter(|pod| rules.is_new(pod) || (rules.reboots && blocks(pod)))
+        .filter_map(Workload::of)
+        .collect();
+    let mut bound = BTreeSet::new();
+    for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
+        if let Desired::Pods(_, spec) = workloads::desired(context, &workload).await?
+            && spec.node_name.as_ref() == Some(&rules.node)
+        {
+            bound.insert(workload);
+        }
+    }
+    Ok(bound)
+}
+
+/// Waits for memory with the deadline of a request, because its holders wait for their requests.
+pub(super) async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
+    let reservation = async { Ok(context.drain_memory.reserve(size).await) };
+    let action = "list pods after the drains of other nodes";
+    context.requests.read(action, reservation).await
+}
+
+/// Returns the Pods of a node, and the rules with the PDBs that those depend on.
+pub(super) async fn read_pods<'a>(
+    pass: &'a ReconcileContext<'_>,
+    node: &Node,
+    since: Option<Timestamp>,
+    options: &'a DrainOptions,
+    reservation: &mut Reservation,
+) -> Result<(Vec<Pod>, Rules<'a>)> {
+    let context = pass.context;
+    let mut rules = Rules {
+        options,
+        reboots: pass.node_op.spec.reboot_on_success,
+        nodes: &pass.nodes,
+        node: node.name_any(),
+        volumes: HashMap::new(),
+        budgets: Vec::new(),
+        bound: BTreeSet::new(),
+        stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
+        own_controllers: own_controllers(context),
+        own_namespace: &context.requests.lease_namespace,
+        since,
+        now: pass.now,
+    };
+    let pods = pods(context, name(node), reservation).await?;
+    let depends_on_budgets = |pod: &&Pod| {
+        matches!(
+            fate_of(pod, &rules),
+            Fate::Decided(PodAction::Evict) | Fate::Stays(_)
+        )
+    };
+    let dependent: Vec<&Pod> = pods.iter().filter(depends_on_budgets).collect();
+    rules.budgets = budgets_of(pass, &dependent, reservation).await?;
+    Ok((pods, rules))
+}
+
+/// Returns the PDBs that select one of the Pods.
+async fn budgets_of(
+    pass: &ReconcileContext<'_>,
+    pods: &[&Pod],
+    reservation: &mut Reservation,
+) -> Result<Vec<PodDisruptionBudget>> {
+    if pods.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut keep = |budget: PodDisruptionBudget| {
+        if !pods.iter().any(|pod| budgets::selects(&budget, pod)) {
+            return Ok(None);
+        }
+        reservation.charge(&budget, 0)?;
+        Ok(Some(budget))
+    };
+    let mut cache = pass.budgets.lock().await;
+    let (cached, missing): (BTreeSet<_>, BTreeSet<_>) = pods
+        .iter()
+        .filter_map(|pod| pod.namespace())
+        .partition(|namespace| cache.get(namespace).is_some());
+    let mut found = Vec::new();
+    for budget in cached.iter().filter_map(|name| cache.get(name)).flatten() {
+        let kept = keep(budget.clone()).map_err(|source| ApiError::Failed {
+            what: "list poddisruptionbudgets".to_owned(),
+            source: Box::new(source),
+        });
+        found.extend(kept?);
+    }
+    if !missing.is_empty() {
+        let mut listed = cache.for_list(&missing);
+        let keep_missing = |budget: PodDisruptionBudget| {
+            if !missing.contains(&budget.namespace().unwrap_or_default()) {
+                return Ok(None);
+            }
+            listed.insert(&budget);
+            keep(budget)
+        };
+        found.extend(
+            pass.context
+                .list_filtered(&ListParams::default(), keep_missing)
+                .await?,
+        );
+        cache.merge(listed);
+    }
+    Ok(found)
+}
+
+/// Returns all NodeOps, and the Jobs that belong to one of them.
+fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
+    let node_ops = context.caches.node_ops.state();
+    let mut owners: BTreeSet<OwnerId> = node_ops
+        .iter()
+        .map(|node_op| OwnerId::of(&**node_op))
+        .collect();
+    let mut jobs = context.caches.jobs.state();
+    jobs.retain(|job| {
+        OwnerId::named_by(&job.metadata).is_some_and(|owner| owners.contains(&owner))
+    });
+    owners.extend(jobs.iter().map(|job| OwnerId::of(&**job)));
+    owners
+}
+
+pub(super) async fn volumes_of_cluster<'a>(
+    pass: &'a ReconcileContext<'_>,
+) -> Result<&'a Vec<PersistentVolume>> {
+    let all = ListParams::default();
+    pass.volumes
+        .get_or_try_init(|| pass.context.list(&all))
+        .await
+}
+
+/// Returns namespace and name of the claim that is bound to a volume.
+fn claim_of(volume: &PersistentVolume) -> Option<(String, String)> {
+    let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
+    claim.namespace.clone().zip(claim.name.clone())
+}
+
+pub(super) fn node_affinity(volume: &PersistentVolume) -> Option<((String, String), NodeSelector)> {
+    let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
+    claim_of(volume).zip(affinity.required.clone())
+}
+
+/// Returns the unfinished Pods of a node, with the fields that a drain reads.
+async fn pods(context: &Context, node: &str, reservation: &mut Reservation) -> Result<Vec<Pod>> {
+    let keep = |pod| {
+        let pod = trim_unless_finished(pod);
+        if let Some(pod) = &pod {
+            reservation.charge(pod, volumes(pod).count() * size_of::<Volume>())?;
+        }
+        Ok(pod)
+    };
+    context.list_filtered(&on_node(node), keep).await
+}
+
+fn on_node(node: &str) -> ListParams {
+    ListParams::default().fields(&format!("spec.nodeName={node}"))
+}
+
+/// Drops what a drain does not read. A node runs only so many Pods, but finished ones pile up.
+pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
+    if is_terminal(&pod) {
+        return None;
+    }
+    pod.annotations_mut()
+        .retain(|key, _| key == ANNOTATION_MIRROR || key == untrusted::ANNOTATION_UNREADABLE);
+    if let Some(spec) = &mut pod.spec {
+        spec.containers = Vec::new();
+        spec.init_containers = None;
+    }
+    if let Some(status) = &mut pod.status {
+        status.message = None;
+        status.init_container_statuses = None;
+        for container in status.container_statuses.iter_mut().flatten() {
+            container.last_state = None;
+        }
+    }
+    Some(pod)
+}
+
+/// Removes each Pod whose controller has another running Pod that the Pod's only PDB does not
+/// select.
+pub(super) async fn remove_pods_with_sibling_outside(
+    context: &Context,
+    pods: &mut Vec<Pod>,
+    budgets: &[PodDisruptionBudget],
+) -> kube::Result<()> {
+    let mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)> = Vec::new();
+    for pod in pods.iter() {
+        if let [budget] = budgets::covering(budgets, pod)[..]
+            && let Some(owner) = OwnerId::named_by(&pod.metadata)
+        {
+            candidates.push((pod, owner, budget));
+        }
+    }
+    let namespaces: BTreeSet<String> = candidates
+        .iter()
+        .filter_map(|(pod, ..)| pod.namespace())
+        .collect();
+    let mut removed = BTreeSet::new();
+    for namespace in namespaces {
+        let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
+        let mut others = pin!(context.requests.stream::<Pod>(&params));
+        while let Some(other) = others.try_next().await? {
+            let controller = OwnerId::named_by(&other.metadata);
+            let controller = controller.filter(|_| phase(&other) == Some("Running"));
+            let siblings = candidates.extract_if(.., |(_, owner, budget)| {
+                controller.as_ref() == Some(owner) && !budgets::selects(budget, &other)
+            });
+            removed.extend(siblings.map(|(pod, ..)| (pod.namespace(), pod.name_any())));
+        }
+    }
+    pods.retain(|pod| !removed.contains(&(pod.namespace(), pod.name_any())));
+    Ok(())
+}
+
+/// Reports whether a volume is still attached to the node that no Pod there uses. While the node is
+/// down, a Pod with this volume could not start elsewhere for minutes.
+pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
+    let context = pass.context;
+    let attachments = context
+        .list::<VolumeAttachment>(&ListParams::default())
+        .await?;
+    let attached: BTreeSet<String> = attachments
+        .into_iter()
+        .filter(|found| found.spec.node_name == node)
+        .filter_map(|found| found.spec.source.persistent_volume_name)
+        .collect();
+    if attached.is_empty() {
+        return Ok(false);
+    }
+    let mut unused: BTreeSet<(String, String)> = volumes_of_cluster(pass)
+        .await?
+        .iter()
+        .filter(|volume| attached.contains(name(*volume)))
+        .filter_map(claim_of)
+        .collect();
+    // No Pod is held in memory.
+    let remove_used = |pod: Pod| {
+        if !is_terminal(&pod) {
+            for claim in claims(&pod) {
+                unused.remove(&claim);
+            }
+        }
+        Ok(None)
+    };
+    context.list_filtered(&on_node(node), remove_used).await?;
+    Ok(!unused.is_empty())
+}
