@@ -89,7 +89,17 @@ pub(super) async fn finish(
     if matches!(outcome, StepOutcome::Completed(_)) {
         recheck::watch(pass.node_op, entry, pass.now);
     }
+    Ok(describe(outcome, name, node, entry, was_cordoned))
+}
 
+/// Adds the state of the node and the next step to the message of its result.
+fn describe(
+    outcome: StepOutcome,
+    name: &str,
+    node: Option<&Node>,
+    entry: &NodeStatus,
+    was_cordoned: bool,
+) -> StepOutcome {
     let reason = match &outcome {
         // A reboot also times out while its preconditions cannot be checked.
         StepOutcome::Failed(..) if entry.reason == Some(NodeReason::RequestRejected) => {
@@ -98,7 +108,7 @@ pub(super) async fn finish(
         StepOutcome::Failed(reason, _) => Some((*reason).into()),
         _ => None,
     };
-    let describe = |cause: String| {
+    let complete = |cause: String| {
         let state = entry.state.filter(|_| node.is_some());
         let cordon = match entry.cordon {
             Some(owner) => Some(describe_cordon(owner)),
@@ -126,14 +136,14 @@ pub(super) async fn finish(
         let parts = [cause, facts, advice];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     };
-    Ok(match outcome {
+    match outcome {
         StepOutcome::Failed(reason, cause) if reason != FailureReason::Replaced => {
-            StepOutcome::Failed(reason, describe(cause))
+            StepOutcome::Failed(reason, complete(cause))
         }
-        StepOutcome::Completed(output) => StepOutcome::Completed(describe(output)),
-        StepOutcome::Skipped(why) => StepOutcome::Skipped(describe(why)),
+        StepOutcome::Completed(output) => StepOutcome::Completed(complete(output)),
+        StepOutcome::Skipped(why) => StepOutcome::Skipped(complete(why)),
         outcome => outcome,
-    })
+    }
 }
 
 /// Records on the Node whether an upgrade leaves it unverified.
