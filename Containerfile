@@ -29,7 +29,7 @@ RUN set -eu; \
     target="$(cat /cpu)-unknown-linux-gnu"; \
     RUSTFLAGS="-C target-feature=+crt-static -C linker=$(cat /cpu)-linux-gnu-gcc" \
         cargo build --release --locked --target "$target" --bins \
-        --package artifact-controller --package node-labeller \
+        --package artifact-controller --package node-agent --package node-labeller \
         --package nodeop-controller --package upgrade-controller; \
     mkdir /out; \
     find "target/$target/release" -maxdepth 1 -type f -perm -100 -exec cp {} /out \; ; \

@@ -256,7 +256,6 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
         "node-agent/src",
         "node-agent/src/reboot",
         "node-agent/src/upgrade",
-        "nodeop-controller/src/bin",
     ] {
         let directory = crates.join(part);
         let failed = || format!("failed to read {}", directory.display());

@@ -2,15 +2,14 @@
 
 use std::process::ExitCode;
 
-use crate::{image, workspace::Workspace};
-
-/// The package of the binary, and its name.
-const PACKAGE: &str = "nodeop-controller";
-const BINARY: &str = "node-agent";
+use crate::{
+    image,
+    workspace::{AGENT, Workspace},
+};
 
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     build(workspace)?;
-    println!("{}", workspace.static_binaries().join(BINARY).display());
+    println!("{}", workspace.static_binaries().join(AGENT).display());
     Ok(ExitCode::SUCCESS)
 }
 
@@ -21,5 +20,5 @@ pub(crate) fn build(workspace: &Workspace) -> anyhow::Result<()> {
 
 /// Like [`build`], without a progress line.
 pub(crate) fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
-    image::static_binary(workspace, PACKAGE, BINARY)
+    image::static_binary(workspace, AGENT, AGENT)
 }

@@ -15,6 +15,8 @@ use crate::output;
 /// The package of the kubectl plugin. Unlike controllers, it runs on the machines of users and has
 /// no image.
 pub(crate) const PLUGIN: &str = "kubectl-kairos";
+/// The package and the binary of the node agent.
+pub(crate) const AGENT: &str = "node-agent";
 
 /// The output of `cargo metadata --no-deps`.
 #[derive(Debug, Deserialize)]

@@ -20,6 +20,49 @@ pub const MOUNTED_AGENT_DIRECTORY: &str = "/tmp/kairos-node-agent";
 /// Path of the node agent in [`MOUNTED_AGENT_DIRECTORY`].
 pub const MOUNTED_AGENT_PATH: &str = "/tmp/kairos-node-agent/node-agent";
 
+/// Exit code of the step `boot` if the node has a different boot ID.
+/// It fails the command's Job immediately.
+pub const OTHER_BOOT: u8 = 75;
+
+/// Prefix of the termination message if an image is built for another architecture. It is followed
+/// by `: ` and an explanation.
+pub const WRONG_ARCHITECTURE: &str = "WrongArchitecture";
+
+/// What the step `reboot` reports in its termination message, as `CODE; DETAIL`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RebootReport {
+    /// The host rejected the reboot request.
+    RequestFailed,
+    /// The agent reset the host without an orderly shutdown.
+    Forced,
+    /// The deadline passed before the host rebooted.
+    Expired,
+}
+
+impl RebootReport {
+    const ALL: [Self; 3] = [Self::RequestFailed, Self::Forced, Self::Expired];
+
+    fn code(self) -> &'static str {
+        match self {
+            Self::RequestFailed => "RebootRequestFailed",
+            Self::Forced => "RebootForced",
+            Self::Expired => "RebootExpired",
+        }
+    }
+
+    /// Returns the termination message for this report.
+    pub fn message(self, detail: &str) -> String {
+        format!("{}; {detail}", self.code())
+    }
+
+    /// Returns the report and its detail. `None` if the message is not a report.
+    pub fn parse(message: &str) -> Option<(Self, &str)> {
+        let (code, detail) = message.split_once("; ")?;
+        let report = Self::ALL.into_iter().find(|report| report.code() == code)?;
+        Some((report, detail.trim_end()))
+    }
+}
+
 /// The role of a node. In kebab case, this is the value of the environment variable `NODE_ROLE`.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, AsRefStr, EnumString, Serialize, Deserialize, JsonSchema,

@@ -3,12 +3,10 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use api_types::agent::OTHER_BOOT;
 use kairos_host::root::HostRoot;
 
 use crate::log::log;
-
-/// Exit code if the node has a different boot ID. It fails the command's Job immediately.
-pub const OTHER_BOOT: u8 = 75;
 
 /// Arguments of the `boot` step.
 #[derive(Clone, Debug, clap::Args)]

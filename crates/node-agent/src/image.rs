@@ -7,10 +7,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-
-/// Prefix of the termination message if an image is built for another architecture. It is followed
-/// by `: ` and an explanation.
-pub const WRONG_ARCHITECTURE: &str = "WrongArchitecture";
+use api_types::agent::WRONG_ARCHITECTURE;
 
 /// Directories that are searched for commands if the image sets no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

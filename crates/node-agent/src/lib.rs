@@ -71,9 +71,9 @@ pub enum Step {
     Enter(EnterArgs),
 }
 
-/// Runs one step, and returns its exit code.
-pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    match &args.step {
+/// Runs the step that the command line names, and returns its exit code.
+pub fn main() -> anyhow::Result<ExitCode> {
+    match &Args::parse().step {
         Step::Boot(args) => return boot::run(args),
         Step::Reboot(args) => reboot::run(args)?,
         Step::Copy(args) => image::copy(args)?,

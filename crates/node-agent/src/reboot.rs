@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
+use api_types::agent::RebootReport;
 use kairos_host::root::HostRoot;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -46,41 +47,6 @@ pub struct RebootArgs {
     /// File for the termination message of the container.
     #[arg(long, default_value = "/dev/termination-log")]
     pub termination_log: PathBuf,
-}
-
-/// What the agent reports to the controller in its termination message, as `CODE; DETAIL`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RebootReport {
-    /// The host rejected the reboot request.
-    RequestFailed,
-    /// The agent reset the host without an orderly shutdown.
-    Forced,
-    /// The deadline passed before the host rebooted.
-    Expired,
-}
-
-impl RebootReport {
-    const ALL: [Self; 3] = [Self::RequestFailed, Self::Forced, Self::Expired];
-
-    fn code(self) -> &'static str {
-        match self {
-            Self::RequestFailed => "RebootRequestFailed",
-            Self::Forced => "RebootForced",
-            Self::Expired => "RebootExpired",
-        }
-    }
-
-    /// Returns the termination message for this report.
-    pub fn message(self, detail: &str) -> String {
-        format!("{}; {detail}", self.code())
-    }
-
-    /// Returns the report and its detail. `None` if the message is not a report.
-    pub fn parse(message: &str) -> Option<(Self, &str)> {
-        let (code, detail) = message.split_once("; ")?;
-        let report = Self::ALL.into_iter().find(|report| report.code() == code)?;
-        Some((report, detail.trim_end()))
-    }
 }
 
 /// Result of the step.

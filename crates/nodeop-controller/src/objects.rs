@@ -8,7 +8,9 @@ pub(crate) mod post_rollout;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::agent::{AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole};
+use api_types::agent::{
+    AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole, OTHER_BOOT,
+};
 use api_types::names::{
     AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR,
     ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_NAME,
@@ -30,7 +32,6 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource as _, ResourceExt as _};
-use node_agent::boot::OTHER_BOOT;
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
 

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::workspace::{PLUGIN, Package, Workspace};
+use crate::workspace::{AGENT, PLUGIN, Package, Workspace};
+
+/// The image that also contains the node agent, so that both always have the same version.
+const AGENT_IMAGE: &str = "nodeop-controller";
 
 /// An image. Each package below `crates/` with a binary of its own name has one, except for the
-/// plugin.
+/// plugin and the node agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     /// Name of the package and the image.
@@ -29,7 +32,7 @@ pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
                 .relative(&package.manifest_path)
                 .starts_with("crates/")
         })
-        .filter(|package| package.name != PLUGIN)
+        .filter(|package| ![PLUGIN, AGENT].contains(&package.name.as_str()))
         .filter_map(contents)
         .collect();
     images.sort_by(|one, other| one.name.cmp(&other.name));
@@ -42,6 +45,7 @@ fn contents(package: &Package) -> Option<Contents> {
         return None;
     }
     binaries.sort_by_key(|binary| (*binary != package.name, binary.clone()));
+    binaries.extend((package.name == AGENT_IMAGE).then(|| AGENT.to_owned()));
     Some(Contents {
         name: package.name.clone(),
         binaries,

@@ -21,7 +21,7 @@ use oci_image::{Blobs, Compression, Image, ImageConfig, archive, digest};
 
 use crate::{
     plugin,
-    workspace::{PLUGIN, Workspace},
+    workspace::{AGENT, PLUGIN, Workspace},
 };
 
 pub(crate) use binaries::{debug as static_binary, release as released_binaries};
@@ -236,7 +236,7 @@ fn compile(
     let selection: Vec<&str> = images
         .iter()
         .map(|image| &*image.name)
-        .chain([PLUGIN])
+        .chain([AGENT, PLUGIN])
         .flat_map(|package| ["--package", package])
         .chain(["--bins"])
         .collect();

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use api_types::agent::OTHER_BOOT;
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
 use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
-use node_agent::boot::OTHER_BOOT;
 use operator_runtime::api::{Creation, Result, unless_changed};
 use operator_runtime::owners::is_controlled_by;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! The steps in which nothing changes on the node: Preflight and Waiting.
 
+use api_types::agent::WRONG_ARCHITECTURE;
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
-use node_agent::image::WRONG_ARCHITECTURE;
 use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! The steps that reboot the node: `AwaitingReboot` and Rebooting.
 
+use api_types::agent::RebootReport;
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
-use node_agent::reboot::RebootReport;
 use operator_runtime::api::Result;
 
 use super::disruption::{rebooted, replaced, satisfy_preconditions};

@@ -277,13 +277,13 @@ async fn a_failed_reboot_request_and_a_forced_reboot_are_warnings() {
         let status = json!({"status": {"containerStatuses": [agent]}});
         world.patch(&world.paths("-reboot")[0], status);
     };
-    let rejected = node_agent::reboot::RebootReport::RequestFailed.message("reboot exited with 1");
+    let rejected = api_types::agent::RebootReport::RequestFailed.message("reboot exited with 1");
     agent_reports(&world, &rejected);
     world.reconcile().await.unwrap();
     assert!(message(&world, "a").contains("reboot exited with 1"));
 
     world.reach("a", NodeStep::Verifying).await;
-    let forced = node_agent::reboot::RebootReport::Forced.message("reset");
+    let forced = api_types::agent::RebootReport::Forced.message("reset");
     agent_reports(&world, &forced);
     world.end_pods("-verify", 0, "");
     world.reconcile().await.unwrap();

@@ -4,10 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use api_types::agent::{OTHER_BOOT, RebootReport, WRONG_ARCHITECTURE};
 use api_types::names::AGENT_CONTAINER;
-use node_agent::boot::OTHER_BOOT;
-use node_agent::image::WRONG_ARCHITECTURE;
-use node_agent::reboot::RebootReport;
 use strum::IntoEnumIterator as _;
 
 use super::*;

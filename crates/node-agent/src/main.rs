@@ -1,0 +1,3 @@
+//! The binary of the node agent.
+
+use node_agent::main;
