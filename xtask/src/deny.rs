@@ -6,10 +6,10 @@ use std::{
     process::{Command, ExitCode, Stdio},
 };
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 
 use crate::output;
-use crate::workspace::{Workspace, cargo_home};
+use crate::workspace::Workspace;
 
 /// The versions to install if the machine has no cargo-deny: that of conda-forge, and that of
 /// crates.io.
@@ -61,30 +61,5 @@ fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     if let Some(binary) = assets::conda_binary("cargo-deny", BUILT, "cargo-deny")? {
         return Ok(binary);
     }
-    let tools = cargo_home()?.join(format!("tools/cargo-deny-{VERSION}"));
-    let binary = tools.join("bin/cargo-deny");
-    if !binary.is_file() {
-        // A debug build takes half the time of a release build, and still checks this workspace in
-        // a second or two.
-        let mut install = workspace.cargo([
-            "install",
-            "cargo-deny",
-            "--locked",
-            "--debug",
-            "--quiet",
-            "--version",
-            VERSION,
-            "--root",
-        ]);
-        install
-            .arg(&tools)
-            .env("CARGO_TARGET_DIR", workspace.target_directory.join("tools"));
-        let status = assets::with_progress("building cargo-deny, once", 120, || install.status())
-            .context("failed to start `cargo install`")?;
-        ensure!(
-            status.success(),
-            "failed to build cargo-deny: run `cargo install cargo-deny --locked` by hand"
-        );
-    }
-    Ok(binary)
+    workspace.cargo_tool("cargo-deny", VERSION)
 }

@@ -4,13 +4,13 @@ use std::{
     collections::BTreeSet,
     fs,
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, ExitCode, Stdio},
 };
 
 use anyhow::{Context, ensure};
 
-use crate::workspace::{Workspace, cargo_home};
+use crate::workspace::Workspace;
 
 /// The version of cargo-mutants to install.
 const VERSION: &str = "27.1.0";
@@ -80,7 +80,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let binary = install(workspace)?;
+    let binary = workspace.cargo_tool("cargo-mutants", VERSION)?;
     let suite = if arguments.model_only {
         MODEL_ONLY
     } else {
@@ -222,22 +222,4 @@ fn outcomes(output: &Path, outcome: &str) -> anyhow::Result<Vec<String>> {
     let text =
         fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
     Ok(text.lines().map(str::to_owned).collect())
-}
-
-/// Returns the path of cargo-mutants, which is built once below cargo's directory.
-fn install(workspace: &Workspace) -> anyhow::Result<PathBuf> {
-    let root = cargo_home()?.join(format!("tools/cargo-mutants-{VERSION}"));
-    let binary = root.join("bin/cargo-mutants");
-    if !binary.is_file() {
-        let mut install = workspace.cargo(["install", "cargo-mutants", "--locked", "--debug"]);
-        install
-            .args(["--quiet", "--version", VERSION, "--root"])
-            .arg(&root)
-            .env("CARGO_TARGET_DIR", workspace.target_directory.join("tools"));
-        let status =
-            assets::with_progress("building cargo-mutants, once", 120, || install.status())
-                .context("failed to start `cargo install`")?;
-        ensure!(status.success(), "failed to build cargo-mutants {VERSION}");
-    }
-    Ok(binary)
 }

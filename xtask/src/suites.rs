@@ -1,6 +1,8 @@
 //! Assigns test files to the six suites, by their names.
 
-use crate::workspace::Workspace;
+use cargo_metadata::TargetKind;
+
+use crate::workspace::{Workspace, targets};
 
 /// A kind of test, from the cheapest to the most expensive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -161,7 +163,6 @@ pub(crate) fn misnamed(workspace: &Workspace) -> Vec<String> {
 /// Returns package and name of each integration test.
 fn tests(workspace: &Workspace) -> impl Iterator<Item = (&str, &str)> {
     workspace.packages.iter().flat_map(|package| {
-        let tests = package.integration_tests();
-        tests.map(|test| (&*package.name, test))
+        targets(package, TargetKind::Test).map(|test| (package.name.as_str(), test))
     })
 }

@@ -7,8 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Context, bail};
-use serde::Deserialize;
+use anyhow::{Context, bail, ensure};
+use cargo_metadata::{MetadataCommand, Package, TargetKind};
 
 use crate::output;
 
@@ -18,11 +18,10 @@ pub(crate) const PLUGIN: &str = "kubectl-kairos";
 /// The package and the binary of the node agent.
 pub(crate) const AGENT: &str = "node-agent";
 
-/// The output of `cargo metadata --no-deps`.
-#[derive(Debug, Deserialize)]
+/// This workspace, as `cargo metadata` describes it.
+#[derive(Debug)]
 pub(crate) struct Workspace {
     /// Absolute path of the directory of the root `Cargo.toml`.
-    #[serde(rename = "workspace_root")]
     pub(crate) root: PathBuf,
     /// Absolute path of the build directory.
     pub(crate) target_directory: PathBuf,
@@ -30,79 +29,43 @@ pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,
 }
 
-/// A package of this workspace.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Package {
-    pub(crate) name: String,
-    pub(crate) version: String,
-    pub(crate) description: Option<String>,
-    /// An SPDX expression.
-    pub(crate) license: Option<String>,
-    /// URL of the source.
-    pub(crate) repository: Option<String>,
-    /// Absolute path of the package's `Cargo.toml`.
-    pub(crate) manifest_path: PathBuf,
-    pub(crate) dependencies: Vec<Dependency>,
-    pub(crate) targets: Vec<Target>,
-}
-
-/// A line under `[dependencies]`, `[dev-dependencies]` or `[build-dependencies]`.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Dependency {
-    pub(crate) name: String,
-    /// Set for a package of this workspace.
-    pub(crate) path: Option<PathBuf>,
-    /// `dev`, `build`, or none for a normal dependency.
-    pub(crate) kind: Option<String>,
-}
-
-impl Dependency {
-    /// Reports whether only tests use the dependency.
-    pub(crate) fn is_for_tests(&self) -> bool {
-        self.kind.as_deref() == Some("dev")
-    }
-}
-
-/// A library, binary or integration test of a package.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Target {
-    pub(crate) name: String,
-    /// `lib`, `bin`, `test` and so on.
-    pub(crate) kind: Vec<String>,
-}
-
-impl Package {
-    /// Returns the names of the integration tests (`tests/NAME.rs`).
-    pub(crate) fn integration_tests(&self) -> impl Iterator<Item = &str> {
-        self.targets_of("test")
-    }
-
-    /// Returns the names of the binaries.
-    pub(crate) fn binaries(&self) -> impl Iterator<Item = &str> {
-        self.targets_of("bin")
-    }
-
-    fn targets_of(&self, kind: &'static str) -> impl Iterator<Item = &str> {
-        self.targets
-            .iter()
-            .filter(move |target| target.kind.iter().any(|known| known == kind))
-            .map(|target| &*target.name)
-    }
+/// Returns the names of a package's targets of one kind, such as its binaries.
+pub(crate) fn targets(package: &Package, kind: TargetKind) -> impl Iterator<Item = &str> {
+    package
+        .targets
+        .iter()
+        .filter(move |target| target.kind.contains(&kind))
+        .map(|target| &*target.name)
 }
 
 impl Workspace {
     /// Runs `cargo metadata`.
     pub(crate) fn load() -> anyhow::Result<Self> {
-        let output = cargo()
-            .args(["metadata", "--no-deps", "--format-version", "1"])
-            .stderr(Stdio::inherit())
-            .output()
-            .context("failed to start `cargo metadata`")?;
-        if !output.status.success() {
-            bail!("`cargo metadata` failed: fix the Cargo.toml that it names above");
+        let metadata = MetadataCommand::new().no_deps().exec()?;
+        Ok(Self {
+            root: metadata.workspace_root.into(),
+            target_directory: metadata.target_directory.into(),
+            packages: metadata.packages,
+        })
+    }
+
+    /// Returns the path of a binary from crates.io, which is built once below cargo's directory. A
+    /// debug build takes half the time of a release build, and is fast enough for our tools.
+    pub(crate) fn cargo_tool(&self, name: &str, version: &str) -> anyhow::Result<PathBuf> {
+        let root = cargo_home()?.join(format!("tools/{name}-{version}"));
+        let binary = root.join("bin").join(name);
+        if !binary.is_file() {
+            let mut install = self.cargo(["install", name, "--locked", "--debug"]);
+            install
+                .args(["--version", version, "--root"])
+                .arg(&root)
+                .env("CARGO_TARGET_DIR", self.target_directory.join("tools"));
+            ensure!(
+                compile(&format!("building {name}, once"), 120, install)?,
+                "failed to build {name} {version}; see the compiler errors above"
+            );
         }
-        serde_json::from_slice(&output.stdout)
-            .context("failed to read the output of `cargo metadata`")
+        Ok(binary)
     }
 
     /// Returns a cargo command that runs at the root of the workspace.
@@ -201,7 +164,8 @@ impl Workspace {
     }
 
     /// Returns `path` relative to the root of the workspace.
-    pub(crate) fn relative(&self, path: &Path) -> String {
+    pub(crate) fn relative(&self, path: impl AsRef<Path>) -> String {
+        let path = path.as_ref();
         path.strip_prefix(&self.root)
             .unwrap_or(path)
             .display()

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::workspace::{AGENT, PLUGIN, Package, Workspace};
+use cargo_metadata::{Package, TargetKind};
+
+use crate::workspace::{AGENT, PLUGIN, Workspace, targets};
 
 /// The image that also contains the node agent, so that both always have the same version.
 const AGENT_IMAGE: &str = "nodeop-controller";
@@ -40,16 +42,19 @@ pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
 }
 
 fn contents(package: &Package) -> Option<Contents> {
-    let mut binaries: Vec<String> = package.binaries().map(str::to_owned).collect();
-    if !binaries.contains(&package.name) {
+    let name = package.name.to_string();
+    let mut binaries: Vec<String> = targets(package, TargetKind::Bin)
+        .map(str::to_owned)
+        .collect();
+    if !binaries.contains(&name) {
         return None;
     }
-    binaries.sort_by_key(|binary| (*binary != package.name, binary.clone()));
-    binaries.extend((package.name == AGENT_IMAGE).then(|| AGENT.to_owned()));
+    binaries.sort_by_key(|binary| (*binary != name, binary.clone()));
+    binaries.extend((name == AGENT_IMAGE).then(|| AGENT.to_owned()));
     Some(Contents {
-        name: package.name.clone(),
+        name,
         binaries,
-        version: package.version.clone(),
+        version: package.version.to_string(),
         description: package.description.clone().unwrap_or_default(),
         license: package.license.clone().unwrap_or_default(),
         repository: package.repository.clone(),

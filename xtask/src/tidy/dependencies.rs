@@ -1,5 +1,7 @@
 //! Checks which crate depends on which: the layers of ARCHITECTURE.md, read from `cargo metadata`.
 
+use cargo_metadata::DependencyKind;
+
 use crate::workspace::Workspace;
 
 /// The crates that every controller uses. They depend on no crate of this workspace.
@@ -25,18 +27,20 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
         .packages
         .iter()
         .map(|package| Layer {
-            name: package.name.clone(),
+            name: package.name.to_string(),
             manifest: workspace.relative(&package.manifest_path),
             depends_on: package
                 .dependencies
                 .iter()
                 .filter(|dependency| dependency.path.is_some())
                 .filter(|dependency| {
-                    dependency.name != FAKE_API_SERVER || !dependency.is_for_tests()
+                    dependency.name != FAKE_API_SERVER
+                        || dependency.kind != DependencyKind::Development
                 })
                 .filter(|dependency| {
-                    package.name != MODEL
-                        || dependency.name != FAKE_API_SERVER && !dependency.is_for_tests()
+                    package.name.as_str() != MODEL
+                        || dependency.name != FAKE_API_SERVER
+                            && dependency.kind != DependencyKind::Development
                 })
                 .map(|dependency| dependency.name.clone())
                 .collect(),
