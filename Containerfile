@@ -11,6 +11,8 @@ FROM --platform=$BUILDPLATFORM $RUST_IMAGE AS build
 ARG TARGETARCH
 WORKDIR /kairos-operator
 COPY rust-toolchain.toml .
+# Writes the list of its crates into each binary, for scanners.
+RUN cargo install cargo-auditable --version 0.7.7 --locked --debug
 RUN set -eu; \
     case "$TARGETARCH" in \
     amd64) cpu=x86_64 ;; \
@@ -28,7 +30,7 @@ COPY . .
 RUN set -eu; \
     target="$(cat /cpu)-unknown-linux-gnu"; \
     RUSTFLAGS="-C target-feature=+crt-static -C linker=$(cat /cpu)-linux-gnu-gcc" \
-        cargo build --release --locked --target "$target" --bins \
+        cargo auditable build --release --locked --target "$target" --bins \
         --package artifact-controller --package node-agent --package node-labeller \
         --package nodeop-controller --package upgrade-controller; \
     mkdir /out; \

@@ -54,11 +54,12 @@ jobs:
       with:
         persist-credentials: false
     - run: |
+        cargo install cargo-auditable --locked
         mkdir plugin
         for machine in aarch64:arm64 x86_64:amd64; do
           target="${machine%:*}-apple-darwin"
           rustup target add "$target"
-          cargo build --release --locked --package kubectl-kairos --target "$target"
+          cargo auditable build --release --locked --package kubectl-kairos --target "$target"
           tar -czf "plugin/kubectl-kairos-darwin-${machine#*:}.tar.gz" LICENSE -C "target/$target/release" kubectl-kairos
         done
     - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

@@ -108,9 +108,6 @@ fn release(directory: &Path, registry: &str) {
     let write = |name: String| fs::write(directory.join(name), "").unwrap();
     for architecture in ARCHITECTURES {
         write(format!("kubectl-kairos-linux-{architecture}.tar.gz"));
-        for package in CONTROLLERS.into_iter().chain(["kubectl-kairos"]) {
-            write(format!("{package}-linux-{architecture}.cdx.json"));
-        }
     }
     let images = ARCHITECTURES.map(|architecture| {
         let config = ImageConfig {

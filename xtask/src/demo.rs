@@ -204,15 +204,10 @@ fn compile_later_steps(workspace: &Workspace, mut pipe: ChildStdin) -> anyhow::R
 /// Compiles at low priority, so that the running demo gets the CPU first.
 fn compile_in_background(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
     let cargo = workspace.build_binaries(binaries.iter().copied());
-    let mut nice = Command::new("nice");
+    let mut nice = workspace.command("nice");
     nice.arg(cargo.get_program())
         .args(cargo.get_args())
         .arg("--quiet");
-    // Inheriting the outer cargo's environment would rerun build scripts and trigger recompilation.
-    for (name, _) in cargo.get_envs() {
-        nice.env_remove(name);
-    }
-    nice.current_dir(&workspace.root);
     ensure_compiled(output::passes(nice)?)
 }
 

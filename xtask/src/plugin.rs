@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use oci_image::{hex_digest, tar_gzip};
 use serde_json::json;
 
@@ -44,28 +44,6 @@ pub(crate) struct Archive {
     pub(crate) architecture: String,
     pub(crate) name: String,
     pub(crate) content: Vec<u8>,
-}
-
-impl Archive {
-    /// Returns the name of the file with the bill of materials.
-    pub(crate) fn bill(&self) -> String {
-        format!("{PLUGIN}-{}-{}.cdx.json", self.system, self.architecture)
-    }
-
-    /// Returns the Rust target triple.
-    pub(crate) fn target(&self) -> anyhow::Result<String> {
-        let architecture = match &*self.architecture {
-            "amd64" => "x86_64",
-            "arm64" => "aarch64",
-            other => bail!("{} is for an unknown architecture, {other}", self.name),
-        };
-        let system = match &*self.system {
-            "darwin" => "apple-darwin",
-            "linux" => "unknown-linux-gnu",
-            other => bail!("{} is for an unknown system, {other}", self.name),
-        };
-        Ok(format!("{architecture}-{system}"))
-    }
 }
 
 /// Reads the archive that [`pack`] has written into a directory of images.
@@ -143,11 +121,6 @@ mod tests {
         let path = directory.path().join("kubectl-kairos-darwin-arm64.tar.gz");
         fs::write(&path, "binary").unwrap();
         let archives = [linux, read(&path).unwrap()];
-        let targets = archives.each_ref().map(|archive| archive.target().unwrap());
-        assert_eq!(
-            targets,
-            ["x86_64-unknown-linux-gnu", "aarch64-apple-darwin"]
-        );
         let (_, text) = manifest(&archives, "v1.2.3", "https://example.com/v1.2.3/").unwrap();
         let manifest: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
         assert_eq!(manifest["spec"]["version"], "v1.2.3");

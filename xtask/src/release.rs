@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::{
     image::{self, Names, push},
     plugin,
-    workspace::{PLUGIN, Workspace},
+    workspace::Workspace,
 };
 
 /// The directory of the generated CRDs, and the only file in it that is not a CRD.
@@ -22,7 +22,7 @@ const CRDS: (&str, &str) = ("deploy/crds/", "kustomization.yaml");
 const CHARTS: &str = "charts/";
 
 /// Write the files of a release into one directory: images, kubectl plugin, chart, install.yaml,
-/// CRDs, the installation for k3s, bills of materials, notes, checksums.
+/// CRDs, the installation for k3s, notes, checksums.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The tag of the release: v and the version of the workspace.
@@ -104,7 +104,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     image::write_k3s_bundle(workspace, joined.clone(), &names, output)?;
     let manifest = image::manifest(workspace, &names)?;
     write(output, "install.yaml", manifest.as_bytes())?;
-    add_plugin(workspace, arguments, &sources)?;
+    add_plugin(arguments, &sources)?;
     let files = workspace.files()?;
     write(output, "crds.yaml", crds(workspace, &files)?.as_bytes())?;
     let chart_file = |chart| format!("{chart}-{}.tgz", names.tag);
@@ -155,23 +155,14 @@ fn remove_previous_release(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies the kubectl plugin for all systems and architectures, and writes a bill of materials for
-/// each, and the manifest for krew.
-fn add_plugin(
-    workspace: &Workspace,
-    arguments: &Arguments,
-    sources: &BTreeSet<(String, PathBuf)>,
-) -> anyhow::Result<()> {
+/// Copies the kubectl plugin for all systems and architectures, and writes the manifest for krew.
+fn add_plugin(arguments: &Arguments, sources: &BTreeSet<(String, PathBuf)>) -> anyhow::Result<()> {
     let mut archives = Vec::new();
     for (architecture, directory) in sources {
-        copy_bill(PLUGIN, architecture, directory, &arguments.output)?;
         archives.push(plugin::archive(directory, architecture)?);
     }
     for path in &arguments.plugin {
-        let archive = plugin::read(path)?;
-        let bill = image::bill(workspace, PLUGIN, &archive.target()?)?;
-        write(&arguments.output, &archive.bill(), bill.as_bytes())?;
-        archives.push(archive);
+        archives.push(plugin::read(path)?);
     }
     for archive in &archives {
         write(&arguments.output, &archive.name, &archive.content)?;
@@ -180,16 +171,8 @@ fn add_plugin(
     write(&arguments.output, name, text.as_bytes())
 }
 
-/// Copies the bill of materials of a package from a directory of images.
-fn copy_bill(package: &str, architecture: &str, from: &Path, to: &Path) -> anyhow::Result<()> {
-    let name = image::bill_name(package, architecture);
-    let from = from.join(&name);
-    let bill = fs::read(&from).with_context(|| format!("failed to read {}", from.display()))?;
-    write(to, &name, &bill)
-}
-
-/// Combines a controller's images for all architectures into an index, and copies their SBOMs. Adds
-/// each architecture with its directory to `sources`, and returns the digest of the index.
+/// Combines a controller's images for all architectures into an index. Adds each architecture
+/// with its directory to `sources`, and returns the digest of the index.
 fn join(
     name: &str,
     names: &Names,
@@ -200,7 +183,6 @@ fn join(
     for directory in &arguments.images {
         for image in archive::read(&directory.join(format!("{name}.tar")))? {
             let architecture = image.architecture()?;
-            copy_bill(name, &architecture, directory, &arguments.output)?;
             sources.insert((architecture, directory.clone()));
             images.push(image);
         }
@@ -346,19 +328,9 @@ mod tests {
             let image = Image::new(config).file(&name, 0o755, name.as_bytes());
             let path = directory.path().join(format!("{name}.tar"));
             archive::write(&image.unwrap().finish().unwrap(), "localhost/x:1", &path).unwrap();
-            fs::write(
-                directory.path().join(image::bill_name(&name, "amd64")),
-                "{}",
-            )
-            .unwrap();
         }
         let binary = workspace.root.join("LICENSE");
         plugin::pack(workspace, &binary, "amd64", directory.path()).unwrap();
-        fs::write(
-            directory.path().join(image::bill_name(PLUGIN, "amd64")),
-            "{}",
-        )
-        .unwrap();
         directory
     }
 
@@ -377,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_has_every_image_sbom_and_crd_and_their_checksums() {
+    fn a_release_has_every_image_plugin_and_crd_and_their_checksums() {
         let workspace = workspace();
         let images = images(&workspace);
         let output = tempfile::tempdir().unwrap();
@@ -406,15 +378,10 @@ mod tests {
         }
         assert!(sums.contains("  kairos-operator-k3s.tar\n"), "{sums}");
         for architecture in ["amd64", "arm64"] {
-            let bill = format!("  kubectl-kairos-linux-{architecture}.cdx.json\n");
-            assert!(sums.contains(&bill), "{sums}");
+            let plugin = format!("  kubectl-kairos-linux-{architecture}.tar.gz\n");
+            assert!(sums.contains(&plugin), "{sums}");
         }
         assert!(!sums.contains("previous.tgz"), "{sums}");
-        // The bills of materials of the images, and those of the plugin.
-        assert_eq!(
-            sums.matches(".cdx.json\n").count(),
-            digests.lines().count() + 2
-        );
         assert!(
             read("kairos.yaml")
                 .contains("https://example.com/downloads/kubectl-kairos-linux-amd64.tar.gz")

@@ -73,8 +73,26 @@ impl Workspace {
         &self,
         arguments: impl IntoIterator<Item = Argument>,
     ) -> Command {
-        let mut command = cargo();
-        command.current_dir(&self.root).args(arguments);
+        let mut command = self.command(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        command.args(arguments);
+        command
+    }
+
+    /// Returns a command that runs at the root of the workspace, without the variables that the
+    /// outer cargo has set. Build scripts such as ring's watch them, and would make an inner cargo
+    /// compile nearly everything again.
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(&self.root);
+        for (name, _) in env::vars_os() {
+            let text = name.to_string_lossy();
+            if text.starts_with("CARGO_PKG_")
+                || text.starts_with("CARGO_MANIFEST_")
+                || text == "LD_LIBRARY_PATH"
+            {
+                command.env_remove(&name);
+            }
+        }
         command
     }
 
@@ -171,22 +189,6 @@ impl Workspace {
             .display()
             .to_string()
     }
-}
-
-/// Returns a cargo command without the variables that the outer cargo has set. Build scripts such
-/// as ring's watch them, and would make `cargo` compile nearly everything again.
-fn cargo() -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    for (name, _) in env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_PKG_")
-            || text.starts_with("CARGO_MANIFEST_")
-            || text == "LD_LIBRARY_PATH"
-        {
-            command.env_remove(&name);
-        }
-    }
-    command
 }
 
 /// Runs a build by cargo, and reports whether it succeeded. `seconds` is the time that it usually

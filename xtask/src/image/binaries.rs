@@ -15,6 +15,8 @@ use crate::workspace::{Workspace, cargo_home, compile};
 const STATIC: [&str; 2] = ["-C", "target-feature=+crt-static"];
 /// CPU time of the first release build for one platform, in minutes.
 pub(super) const RELEASE_CPU_MINUTES: u64 = 20;
+/// The version of cargo-auditable, which writes the list of its crates into each binary.
+pub(super) const AUDITABLE_VERSION: &str = "0.7.7";
 /// Separator of the flags in the variable that cargo reads.
 const SEPARATOR: &str = "\u{1f}";
 
@@ -52,8 +54,17 @@ pub(crate) fn release<'a>(
     // With an explicit target, the flags apply only to our binaries. Derive macros are libraries
     // that the compiler loads, so they cannot be static.
     let directory = workspace.target_directory.join("static");
-    let mut build = workspace.cargo(["build", "--release", "--locked"]);
+    let auditable = workspace.cargo_tool("cargo-auditable", AUDITABLE_VERSION)?;
+    let mut build = workspace.command(auditable);
     build
+        // A compiler from another source than rustup may be a release behind.
+        .args([
+            "auditable",
+            "build",
+            "--release",
+            "--locked",
+            "--ignore-rust-version",
+        ])
         .args(["--target", &target, "--target-dir"])
         .arg(&directory)
         .args(selection)

@@ -6,7 +6,6 @@ mod contents;
 mod k3s;
 pub(crate) mod platform;
 pub(crate) mod push;
-mod sbom;
 mod tag;
 
 use std::{
@@ -34,11 +33,11 @@ pub(crate) use platform::Platform;
 /// controller can start there.
 const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 
-/// Build the images of the controllers as OCI archives, and the kubectl plugin, each with a bill of
-/// materials (CycloneDX).
+/// Build the images of the controllers as OCI archives, and the kubectl plugin.
 ///
 /// `docker load`, `podman load`, `ctr images import`, `kind load image-archive` and
 /// `skopeo copy oci-archive:FILE …` read the archives. For several platforms, each holds an index.
+/// Each binary lists its crates, for scanners such as Trivy, Grype and Syft.
 /// The command fails if an image is larger than 10 MB.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Arguments {
@@ -214,11 +213,6 @@ pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     Ok(directory.join(k3s::FILE))
 }
 
-/// Returns the SBOM of a package's binaries. `target` is a Rust target triple.
-pub(crate) fn bill(workspace: &Workspace, package: &str, target: &str) -> anyhow::Result<String> {
-    sbom::Bills::load(workspace, target)?.of(package)
-}
-
 /// Returns the name and the archive of each image in a directory that [`run`] has filled.
 pub(crate) fn archives(workspace: &Workspace, directory: &Path) -> Vec<(String, PathBuf)> {
     names(workspace)
@@ -255,8 +249,8 @@ fn compile(
         .collect()
 }
 
-/// Writes the archive of each image into `directory`, and for each platform the plugin and the
-/// bills of materials. `binaries` has the directory of each platform's binaries.
+/// Writes the archive of each image into `directory`, and the plugin for each platform. `binaries`
+/// has the directory of each platform's binaries.
 fn pack(
     workspace: &Workspace,
     binaries: &[(Platform, PathBuf)],
@@ -266,20 +260,13 @@ fn pack(
 ) -> anyhow::Result<Vec<BuiltImage>> {
     fs::create_dir_all(directory)
         .with_context(|| format!("failed to create {}", directory.display()))?;
-    let images = contents::of(workspace);
     for (platform, binaries) in binaries {
         let architecture = platform.architecture();
         plugin::pack(workspace, &binaries.join(PLUGIN), architecture, directory)?;
-        let bills = sbom::Bills::load(workspace, &platform.target())?;
-        for package in images.iter().map(|image| &*image.name).chain([PLUGIN]) {
-            let path = directory.join(bill_name(package, architecture));
-            fs::write(&path, bills.of(package)?)
-                .with_context(|| format!("failed to write {}", path.display()))?;
-        }
     }
     let revision = workspace.revision()?;
     let mut built = Vec::new();
-    for contents in images {
+    for contents in contents::of(workspace) {
         let mut by_platform = Vec::new();
         for (platform, binaries) in binaries {
             let config = ImageConfig {
@@ -308,11 +295,6 @@ fn pack(
         });
     }
     Ok(built)
-}
-
-/// Returns the file name of the bill of materials of a package's Linux binaries.
-pub(crate) fn bill_name(package: &str, architecture: &str) -> String {
-    format!("{package}-linux-{architecture}.cdx.json")
 }
 
 /// Returns the image with these contents. `directory` has the binaries.
@@ -490,5 +472,7 @@ mod tests {
             .unwrap();
         let version = channel.split('"').next().unwrap();
         assert!(containerfile.contains(&format!("/rust:{version}-")));
+        let auditable = format!("cargo-auditable --version {}", binaries::AUDITABLE_VERSION);
+        assert!(containerfile.contains(&auditable));
     }
 }
