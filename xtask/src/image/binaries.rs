@@ -3,7 +3,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use anyhow::{Context, ensure};
@@ -12,36 +11,13 @@ use super::Platform;
 use crate::workspace::{Workspace, cargo_home, compile};
 
 /// Links the C library statically. Its static part is in Debian's package libc6-dev.
-const STATIC: [&str; 2] = ["-C", "target-feature=+crt-static"];
+pub(crate) const STATIC: [&str; 2] = ["-C", "target-feature=+crt-static"];
 /// CPU time of the first release build for one platform, in minutes.
 pub(super) const RELEASE_CPU_MINUTES: u64 = 20;
 /// The version of cargo-auditable, which writes the list of its crates into each binary.
 pub(super) const AUDITABLE_VERSION: &str = "0.7.7";
 /// Separator of the flags in the variable that cargo reads.
 const SEPARATOR: &str = "\u{1f}";
-
-/// Builds a binary of a package quickly, into the directory of static binaries. It shares all
-/// compiled dependencies with the other binaries, because only linking differs.
-pub(crate) fn debug(workspace: &Workspace, package: &str, binary: &str) -> anyhow::Result<()> {
-    let mut build = workspace.cargo(["rustc", "--quiet", "--package", package, "--bin", binary]);
-    // The same feature as in tests. Otherwise tokio and everything that uses it would be compiled
-    // again.
-    build.args(["--features", "tokio/test-util"]);
-    build.arg("--").args(STATIC).args(["-C", "strip=symbols"]);
-    run(build)?;
-    // Copied, because the next build that is not static overwrites the file in cargo's own
-    // directory.
-    let directory = workspace.static_binaries();
-    let target = directory.join(binary);
-    let install = || -> std::io::Result<()> {
-        fs::create_dir_all(&directory)?;
-        // Replaced by renaming, because a test may be running the old binary.
-        let unfinished = target.with_extension("unfinished");
-        fs::copy(workspace.binaries().join(binary), &unfinished)?;
-        fs::rename(&unfinished, &target)
-    };
-    install().with_context(|| format!("failed to put {} in place", target.display()))
-}
 
 /// Builds binaries in release mode and returns their directory. `selection` has the arguments with
 /// which cargo selects them.
@@ -86,16 +62,6 @@ pub(super) fn release_seconds() -> u64 {
     // Link-time optimization uses one core for each binary, so further cores help little.
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(6));
     RELEASE_CPU_MINUTES * 60 / cores as u64
-}
-
-fn run(mut build: Command) -> anyhow::Result<()> {
-    let status = build.status().context("failed to start cargo")?;
-    ensure!(
-        status.success(),
-        "failed to build a static binary; see the compiler errors above \
-         (the C library's static half is in libc6-dev)"
-    );
-    Ok(())
 }
 
 /// Returns flags for static binaries that contain no path of this machine, so that all machines

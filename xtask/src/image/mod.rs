@@ -23,7 +23,7 @@ use crate::{
     workspace::{AGENT, PLUGIN, Workspace},
 };
 
-pub(crate) use binaries::{debug as static_binary, release as released_binaries};
+pub(crate) use binaries::{STATIC, release as released_binaries};
 use contents::Contents;
 pub(crate) use contents::names;
 pub(crate) use k3s::{manifest, write as write_k3s_bundle};
