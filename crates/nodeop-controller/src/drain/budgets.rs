@@ -68,13 +68,11 @@ pub(crate) fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<Stri
         )
     } else if is_for_ever(budget) {
         "can never allow an eviction, because it requires all its Pods to stay Ready; change the \
-         budget, or add a \
-         replica if minAvailable is a number"
+         budget, or add a replica if minAvailable is a number"
             .to_owned()
     } else if !is_ready(pod) {
         "allows no eviction of this Pod, which is not Ready; repair the Pod, or set \
-         unhealthyPodEvictionPolicy: \
-         AlwaysAllow in the budget"
+         unhealthyPodEvictionPolicy: AlwaysAllow in the budget"
             .to_owned()
     } else {
         "allows no eviction until more of its Pods are Ready; if this lasts, find out why they \
@@ -149,6 +147,24 @@ fn is_for_ever(budget: &PodDisruptionBudget) -> bool {
             && status.desired_healthy.unwrap_or_default() >= expected
             && status.disruptions_allowed.unwrap_or_default() == 0
     })
+}
+
+/// Reports whether the PDB denies the eviction of its Pod now.
+/// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/#unhealthy-pod-eviction-policy>
+pub(crate) fn denies(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let desired = counter(budget, |status| status.desired_healthy);
+    let is_healthy = desired > 0 && counter(budget, |status| status.current_healthy) >= desired;
+    let is_exempt = !is_ready(pod) && (spares_unhealthy(budget) || is_healthy);
+    allowed_now(budget) == 0 && !is_exempt
+}
+
+/// Reports whether the Pod is not Ready, and these PDBs deny its eviction all the same. Only a
+/// repair of the workload would end that, unless an operator manages the PDB.
+pub(crate) fn hold_broken_pod(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> bool {
+    let is_plain = |budget: &&PodDisruptionBudget| {
+        custom_resource(budget, pod).is_none() && untrusted::unreadable_reason(*budget).is_none()
+    };
+    !is_ready(pod) && of_pod.iter().all(is_plain) && of_pod.iter().any(|budget| denies(budget, pod))
 }
 
 /// Reports whether the PDB always allows the eviction of Pods that are not Ready.

@@ -115,6 +115,10 @@ pub(super) fn fate_of(pod: &Pod, rules: &Rules<'_>) -> Fate {
     if has_returned || is_bound {
         return Fate::Stays(Cause::Immovable("it returns to the node if it is evicted"));
     }
+    if budgets::hold_broken_pod(&budgets::covering(&rules.budgets, pod), pod) {
+        let why = "it is not Ready, and its PodDisruptionBudget denies its eviction";
+        return Fate::Decided(PodAction::Keep(RemainingPod::new(pod, why)));
+    }
     match (option, !is_daemon(pod) && fits_elsewhere(pod, rules)) {
         (Some(option), true) => Fate::Stays(Cause::Option(option)),
         (Some(option), false) => Fate::Stays(Cause::Immovable(option)),

@@ -144,9 +144,11 @@ impl DrainPlan {
     pub(crate) fn current_blocker(&self) -> Option<String> {
         let denied = self.choice.evict.iter().filter_map(|pod| {
             let covering = budgets::covering(&self.budgets, pod);
-            let is_short = |budget: &&PodDisruptionBudget| budgets::allowed_now(budget) == 0;
+            let is_short = |budget: &&PodDisruptionBudget| budgets::denies(budget, pod);
             let why = budgets::explain(&covering, pod)?;
-            (is_available(pod) && covering.iter().any(is_short))
+            covering
+                .iter()
+                .any(is_short)
                 .then(|| RemainingPod::blocked(pod, why))
         });
         let blocked: Vec<RemainingPod> = denied.chain(self.choice.held.clone()).collect();

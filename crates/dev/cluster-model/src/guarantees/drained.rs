@@ -9,7 +9,7 @@ use crate::state::machine::Power;
 use crate::state::pod::Purpose;
 use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
-use crate::workloads::tolerates_cordon;
+use crate::workloads::{shows_ready, tolerates_cordon};
 use crate::world::World;
 
 /// Reports whether the drain options forbid evicting the Pod.
@@ -98,7 +98,8 @@ impl World {
             if is_exempt || reboots && (is_stuck || is_protected(&pod, &options)) {
                 continue;
             }
-            if reboots && !self.fits_elsewhere(&pod, node) {
+            let is_held_in_vain = !shows_ready(&pod) && !self.budget_allows_eviction(&pod);
+            if reboots && (is_held_in_vain || !self.fits_elsewhere(&pod, node)) {
                 kept.push(pod.name().to_owned());
                 continue;
             }

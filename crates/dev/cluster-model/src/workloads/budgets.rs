@@ -80,7 +80,9 @@ impl World {
             .iter()
             .filter(|other| other.uid() != pod.uid() && shows_ready(other))
             .count();
-        !is_covered || pod["status"]["phase"] != "Running" || others >= budget.desired
+        // A Pod that is not Ready is exempt only from a PDB that requires some.
+        let is_allowed = others >= budget.desired && (shows_ready(pod) || others > 0);
+        !is_covered || pod["status"]["phase"] != "Running" || is_allowed
     }
 
     /// Plays the operator of [`Profile::VolumeEngine`].

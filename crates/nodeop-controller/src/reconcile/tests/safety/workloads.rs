@@ -248,6 +248,23 @@ async fn small_clusters_and_broken_workloads_reboot_without_waiting() {
     }
 }
 
+/// Kubernetes denies the eviction of such a Pod unless its PDB requires Pods and has them.
+#[tokio::test(start_paused = true)]
+async fn a_broken_pod_that_its_pdb_does_not_let_go_restarts_in_place() {
+    for (budget, stays) in [([0, 0, 1], true), ([2, 0, 3], true), ([1, 1, 2], false)] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+        set_pod_ready(&world, "web-0", false);
+        set_budget(&world, "web", budget);
+        if !stays {
+            world.allow_all();
+        }
+        world.reach("a", NodeStep::Rebooting).await;
+        assert_eq!(exists(&world, "web-0"), stays, "{budget:?}");
+        assert_eq!(warning(&world, "a", "PodsKept").is_some(), stays);
+    }
+}
+
 // The order of a drain.
 
 #[tokio::test(start_paused = true)]
