@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus as Status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 
@@ -128,6 +129,18 @@ pub(crate) fn allowed_now(budget: &PodDisruptionBudget) -> usize {
 pub(crate) fn tolerance(budget: &PodDisruptionBudget) -> usize {
     let desired = counter(budget, |status| status.desired_healthy);
     counter(budget, |status| status.expected_pods).saturating_sub(desired)
+}
+
+/// Reports whether the PDB seems to wait for further Pods, which may be finished ones. Kubernetes
+/// expects every Pod that it selects if `minAvailable` is a number.
+pub(crate) fn may_expect_finished_pods(budget: &PodDisruptionBudget) -> bool {
+    let minimum = budget
+        .spec
+        .as_ref()
+        .and_then(|it| it.min_available.as_ref());
+    matches!(minimum, Some(IntOrString::Int(_)))
+        && allowed_now(budget) == 0
+        && tolerance(budget) > 0
 }
 
 /// Reports whether the PDB requires any Pod to be healthy. What cannot be read is assumed to.

@@ -14,8 +14,8 @@ use super::choose::{
 };
 use super::pod::{Cause, Fate, PodAction, RemainingPod, Rules};
 use super::read::{
-    bound_workloads, node_affinity, read_pods, remove_pods_with_sibling_outside, reserve,
-    volumes_of_cluster,
+    bound_workloads, discount_finished_pods, node_affinity, read_pods,
+    remove_pods_with_sibling_outside, reserve, volumes_of_cluster,
 };
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::{Reservation, Size};
@@ -79,6 +79,7 @@ pub(crate) async fn plan(
         rules.volumes = volumes.iter().filter_map(node_affinity).collect();
     }
     rules.bound = bound_workloads(pass.context, &pods, &rules).await?;
+    discount_finished_pods(pass.context, &pods, &mut rules).await?;
 
     let choice = choose(pods, &rules);
     let replicated = choice

@@ -55,6 +55,39 @@ pub(super) async fn bound_workloads(
     Ok(bound)
 }
 
+/// Subtracts the finished Pods from what the PDBs of staying Pods expect. They never become Ready.
+pub(super) async fn discount_finished_pods(
+    context: &Context,
+    pods: &[Pod],
+    rules: &mut Rules<'_>,
+) -> Result<()> {
+    let staying: Vec<&Pod> = pods
+        .iter()
+        .filter(|pod| matches!(fate_of(pod, rules), Fate::Stays(_)))
+        .collect();
+    let mut doubtful: Vec<&mut PodDisruptionBudget> = rules
+        .budgets
+        .iter_mut()
+        .filter(|budget| budgets::may_expect_finished_pods(budget))
+        .filter(|budget| staying.iter().any(|pod| budgets::selects(budget, pod)))
+        .collect();
+    let namespaces: BTreeSet<String> = doubtful.iter().filter_map(|it| it.namespace()).collect();
+    for namespace in namespaces {
+        let subtract = |pod: Pod| {
+            for budget in &mut doubtful {
+                if is_terminal(&pod) && budgets::selects(budget, &pod) {
+                    let expected = &mut budget.status.get_or_insert_default().expected_pods;
+                    *expected = expected.map(|count| count.saturating_sub(1));
+                }
+            }
+            Ok(None)
+        };
+        let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
+        context.list_filtered(&params, subtract).await?;
+    }
+    Ok(())
+}
+
 /// Waits for memory with the deadline of a request, because its holders wait for their requests.
 pub(super) async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
     let reservation = async { Ok(context.drain_memory.reserve(size).await) };

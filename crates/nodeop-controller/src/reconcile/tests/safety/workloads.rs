@@ -265,6 +265,21 @@ async fn a_broken_pod_that_its_pdb_does_not_let_go_restarts_in_place() {
     }
 }
 
+/// Kubernetes counts finished Pods as expected if `minAvailable` is a number.
+#[tokio::test(start_paused = true)]
+async fn a_finished_pod_is_no_replica_that_a_strict_pdb_could_wait_for() {
+    for (phase, waits) in [("Succeeded", false), ("Pending", true)] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "db", &["a", "b"], &pinned());
+        world.patch(&pod_path("db-1"), json!({"status": {"phase": phase}}));
+        set_budget(&world, "db", [1, 1, 2]);
+        world.patch(&budget_path("db"), json!({"spec": {"minAvailable": 1}}));
+        settle(&mut world).await;
+        assert_eq!(reason(&world, "a") == "DrainBlocked", waits, "{phase}");
+        assert_eq!(count(&world, "/jobs/"), usize::from(!waits), "{phase}");
+    }
+}
+
 // The order of a drain.
 
 #[tokio::test(start_paused = true)]
