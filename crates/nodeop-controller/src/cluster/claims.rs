@@ -115,6 +115,8 @@ pub(crate) enum Ending {
     Rebooted,
     /// The operation may have broken workloads, so the next one inherits the record.
     Failed,
+    /// The drain is to be repeated, by this NodeOp or by the one that replaces it.
+    Interrupted,
     /// Nothing is known about the workloads, so only an inherited record stays.
     Other,
 }
@@ -212,13 +214,18 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
     }
     // An operation that has claimed the node relies on its cordon, whoever has set it.
     let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
-    let drops_record = match claim {
-        Claim::Remove(Ending::Rebooted) => !is_claimed_by_other,
-        Claim::Remove(Ending::Other) => is_own && !Record::of(node).inherited,
-        Claim::Remove(Ending::Failed) | Claim::Keep => false,
+    let record = Record::of(node);
+    let is_new = is_own && !record.inherited;
+    let replacement = match claim {
+        Claim::Remove(Ending::Rebooted) if !is_claimed_by_other => Some(Record::default()),
+        Claim::Remove(Ending::Other) if is_new => Some(Record::default()),
+        Claim::Remove(Ending::Interrupted) if is_new => Some(record.of_interrupted_drain()),
+        Claim::Remove(_) | Claim::Keep => None,
     };
-    if drops_record && annotation(node, ANNOTATION_WORKLOADS).is_some() {
-        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = Value::Null;
+    if let Some(replacement) = replacement
+        && annotation(node, ANNOTATION_WORKLOADS).is_some()
+    {
+        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = json!(replacement.to_annotation());
     }
     let cordon = if is_claimed_by_other {
         Cordon::Keep
@@ -312,7 +319,7 @@ pub(crate) async fn release(
     release_after(context, name, owner, cordon, Ending::Other).await
 }
 
-/// Like [`release`], for a node that has its result.
+/// Like [`release`], with what the operation knows about the workloads of the node.
 pub(crate) async fn release_after(
     context: &Context,
     name: &str,

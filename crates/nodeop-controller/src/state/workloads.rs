@@ -104,6 +104,9 @@ pub(crate) struct Record {
     /// True if `ready` includes what an earlier operation had found before it failed on the node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
+    /// True if this is what is left of the record of a drain that is to be repeated.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
 }
 
 impl Record {
@@ -121,10 +124,22 @@ impl Record {
         serde_json::to_string(self).ok().filter(|_| !is_empty)
     }
 
-    /// Adds the workloads of a failed operation. What that one has broken is not Ready now, and
-    /// would otherwise count as broken all along.
+    /// Returns what the next drain has to know of an interrupted one: which workloads had several
+    /// Ready Pods. The replacements of those that it has evicted may still be starting.
+    pub(crate) fn of_interrupted_drain(mut self) -> Self {
+        self.ready
+            .retain(|workload, ready| !workload.is_daemon_set() && *ready > 1);
+        Self {
+            ready: self.ready,
+            interrupted: true,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the workloads of a failed operation or an interrupted drain. What those have taken down
+    /// is not Ready now, and would otherwise count as broken all along.
     pub(crate) fn inherit(&mut self, earlier: Self) {
-        self.inherited = !earlier.ready.is_empty();
+        self.inherited = !earlier.ready.is_empty() && !earlier.interrupted;
         for (workload, count) in earlier.ready {
             let known = self.ready.entry(workload).or_default();
             *known = count.max(*known);
@@ -150,7 +165,7 @@ impl Record {
         Self {
             ready: first_that_fit(ready, |(workload, _)| workload.to_string().len()).collect(),
             budgets: first_that_fit(self.budgets, String::len).collect(),
-            inherited: self.inherited,
+            ..self
         }
     }
 }

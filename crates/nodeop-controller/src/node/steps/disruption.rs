@@ -11,7 +11,7 @@ use operator_runtime::api::Result;
 use super::pods::node_not_ready;
 use super::workloads;
 use crate::cluster::admission;
-use crate::cluster::claims::{self, Cordon, Scheduling, claimed_by};
+use crate::cluster::claims::{self, Cordon, Ending, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::drain::{self, DrainPlan};
@@ -261,7 +261,8 @@ pub(super) async fn give_up_slot(
     step: NodeStep,
 ) -> Result<StepOutcome> {
     if pass.node_op.spec.disrupts() {
-        claims::release(pass.context, name, &pass.owner, Cordon::RemoveOwn).await?;
+        let cordon = Cordon::RemoveOwn;
+        claims::release_after(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
     }
     entry.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);

@@ -163,10 +163,12 @@ async fn update_marks(
 }
 
 fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Ending {
+    let is_changed = entry.state.is_some_and(NodeState::is_changed);
     match outcome {
+        StepOutcome::Failed(FailureReason::Replaced, _) if !is_changed => Ending::Interrupted,
         _ if !spec.reboot_on_success => Ending::Other,
         StepOutcome::Completed(_) => Ending::Rebooted,
-        _ if entry.state.is_some_and(NodeState::is_changed) => Ending::Failed,
+        _ if is_changed => Ending::Failed,
         _ => Ending::Other,
     }
 }

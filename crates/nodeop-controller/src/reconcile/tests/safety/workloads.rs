@@ -330,6 +330,21 @@ async fn the_last_ready_pod_is_evicted_once_a_replacement_is_ready_or_at_the_tim
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_still_waits_after_its_drain_was_interrupted() {
+    let mut world = rolling(&["a", "b"], &json!({"excludeNodes": ["b"]}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+    protect(&world, "a", Some("true"));
+    settle(&mut world).await;
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    protect(&world, "a", None);
+    world.reach("a", NodeStep::Draining).await;
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_drains_at_once_leave_one_of_two_replicas() {
     let fields = json!({"concurrency": 2, "excludeNodes": ["c"]});
     let mut world = rolling(&["a", "b", "c"], &fields);
