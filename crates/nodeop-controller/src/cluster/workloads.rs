@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::{DaemonSet, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec};
+use k8s_openapi::jiff::Timestamp;
 use kube::Resource;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use crate::cluster::context::Context;
-use crate::state::workloads::{ReadyCounts, Workload, is_available};
+use crate::state::workloads::{ReadyCounts, Workload, has_just_restarted, is_available};
 
 /// Maximum number of workloads that are counted on one node.
 const MAX_PER_NODE: usize = 500;
@@ -43,11 +44,17 @@ pub(crate) async fn visit_ready(
     context.list_filtered(&params, keep_none).await.map(drop)
 }
 
-/// Returns the workloads that have Ready Pods on a node, with the number of those.
-pub(crate) async fn ready_on_node(context: &Context, node: &str) -> Result<ReadyCounts> {
+/// Returns the workloads that have Ready Pods on a node, with the number of those. A Pod that may be
+/// between two crashes does not count.
+pub(crate) async fn ready_on_node(
+    context: &Context,
+    node: &str,
+    now: Timestamp,
+) -> Result<ReadyCounts> {
     let mut counts = ReadyCounts::new();
-    let count = |workload: Workload, _: &Pod| {
-        if counts.len() < MAX_PER_NODE || counts.contains_key(&workload) {
+    let count = |workload: Workload, pod: &Pod| {
+        let fits = counts.len() < MAX_PER_NODE || counts.contains_key(&workload);
+        if fits && !has_just_restarted(pod, now) {
             *counts.entry(workload).or_default() += 1;
         }
     };

@@ -274,7 +274,7 @@ async fn of_pods<'a>(
                 staying
             }
             None if pass.node_op.spec.reboot_on_success => {
-                workloads::ready_on_node(context, name).await?
+                workloads::ready_on_node(context, name, pass.now).await?
             }
             None => break,
         };

@@ -9,12 +9,16 @@ use std::fmt;
 
 use api_types::names::ANNOTATION_WORKLOADS;
 use k8s_openapi::api::core::v1::{Node, Pod, PodCondition};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::names::{is_object_name, short_hash};
 use serde::{Deserialize, Serialize};
 
 use crate::state::observed::{annotation, controller, phase};
 
+/// Time for which the Pods on the node must stay Ready: ten seconds, and one that the status may
+/// round off. A container without a readiness probe is Ready until it crashes.
+pub(crate) const SETTLE: SignedDuration = SignedDuration::from_secs(11);
 /// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
 /// is enough for the default maximum of 110 Pods per node.
 const MAX_NAMES_BYTES: usize = 8 << 10;
@@ -203,14 +207,23 @@ pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
 pub(crate) fn run_hash(pod: &Pod) -> String {
     let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
     let since = since.map(|time| time.0.to_string()).unwrap_or_default();
-    let restarts: i64 = pod
-        .status
+    let uid = pod.uid().unwrap_or_default();
+    short_hash(&[&uid, &since, &restarts(pod).to_string()])
+}
+
+/// Reports whether the Pod has only just become Ready after a restart, so that it may be between
+/// two crashes. If the node's clock is wrong, the Pod counts as stable.
+pub(crate) fn has_just_restarted(pod: &Pod, now: Timestamp) -> bool {
+    let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
+    restarts(pod) > 0 && since.is_some_and(|since| now.duration_since(since.0).abs() < SETTLE)
+}
+
+fn restarts(pod: &Pod) -> i64 {
+    pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())
         .map(|container| i64::from(container.restart_count))
-        .sum();
-    let uid = pod.uid().unwrap_or_default();
-    short_hash(&[&uid, &since, &restarts.to_string()])
+        .sum()
 }
 
 #[cfg(test)]

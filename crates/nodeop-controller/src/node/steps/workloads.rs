@@ -8,7 +8,6 @@ use api_types::names::LABEL_OPERATION;
 use api_types::nodeop::{NodeReason, NodeStatus, WorkloadWait};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::SignedDuration;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
@@ -21,11 +20,7 @@ use crate::state::entry::{StepOutcome, set_warning};
 use crate::state::observed::name;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::first_few;
-use crate::state::workloads::{ReadyCounts, Record, Workload, node_of, run_hash};
-
-/// Time for which the Pods on the node must stay Ready: ten seconds, and one that the status may
-/// round off. A container without a readiness probe is Ready until it crashes.
-const SETTLE: SignedDuration = SignedDuration::from_secs(11);
+use crate::state::workloads::{ReadyCounts, Record, SETTLE, Workload, node_of, run_hash};
 
 /// Returns the record for the claim of a node. `budgets` are the PDBs of the Pods that go down with
 /// it.
@@ -43,7 +38,7 @@ pub(super) async fn record(
         return Ok(record.bounded());
     }
     if spec.reboot_on_success || spec.drains() {
-        record.ready = workloads::ready_on_node(pass.context, name(node)).await?;
+        record.ready = workloads::ready_on_node(pass.context, name(node), pass.now).await?;
         record = record.bounded();
         let replicated = record
             .ready

@@ -448,6 +448,18 @@ async fn a_pod_that_is_ready_only_between_its_crashes_is_not_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_that_is_between_two_crashes_before_the_drain_is_not_expected_back() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    let restarted = json!({"status": {"containerStatuses": [{"name": "agent", "image": "i",
+        "imageID": "", "ready": true, "restartCount": 7}]}});
+    deploy(&world, "DaemonSet", "agent", &["a"], &restarted);
+    world.reach("a", NodeStep::Verifying).await;
+    set_pod_ready(&world, "agent-0", false);
+    pass_verification(&mut world).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pod_that_is_between_two_crashes_at_the_timeout_fails_the_node() {
     let mut world = broken_daemon_set(&["a", "b"]).await;
     world.reconcile_after(590).await;
