@@ -141,6 +141,17 @@ impl DrainPlan {
         &self.choice.staying_ready
     }
 
+    /// Returns how many Ready Pods of each workload are evicted.
+    pub(crate) fn evicted_ready(&self) -> ReadyCounts {
+        let mut counts = ReadyCounts::new();
+        for pod in self.choice.evict.iter().filter(|pod| is_available(pod)) {
+            if let Some(workload) = Workload::of(pod) {
+                *counts.entry(workload).or_default() += 1;
+            }
+        }
+        counts
+    }
+
     /// Names the Pods whose PDBs would make the drain wait now. `None` if there are none.
     pub(crate) fn current_blocker(&self) -> Option<String> {
         let denied = self.choice.evict.iter().filter_map(|pod| {

@@ -25,13 +25,15 @@ use crate::rollout::{gates, unexamined};
 use crate::state::observed::{
     has_disk_pressure, is_control_plane, is_protected, readiness, unsuitable,
 };
-use crate::state::text::first_few;
-use crate::state::workloads::Workload;
+use crate::state::workloads::{ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
 const MAX_WORKLOADS: usize = 2000;
-/// Maximum number of blockers and of warnings in a preview, and
-/// of nodes that it names in each group.
+/// Maximum number of their owners that are read to learn whether they name a node.
+const MAX_OWNERS_READ: usize = 100;
+/// Number of workloads that one warning names.
+const WORKLOADS_PER_WARNING: usize = 6;
+/// Maximum number of blockers and of warnings in a preview, and of the nodes of each group.
 const MAX_SHOWN: usize = 20;
 /// Age at which a preview is made again.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
@@ -88,7 +90,7 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     }
     let pods = of_pods(pass, &selected).await?;
     blockers.extend(pods.blockers);
-    warnings.extend(without_ready_pod(pass, pods.interrupted).await?);
+    warnings.extend(without_ready_pod(pass, pods.interrupted, pods.evicted).await?);
     warnings.extend(pods.kept);
     let blocker_count = signed(blockers.len());
     let warning_count = signed(warnings.len());
@@ -238,8 +240,21 @@ struct PodFindings<'a> {
     blockers: Vec<PreviewBlocker>,
     /// The Pods that would restart in place.
     kept: Vec<PreviewBlocker>,
-    /// The workloads with Ready Pods that would go down with a node: its name, and their number.
-    interrupted: BTreeMap<Workload, (&'a str, u32)>,
+    /// The workloads with Ready Pods that would go down with a node.
+    interrupted: BTreeMap<Workload, OnNode<'a>>,
+    /// The workloads with Ready Pods that would be evicted.
+    evicted: BTreeMap<Workload, OnNode<'a>>,
+}
+
+/// The name of a node, and the number of a workload's Ready Pods there.
+type OnNode<'a> = (&'a str, u32);
+
+fn add_workloads<'a>(all: &mut BTreeMap<Workload, OnNode<'a>>, node: &'a str, counts: ReadyCounts) {
+    for (workload, ready) in counts {
+        if !workload.is_daemon_set() && all.len() < MAX_WORKLOADS {
+            all.insert(workload, (node, ready));
+        }
+    }
 }
 
 async fn of_pods<'a>(
@@ -265,6 +280,9 @@ async fn of_pods<'a>(
                     .kept
                     .extend(kept.map(|kept| on_node(NodeReason::PodsKept, kept)));
                 let staying = plan.staying_ready().clone();
+                if pass.node_op.spec.reboot_on_success {
+                    add_workloads(&mut found.evicted, name, plan.evicted_ready());
+                }
                 let current = plan.current_blocker();
                 let current = current.map(|message| (NodeReason::DrainBlocked, message));
                 let blocker = plan.permanent_blocker(context).await?.or(current);
@@ -278,11 +296,7 @@ async fn of_pods<'a>(
             }
             None => break,
         };
-        for (workload, ready) in staying {
-            if !workload.is_daemon_set() && found.interrupted.len() < MAX_WORKLOADS {
-                found.interrupted.insert(workload, (name, ready));
-            }
-        }
+        add_workloads(&mut found.interrupted, name, staying);
     }
     Ok(found)
 }
@@ -295,25 +309,42 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
     is_forbidden.then(|| blocker(NodeReason::RequestRejected.into(), message))
 }
 
-/// Returns a warning for each node that has all Ready Pods of some workloads, and keeps them.
-async fn without_ready_pod(
+/// Returns warnings about the workloads whose Ready Pods are all on one node, and cannot leave it.
+async fn without_ready_pod<'a>(
     pass: &ReconcileContext<'_>,
-    interrupted: BTreeMap<Workload, (&str, u32)>,
+    mut interrupted: BTreeMap<Workload, OnNode<'a>>,
+    mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
-    let candidates = interrupted.keys().cloned().collect();
+    let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
     let totals = workloads::ready_in_cluster(pass.context, candidates).await?;
-    let mut by_node: BTreeMap<&str, Vec<Workload>> = BTreeMap::new();
-    for (workload, (node, ready)) in interrupted {
-        if totals.get(&workload) <= Some(&ready) {
-            by_node.entry(node).or_default().push(workload);
+    for found in [&mut interrupted, &mut evicted] {
+        found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
+    }
+    // Only the owner shows that the replacement of an evicted Pod returns to its node.
+    for (workload, (node, ready)) in evicted.into_iter().take(MAX_OWNERS_READ) {
+        if let Desired::Pods(_, spec) = workloads::desired(pass.context, &workload).await?
+            && spec.node_name.as_deref() == Some(node)
+        {
+            interrupted.insert(workload, (node, ready));
         }
     }
-    let warning = |(node, down): (&str, Vec<Workload>)| {
+    let mut by_node: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (workload, (node, _)) in interrupted {
+        by_node.entry(node).or_default().push(workload.to_string());
+    }
+    let warning = |node: &str, down: &[String]| {
         let message = format!(
             "no Ready Pod while the node reboots: {}; to avoid that, run a replica on another node",
-            first_few(&down, ", ", ToString::to_string)
+            down.join(", ")
         );
         PreviewBlocker::on_node(node, NodeReason::WorkloadsNotReady, message)
     };
-    Ok(by_node.into_iter().map(warning).collect())
+    Ok(by_node
+        .iter()
+        .flat_map(|(node, down)| {
+            down.chunks(WORKLOADS_PER_WARNING)
+                .map(move |some| (node, some))
+        })
+        .map(|(node, down)| warning(node, down))
+        .collect())
 }

@@ -630,6 +630,22 @@ async fn the_preview_names_workloads_that_will_have_no_ready_pod_but_not_as_bloc
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_preview_names_each_such_workload_even_if_only_its_template_binds_it() {
+    let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+    let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
+    let apps: Vec<String> = (0..12).map(|index| format!("camera{index}")).collect();
+    for app in &apps {
+        deploy(&world, "ReplicaSet", app, &["a"], &json!({}));
+        world.patch(&owner_path("ReplicaSet", app), bound.clone());
+    }
+    world.reconcile().await.unwrap();
+    let warnings = previewed(&world, "warnings").concat();
+    for app in &apps {
+        assert!(warnings.contains(&format!("shop/{app}")), "{warnings}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
     for (changes, text) in [
         (json!({}), "until more of its Pods are Ready"),
