@@ -3,8 +3,7 @@
 //!
 //! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
 //!   preflight finds the image on it. The next success of an upgrade removes it.
-//! - `next-boot`: the node has not rebooted since. The sweep removes it
-//!   once it has.
+//! - `next-boot`: the node has not rebooted since. The sweep removes it once it has.
 
 use api_types::conditions::reasons;
 use api_types::names::{ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
@@ -29,7 +28,7 @@ fn upgrade(node_op: &NodeOp) -> Option<String> {
     Some(format!("{}/{name}", node_op.namespace()?))
 }
 
-/// Marks a node that the operation leaves in this step, after its command may have run.
+/// Marks a node that the operation leaves or holds in this step, after its command may have run.
 pub(crate) async fn set(
     context: &Context,
     node_op: &NodeOp,

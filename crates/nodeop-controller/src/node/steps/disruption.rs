@@ -1,7 +1,9 @@
 //! Makes the preconditions of a command or a reboot hold: claims, cordons and drains the node.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use api_types::next_boot::NextBoot;
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,10 +12,10 @@ use operator_runtime::api::Result;
 
 use super::pods::node_not_ready;
 use super::workloads;
-use crate::cluster::admission;
 use crate::cluster::claims::{self, Cordon, Ending, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::cluster::{admission, marks};
 use crate::drain::{self, DrainPlan};
 use crate::health::Health;
 use crate::node::control_plane;
@@ -65,6 +67,13 @@ pub(super) async fn satisfy_preconditions(
             }
             Check::Failed(unmet) => unmet,
         };
+        let is_requested = matches!(unmet, Unmet::Paused | Unmet::Protected | Unmet::Upgrade(_));
+        let is_unmarked = |node: &Arc<Node>| NextBoot::of(node).is_none();
+        // Such a wait has no deadline, and any reboot in the meantime starts the new system.
+        if action == Action::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
+        {
+            marks::set(pass.context, pass.node_op, name, entry).await?;
+        }
         let outcome = match unmet {
             Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
             Unmet::NotDrained(plan) => Some(evict(pass, name, entry, *plan).await?),

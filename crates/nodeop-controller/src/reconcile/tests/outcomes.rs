@@ -252,6 +252,7 @@ async fn a_pause_or_deletion_of_the_upgrade_holds_without_its_controller() {
             "{change}"
         );
         assert_eq!(world.paths("-reboot"), [""; 0]);
+        assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string());
 
         let mut world = upgrade(json!({}), &["a", "b"]);
         world.reach("a", NodeStep::Verifying).await;
