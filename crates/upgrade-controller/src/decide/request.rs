@@ -8,7 +8,7 @@ use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{
     AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus, PendingRetry,
-    RecoveryStatus, UpgradePhase,
+    RecoveryStatus, UpgradePhase, UpgradeResult,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -182,10 +182,13 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         .iter()
         .any(|known| known.type_ == types::PROGRESSING && known.reason == reasons::OTHER_UPGRADE);
     let same_image = !differs(&previous, &upgrade.spec, &["image"]);
-    let is_in_history = status
-        .history
-        .iter()
-        .any(|it| it.image == upgrade.spec.image);
+    let has_run_image = status.history.iter().any(|it| {
+        it.image == upgrade.spec.image
+            && matches!(
+                it.result,
+                UpgradeResult::Installed | UpgradeResult::NothingToDo
+            )
+    });
     let keeps_failure = is_same_attempt(upgrade, &previous)
         && status.node_statuses.values().any(is_lasting_failure);
     let retry = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
@@ -196,7 +199,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         is_reverted: if same_image {
             previous.is_reverted
         } else {
-            is_in_history
+            has_run_image
         },
         has_new_selector: keeps_failure
             && (previous.has_new_selector || differs(&previous, &upgrade.spec, &[NODE_SELECTOR])),

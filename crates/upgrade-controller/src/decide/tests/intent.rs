@@ -199,12 +199,6 @@ fn an_upgrade_that_is_being_deleted_deletes_its_node_op() {
 
 #[test]
 fn a_return_to_an_earlier_image_permits_a_downgrade() {
-    let permits = |fixture: &Fixture| {
-        let command = &fixture.node_op.as_ref().unwrap().spec.command;
-        let options = command[3].strip_prefix("--options=").unwrap();
-        let options: UpgradeOptions = options.parse().unwrap();
-        options.allow.contains(&OverridableCheck::Downgrade)
-    };
     let mut fixture = finished("image: v2", COMPLETED, "a: {phase: Completed}");
     for (spec, expected) in [
         ("image: v3", false),
@@ -213,13 +207,49 @@ fn a_return_to_an_earlier_image_permits_a_downgrade() {
     ] {
         fixture.edit(spec);
         fixture.reconcile();
-        assert_eq!(permits(&fixture), expected, "{spec}");
+        assert_eq!(permits_downgrade(&fixture), expected, "{spec}");
         fixture.report(FAILED, "a: {phase: Failed, reason: PreflightFailed}");
         fixture.reconcile();
         fixture.retry(spec);
         fixture.reconcile();
-        assert_eq!(permits(&fixture), expected, "{spec} after a retry");
+        assert_eq!(
+            permits_downgrade(&fixture),
+            expected,
+            "{spec} after a retry"
+        );
         fixture.report(COMPLETED, "a: {phase: Completed}");
         fixture.reconcile();
     }
+}
+
+fn permits_downgrade(fixture: &Fixture) -> bool {
+    let command = &fixture.node_op.as_ref().unwrap().spec.command;
+    let options = command[3].strip_prefix("--options=").unwrap();
+    let options: UpgradeOptions = options.parse().unwrap();
+    options.allow.contains(&OverridableCheck::Downgrade)
+}
+
+#[test]
+fn a_rejected_downgrade_does_not_permit_itself_when_it_is_requested_again() {
+    let mut fixture = finished("image: v3", COMPLETED, "a: {phase: Completed}");
+    for (spec, end, node) in [
+        (
+            "image: v2",
+            FAILED,
+            "a: {phase: Failed, reason: PreflightFailed}",
+        ),
+        (
+            "image: v3",
+            COMPLETED,
+            "a: {phase: Completed, reason: Skipped}",
+        ),
+    ] {
+        fixture.edit(spec);
+        fixture.reconcile();
+        fixture.report(end, node);
+        fixture.reconcile();
+    }
+    fixture.edit("image: v2");
+    fixture.reconcile();
+    assert!(!permits_downgrade(&fixture));
 }
