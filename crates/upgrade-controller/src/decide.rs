@@ -170,8 +170,11 @@ fn replace(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     if let Some(plan) = stop(observed, node_op, &status, now) {
         return plan;
     }
-    if reported(node_op).is_some() {
+    if let Some(reported) = reported(node_op) {
         status::record_unless_known(&mut status, node_op);
+        if let Some(accepted) = &mut status.accepted {
+            accepted.pruned_failures = reported.scope.and_then(|scope| scope.pruned_failures);
+        }
     }
     let is_saved = before.node_op_name.is_none() && before.node_statuses == status.node_statuses;
     status = status::restarted(status);

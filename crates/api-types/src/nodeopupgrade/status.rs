@@ -237,6 +237,11 @@ pub struct AcceptedRequest {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_deferred_edit: bool,
 
+    /// Number of failed workers whose Nodes were deleted under an earlier NodeOp. They count
+    /// against maxFailures until a retry or another image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pruned_failures: Option<u32>,
+
     /// The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes. Once this one has
     /// finished, only a retry or another image restarts it.
     #[serde(skip_serializing_if = "Option::is_none")]

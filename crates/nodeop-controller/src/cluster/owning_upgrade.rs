@@ -4,10 +4,8 @@
 //! owner. But that controller may be down with the node that it ran on, and a finalizer can delay
 //! the deletion, so this controller asks the upgrade itself before it disrupts a node.
 
-use std::collections::BTreeMap;
-
 use api_types::conditions::{reasons, types};
-use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus};
+use api_types::nodeop::{NodeOp, NodeOpStatus, OperationScope};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -68,19 +66,26 @@ pub(crate) async fn inherited_status(
 ) -> Result<Option<NodeOpStatus>> {
     let status = node_op.status.clone().unwrap_or_default();
     let is_new = status.node_statuses.is_empty()
+        && status.scope.is_none()
         && conditions::find(&status.conditions, types::COMPLETE).is_none();
     // The NodeOp for the recovery system has another name, and results of its own.
     if !is_new || upgrade_name(node_op) != node_op.metadata.name.as_deref() {
         return Ok(None);
     }
     let upgrade = read(context, node_op).await?;
-    let node_statuses: BTreeMap<String, NodeStatus> = upgrade
+    let earlier = upgrade
         .and_then(|upgrade| upgrade.status)
-        .into_iter()
-        .flat_map(|status| status.node_statuses)
-        .filter(|(_, entry)| entry.is_inherited())
-        .collect();
-    Ok((!node_statuses.is_empty()).then_some(NodeOpStatus {
+        .unwrap_or_default();
+    let mut node_statuses = earlier.node_statuses;
+    node_statuses.retain(|_, entry| entry.is_inherited());
+    let pruned_failures = earlier.accepted.and_then(|it| it.pruned_failures);
+    let scope = pruned_failures.is_some().then(|| OperationScope {
+        pruned_failures,
+        ..OperationScope::default()
+    });
+    let has_results = !node_statuses.is_empty() || scope.is_some();
+    Ok(has_results.then_some(NodeOpStatus {
+        scope,
         node_statuses,
         ..status
     }))

@@ -189,8 +189,8 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
                 UpgradeResult::Installed | UpgradeResult::NothingToDo
             )
     });
-    let keeps_failure = is_same_attempt(upgrade, &previous)
-        && status.node_statuses.values().any(is_lasting_failure);
+    let is_same_attempt = is_same_attempt(upgrade, &previous);
+    let keeps_failure = is_same_attempt && status.node_statuses.values().any(is_lasting_failure);
     let retry = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
     AcceptedRequest {
         generation,
@@ -205,6 +205,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
             && (previous.has_new_selector || differs(&previous, &upgrade.spec, &[NODE_SELECTOR])),
         has_deferred_edit: false,
         pending_retry: None,
+        pruned_failures: previous.pruned_failures.filter(|_| is_same_attempt),
         retry: retry.cloned().or(previous.retry),
         superseded_by: previous.superseded_by.filter(|_| !restarts),
         pinned_image: pinned_image(upgrade),

@@ -193,6 +193,16 @@ async fn a_failure_after_the_command_outlives_the_node_op() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_failure_of_a_deleted_node_outlives_the_node_op() {
+    let mut world = upgrade(json!({}), &["a"]);
+    let accepted = json!({"generation": 1, "prunedFailures": 1, "spec": "{}"});
+    world.patch(UPGRADE, json!({"status": {"accepted": accepted}}));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+    assert_eq!(world.paths("/pods/"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_watch_outlives_the_node_op() {
     let mut world = upgrade(json!({}), &["a", "b"]);
     world.reach("a", NodeStep::Verifying).await;

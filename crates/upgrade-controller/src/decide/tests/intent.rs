@@ -253,3 +253,17 @@ fn a_rejected_downgrade_does_not_permit_itself_when_it_is_requested_again() {
     fixture.reconcile();
     assert!(!permits_downgrade(&fixture));
 }
+
+#[test]
+fn the_failures_of_deleted_nodes_count_until_a_retry_or_another_image() {
+    for (edit, expected) in [("image: i\ndebug: true", Some(2)), ("image: other", None)] {
+        let mut fixture = Fixture::with_status("image: i", FAILED, "");
+        let reported = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+        reported.scope.get_or_insert_default().pruned_failures = Some(2);
+        fixture.reconcile();
+        fixture.edit(edit);
+        assert_eq!(fixture.reconcile(), "delete, create");
+        let accepted = fixture.status().accepted.as_ref().unwrap();
+        assert_eq!(accepted.pruned_failures, expected, "{edit}");
+    }
+}
