@@ -6,8 +6,6 @@ use std::{
     process::{Command, ExitCode, Stdio},
 };
 
-use anyhow::Context;
-
 use crate::output;
 use crate::workspace::Workspace;
 

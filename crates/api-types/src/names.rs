@@ -35,6 +35,11 @@ pub const VALUE_TRUE: &str = "true";
 /// Value of [`LABEL_MANAGED`] that means no.
 pub const VALUE_FALSE: &str = "false";
 
+/// Label on our Jobs and Pods, with the value [`VALUE_TRUE`]. Velero would restore an unfinished or
+/// failed one without its owner, and it would run again unattended.
+/// <https://velero.io/docs/main/resource-filtering/#veleroioexclude-from-backuptrue>
+pub const LABEL_EXCLUDE_FROM_BACKUP: &str = "velero.io/exclude-from-backup";
+
 /// Annotation on a Node: the NodeOp that made the node unschedulable, as `namespace/name@uid`.
 pub const ANNOTATION_CORDONED_BY: &str = "operator.kairos.io/cordoned-by";
 

@@ -27,7 +27,7 @@ use crate::plan::Plan;
 use crate::step_name::StepName;
 use crate::steps::steps;
 use container::container;
-use metadata::{MAX_PREFIX_LENGTH, add_label, metadata};
+use metadata::{MAX_PREFIX_LENGTH, add_label, exclude_from_backups, metadata};
 use scheduling::{equals, prefer, tolerations};
 use volumes::volumes;
 
@@ -135,6 +135,7 @@ pub(crate) fn builder_pod(
     };
     // Our label takes precedence, because the controller finds the Pod by it.
     add_label(&mut metadata, artifact);
+    exclude_from_backups(&mut metadata);
     mesh::keep_out(&mut metadata);
     let pull_secrets = plan.pull_secrets.iter().map(|secret| LocalObjectReference {
         name: secret.name.clone(),

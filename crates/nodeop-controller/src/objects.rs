@@ -14,8 +14,8 @@ use api_types::agent::{
 use api_types::names::{
     AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR,
     ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_NAME,
-    ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT,
-    VALUE_TRUE,
+    ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP,
+    LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec, digest_in};
 use clap::builder::NonEmptyStringValueParser;
@@ -138,8 +138,9 @@ pub fn label_value(name: &str) -> String {
 /// object is for.
 fn metadata(node_op: &NodeOp, node: &str, name: String, purpose: Option<&str>) -> ObjectMeta {
     let mut labels: BTreeMap<String, String> = purpose
-        .map(|purpose| (purpose.to_owned(), VALUE_TRUE.to_owned()))
         .into_iter()
+        .chain([LABEL_EXCLUDE_FROM_BACKUP])
+        .map(|label| (label.to_owned(), VALUE_TRUE.to_owned()))
         .collect();
     let mut annotations = BTreeMap::new();
     for (key, value) in [

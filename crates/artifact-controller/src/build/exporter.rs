@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
 
-use super::metadata::{MAX_PREFIX_LENGTH, add_label, metadata};
+use super::metadata::{MAX_PREFIX_LENGTH, add_label, exclude_from_backups, metadata};
 use super::scheduling::{equals, prefer, require, tolerations};
 use crate::args::Settings;
 
@@ -56,6 +56,7 @@ pub(crate) fn exporter_job(
     schedule(pod, artifact, settings);
     let index = usize::try_from(run.index).unwrap_or_default();
     let mut metadata = metadata(artifact, exporter_name(&artifact.name_any(), index));
+    exclude_from_backups(&mut metadata);
     metadata.annotations.get_or_insert_default().extend([
         (ANNOTATION_EXPORT_INDEX.to_owned(), index.to_string()),
         (ANNOTATION_EXPORT_HASH.to_owned(), run.hash.clone()),

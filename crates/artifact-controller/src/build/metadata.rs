@@ -1,6 +1,6 @@
 //! The metadata that all objects of an OSArtifact share.
 
-use api_types::names::LABEL_ARTIFACT;
+use api_types::names::{LABEL_ARTIFACT, LABEL_EXCLUDE_FROM_BACKUP, VALUE_TRUE};
 use api_types::osartifact::OSArtifact;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource as _, ResourceExt as _};
@@ -27,6 +27,12 @@ pub(super) fn metadata(artifact: &OSArtifact, name: String) -> ObjectMeta {
     };
     add_label(&mut metadata, artifact);
     metadata
+}
+
+/// Keeps a Pod or a Job out of backups. Restored without its owner, it would push or export again.
+pub(super) fn exclude_from_backups(metadata: &mut ObjectMeta) {
+    let labels = metadata.labels.get_or_insert_default();
+    labels.insert(LABEL_EXCLUDE_FROM_BACKUP.to_owned(), VALUE_TRUE.to_owned());
 }
 
 /// Adds the label by which the controller finds an object of this artifact.

@@ -1,6 +1,6 @@
 //! Chooses what a drain does with each Pod of a node. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::nodeop::{DrainOptions, NodeReason};
@@ -14,9 +14,7 @@ use super::pod::{Cause, Fate, PodAction, RemainingPod, Rules};
 use super::staying::{self, Loss};
 use super::{budgets, placement};
 use crate::cluster::claims::{claimed_by, cordoned_by};
-use crate::state::observed::{
-    OwnerId, controller, is_cordoned, name, phase, readiness, readiness_since,
-};
+use crate::state::observed::{OwnerId, controller, is_cordoned, phase, readiness, readiness_since};
 use crate::state::text::first_few;
 use crate::state::workloads::{ReadyCounts, Workload, is_available};
 

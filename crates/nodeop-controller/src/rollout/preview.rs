@@ -13,8 +13,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, Result};
 
+use crate::cluster::admission;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::{admission, workloads};
+use crate::cluster::workloads::{self, Desired};
 use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{IF_GONE, is_serialized, other_down};
