@@ -35,26 +35,37 @@ use shell::Shell;
 const PAGES: &[&str] = &[
     "README.md",
     "docs/install.md",
+    "docs/monitoring.md",
     "docs/registries.md",
     "docs/one-node.md",
     "docs/three-nodes.md",
     "docs/many-clusters.md",
     "docs/nodeop.md",
+    "docs/behavior/nodeop.md",
     "docs/upgrade.md",
+    "docs/behavior/nodeopupgrade.md",
+    "docs/how-upgrades-work.md",
     "docs/images.md",
+    "docs/behavior/images.md",
     "docs/rollback.md",
+    "docs/behavior/rollback.md",
     "docs/backups.md",
     "docs/rollouts.md",
+    "docs/behavior/rollouts.md",
     "docs/labels.md",
+    "docs/behavior/labels.md",
     "docs/tested.md",
     "CONTRIBUTING.md",
     "ARCHITECTURE.md",
     "SECURITY.md",
     "docs/kubectl.md",
     "docs/osartifacts.md",
+    "docs/behavior/osartifact.md",
     "docs/templates.md",
+    "docs/behavior/templates.md",
     "docs/recipes.md",
     "docs/trusted-boot.md",
+    "docs/behavior/trusted-boot.md",
     "docs/metrics.md",
     "docs/runbooks/controllers.md",
     "docs/runbooks/nodeop.md",
@@ -113,8 +124,8 @@ done";
 #[tokio::test]
 async fn every_command_and_manifest_of_the_documents_works() {
     let fixture = Fixture::new().await;
-    // docs/install.md switches the alerts on, docs/many-clusters.md has manifests of Flux, Argo CD
-    // and k3s, and docs/recipes.md has one of Kyverno.
+    // docs/monitoring.md switches the alerts on, docs/many-clusters.md has manifests of Flux,
+    // Argo CD and k3s, and docs/recipes.md has one of Kyverno.
     for crds in [
         include_str!("../chart_cluster/monitoring.yaml"),
         include_str!("git.yaml"),
@@ -336,6 +347,9 @@ fn the_examples_in_the_pages_are_those_in_deploy() {
         ("docs/three-nodes.md", "three-nodes"),
         ("docs/nodeop.md", "nodeop"),
         ("docs/nodeop.md", "nodeop-reboot"),
+        ("docs/upgrade.md", "nodeopupgrade"),
+        ("docs/rollouts.md", "canary"),
+        ("docs/osartifacts.md", "osartifact"),
         ("docs/recipes.md", "cloud-config"),
         ("docs/recipes.md", "build-and-push"),
         ("docs/recipes.md", "patch-releases"),
@@ -355,6 +369,7 @@ fn no_page_is_left_out() {
     for directory in [
         "",
         "docs",
+        "docs/behavior",
         "docs/reference",
         "docs/runbooks",
         "charts/kairos-operator",
