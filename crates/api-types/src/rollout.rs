@@ -251,12 +251,21 @@ pub enum PostRolloutJobState {
 /// The state of the pre-rollout Job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PreRolloutJobState {
+    /// The Job is still to be created, although an earlier NodeOp of the upgrade has started nodes.
+    Pending,
     /// The Job has no result yet.
     Running,
     /// The Job succeeded, so nodes may start.
     Succeeded,
     /// The Job failed or was deleted.
     Failed,
+}
+
+impl PreRolloutJobState {
+    /// Reports whether the Job exists, or has existed.
+    pub fn was_created(self) -> bool {
+        self != Self::Pending
+    }
 }
 
 /// Preview of what a paused operation would do, and of what would block it.

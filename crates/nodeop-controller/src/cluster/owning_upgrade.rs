@@ -7,6 +7,7 @@
 use api_types::conditions::{reasons, types};
 use api_types::nodeop::{NodeOp, NodeOpStatus, OperationScope};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use api_types::rollout::{PreRolloutJobState, RolloutStatus};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::conditions;
@@ -84,8 +85,19 @@ pub(crate) async fn inherited_status(
         ..OperationScope::default()
     });
     let has_results = !node_statuses.is_empty() || scope.is_some();
+    // The post-rollout Job may have undone the work of the earlier pre-rollout Job.
+    let rollout = node_op
+        .spec
+        .rollout
+        .before_first_node
+        .is_some()
+        .then(|| RolloutStatus {
+            before_first_node: Some(PreRolloutJobState::Pending),
+            ..RolloutStatus::default()
+        });
     Ok(has_results.then_some(NodeOpStatus {
         scope,
+        rollout,
         node_statuses,
         ..status
     }))

@@ -117,7 +117,7 @@ pub(crate) async fn check_gates(
     }
     if let Some(before) = &spec.rollout.before_first_node
         && rollout.before_first_node != Some(PreRolloutJobState::Succeeded)
-        && !entries.values().any(has_started)
+        && (rollout.before_first_node.is_some() || !entries.values().any(has_started))
         && let Some(blocker) = follow_pre_rollout_job(pass, &before.cron_job, rollout).await?
     {
         if rollout.before_first_node == Some(PreRolloutJobState::Failed) {
@@ -179,7 +179,10 @@ async fn follow_pre_rollout_job(
                 "failed with {reason}; to see its output, run {logs}"
             ))
         }
-        None if rollout.before_first_node.is_some() => {
+        None if rollout
+            .before_first_node
+            .is_some_and(PreRolloutJobState::was_created) =>
+        {
             Some("was deleted before its result was seen".to_owned())
         }
         None => match create_pre_rollout_job(pass, cron_job).await? {

@@ -203,6 +203,26 @@ async fn the_failure_of_a_deleted_node_outlives_the_node_op() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_pre_rollout_job_runs_again_in_spite_of_inherited_results() {
+    let mut world = upgrade(json!({"stopOnFailure": false}), &["a", "b"]);
+    let failed = json!({"phase": "Failed", "reason": "VerifyFailed", "state": "Unverified"});
+    world.patch(UPGRADE, json!({"status": {"nodeStatuses": {"a": failed}}}));
+    world.patch(
+        NODE_OP,
+        json!({"spec": {"beforeFirstNode": {"cronJob": "backup"}}}),
+    );
+    let cron_job = json!({"metadata": {"name": "backup", "namespace": "shop"},
+        "spec": {"schedule": "@daily", "jobTemplate": {"spec": {"template": {}}}}});
+    world.put("/apis/batch/v1/namespaces/shop/cronjobs/backup", cron_job);
+    for _ in 0..4 {
+        world.reconcile().await.unwrap();
+        world.end_pods("-preflight", 0, "");
+    }
+    assert_eq!(world.paths("/jobs/rollout-before-").len(), 1);
+    assert_eq!(world.claim_and_cordon("b"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_watch_outlives_the_node_op() {
     let mut world = upgrade(json!({}), &["a", "b"]);
     world.reach("a", NodeStep::Verifying).await;
