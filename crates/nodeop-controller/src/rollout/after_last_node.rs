@@ -1,4 +1,5 @@
-//! Runs the Job of `spec.afterLastNode`, once each time a rollout that has started nodes ends.
+//! Runs the Job of `spec.afterLastNode`, once each time a rollout ends that has started nodes or
+//! its pre-rollout Job.
 //!
 //! The status says Pending from the start of a node, so that the Job is due after a crash too. An
 //! upgrade keeps that state while it replaces its NodeOp, and its first NodeOp runs the Job when
@@ -10,7 +11,7 @@ use api_types::conditions::{has_finished, reasons, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, Phase};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
-use api_types::rollout::{PostRolloutJobState as State, RolloutStatus};
+use api_types::rollout::{PostRolloutJobState as State, PreRolloutJobState, RolloutStatus};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -54,7 +55,15 @@ enum Rollout {
 /// Records in the status of an unfinished operation whether the Job will be due at its end.
 pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus) {
     let before = RolloutStatus::after_last_node_of(status.rollout.as_ref());
-    let state = if status.node_statuses.values().any(is_in_progress) {
+    // What the pre-rollout Job has set has to be undone, even if no node starts after it.
+    let has_prepared = before.is_none()
+        && status.scope.is_none_or(|scope| !scope.resumed)
+        && status
+            .rollout
+            .as_ref()
+            .and_then(|rollout| rollout.before_first_node)
+            .is_some_and(PreRolloutJobState::was_created);
+    let state = if has_prepared || status.node_statuses.values().any(is_in_progress) {
         Some(State::Pending)
     } else {
         // Any other state is about an earlier end of an operation that includes new nodes.

@@ -129,6 +129,21 @@ async fn an_operation_that_starts_no_node_runs_no_job() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_job_also_follows_a_pre_rollout_job_after_which_no_node_starts() {
+    let mut world = world(&["a"]);
+    world.patch(
+        NODE_OP,
+        json!({"spec": {"beforeFirstNode": {"cronJob": "notify"}}}),
+    );
+    world.reconcile().await.unwrap();
+    world.end_jobs("Failed");
+    world.reconcile().await.unwrap();
+    world.reconcile_after(5).await;
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+    assert_eq!(jobs(&world).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_operation_that_continues_for_a_new_node_runs_another_job() {
     let mut world = world(&["a"]);
     world.patch(NODE_OP, json!({"spec": {"includeNewNodes": true}}));
