@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
+use serde_json::json;
 
 use crate::conditions::{reasons, types};
 use crate::nodeop::{NodeCounts, NodePhase, NodeReason, NodeStatus, NodeStep};
@@ -33,9 +34,14 @@ impl RolloutState {
     pub fn of(conditions: &[Condition]) -> Self {
         let find = |name: &str| conditions.iter().find(|known| known.type_ == name);
         let is_true = |name: &str| find(name).is_some_and(|known| known.status == "True");
+        // While all nodes in progress are held up, only this condition has their reason.
+        let reason = find(types::READY).map(|ready| ready.reason.as_str());
+        let of_nodes = NodeReason::deserialize(json!(reason));
         match find(types::PROGRESSING) {
             _ if is_true(types::FAILED) => Self::Failed,
             _ if is_true(types::COMPLETE) => Self::Completed,
+            _ if of_nodes.is_ok_and(NodeReason::needs_attention) => Self::Blocked,
+            _ if reason == Some(reasons::OTHER_UPGRADE) => Self::Waiting,
             _ if is_true(types::PROGRESSING) => Self::Running,
             Some(wait) if reasons::is_problem(&wait.reason) => Self::Blocked,
             _ => Self::Waiting,
@@ -91,8 +97,6 @@ pub fn since(entry: &NodeStatus) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -113,6 +117,27 @@ mod tests {
             let condition = json!({"type": type_, "status": status, "reason": reason,
                 "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
             let conditions = [serde_json::from_value(condition).unwrap()];
+            assert_eq!(RolloutState::of(&conditions), expected, "{reason}");
+        }
+    }
+
+    #[test]
+    fn an_operation_in_progress_is_not_running_while_all_of_it_is_held_up() {
+        for (reason, expected) in [
+            ("DrainBlocked", RolloutState::Blocked),
+            ("ImagePullFailed", RolloutState::Blocked),
+            ("OtherUpgrade", RolloutState::Waiting),
+            ("WorkloadsNotReady", RolloutState::Running),
+        ] {
+            let conditions = [
+                ("Progressing", "True", "Running"),
+                ("Ready", "False", reason),
+            ];
+            let conditions = conditions.map(|(type_, status, reason)| {
+                let condition = json!({"type": type_, "status": status, "reason": reason,
+                    "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+                serde_json::from_value(condition).unwrap()
+            });
             assert_eq!(RolloutState::of(&conditions), expected, "{reason}");
         }
     }
