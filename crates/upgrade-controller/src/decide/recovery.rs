@@ -280,6 +280,14 @@ fn failed(
         reported.message.unwrap_or_default()
     );
     status.phase = Some(UpgradePhase::Failed);
+    // A node is done only with both systems.
+    if let Some((counts, recovery)) = status.summary.as_mut().zip(reported.summary) {
+        let unfinished = recovery.total - recovery.completed;
+        counts.completed -= unfinished;
+        counts.failed += recovery.failed;
+        counts.pending += unfinished - recovery.failed;
+        counts.done = format!("{}/{}", counts.completed, counts.total);
+    }
     status.completion_time = reported.completion_time;
     let end = Some(types::FAILED);
     let reason = reasons::RECOVERY_FAILED;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api_types::conditions::{reasons, types};
+use api_types::conditions::{has_finished, reasons, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
-use api_types::nodeop::{NodePhase, NodeStatus};
+use api_types::nodeop::{NodePhase, NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::conditions;
 use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
 
@@ -89,14 +90,15 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
     let expects_progress = status.phase == Some(UpgradePhase::Running)
         && state != RolloutState::Waiting
         && !upgrade.spec.paused
+        && !awaits_window(status)
         && progressing.is_none_or(|wait| wait.reason != reasons::HEALTH_CHECK);
-    let progress = last_progress(status).filter(|_| expects_progress);
+    let progress = last_progress(upgrade, status).filter(|_| expects_progress);
     [info.series(&INFO, 1)]
         .into_iter()
         .chain(counts)
         .chain(object.timestamp(&START, status.start_time.as_ref()))
         .chain(object.timestamp(&COMPLETION, status.completion_time.as_ref()))
-        .chain(object.timestamp(&PROGRESS, progress))
+        .chain(object.timestamp(&PROGRESS, progress.as_ref()))
         .chain(object.timestamp(&NEXT_WINDOW, next_window(status.rollout.as_ref()).as_ref()))
         .chain(nodes)
         .collect()
@@ -111,45 +113,58 @@ pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
     [info.series(&INFO, 1)].into()
 }
 
-/// Returns the entries of the nodes, where a failure of the recovery system is that of the node.
+/// Returns the entries of the nodes, where the work on a recovery system is that of its node.
 fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
-    let recovery_failures = status
+    let recovery = status
         .recovery
         .iter()
         .flat_map(|recovery| &recovery.nodes)
-        .filter(|(_, node)| node.phase == NodePhase::Failed)
+        .filter(|(_, node)| matches!(node.phase, NodePhase::Running | NodePhase::Failed))
         .map(|(name, node)| {
             let entry = NodeStatus {
                 phase: node.phase,
+                step: (node.phase == NodePhase::Running).then_some(NodeStep::Running),
                 reason: node.reason,
                 last_updated: node.last_updated.clone(),
                 ..NodeStatus::default()
             };
             (name.clone(), entry)
         });
+    // An upgrade whose NodeOp was deleted keeps the entries that were in progress.
+    let has_finished = has_finished(&status.conditions);
     notable_nodes(&status.node_statuses)
         .into_iter()
         .map(|(name, entry)| (name.clone(), entry.clone()))
-        .chain(recovery_failures)
+        .chain(recovery)
+        .filter(|(_, entry)| entry.phase.is_terminal() || !has_finished)
         .collect()
 }
 
-/// Returns when a node last finished or entered a step.
-fn last_progress(status: &NodeOpUpgradeStatus) -> Option<&Time> {
+/// Reports whether the window is closed, and nodes at most pull their image ahead of it.
+fn awaits_window(status: &NodeOpUpgradeStatus) -> bool {
+    next_window(status.rollout.as_ref()).is_some()
+        && !status
+            .node_statuses
+            .values()
+            .any(|entry| entry.step.is_some_and(NodeStep::has_slot))
+}
+
+/// Returns when a node last finished or entered a step. A soak counts from its requested end.
+fn last_progress(upgrade: &NodeOpUpgrade, status: &NodeOpUpgradeStatus) -> Option<Time> {
+    let soak = upgrade.spec.rollout.min_ready_seconds.unwrap_or_default();
+    let soak = SignedDuration::from_secs(soak.into());
     let recovery = status
         .recovery
         .iter()
         .flat_map(|recovery| recovery.nodes.values())
-        .map(|node| &node.last_updated);
+        .map(|node| node.last_updated.clone());
     status
         .node_statuses
         .values()
-        .map(|entry| {
-            if entry.phase.is_terminal() {
-                &entry.last_updated
-            } else {
-                &entry.since
-            }
+        .map(|entry| match entry.step {
+            _ if entry.phase.is_terminal() => entry.last_updated.clone(),
+            Some(NodeStep::Soaking) => entry.since.as_ref()?.0.checked_add(soak).ok().map(Time),
+            _ => entry.since.clone(),
         })
         .chain(recovery)
         .flatten()
@@ -203,6 +218,26 @@ mod tests {
             let spec = format!("image: i\npaused: {paused}");
             assert_eq!(lines(&PROGRESS, &spec, &status), [""; 0], "{status}");
         }
+    }
+
+    #[test]
+    fn a_requested_soak_and_a_pull_ahead_of_the_window_are_not_stalled() {
+        let running = status("Running", "Progressing", "True", "Running");
+        let soaking = running.replace("Draining", "Soaking");
+        let progress = lines(&PROGRESS, "image: i\nminReadySeconds: 3600", &soaking);
+        assert!(progress[0].ends_with("} 3720"), "{progress:?}");
+        let closed = format!("{running}\nrollout: {{nextOpening: '2026-12-26T22:00:00Z[UTC]'}}");
+        assert_eq!(lines(&PROGRESS, "image: i", &closed).len(), 1);
+        let pulling = closed.replace("Draining", "Preflight");
+        assert_eq!(lines(&PROGRESS, "image: i", &pulling), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_is_in_progress_in_the_recovery_stage_but_not_after_the_end() {
+        let recovery = "recovery: {nodes: {b: {phase: Running}}}";
+        assert!(lines(&NODE, "image: i", recovery)[0].contains(r#"node="b",phase="Running""#));
+        let deleted = status("Failed", "Failed", "True", "NodeOpDeleted");
+        assert_eq!(lines(&NODE, "image: i", &deleted), [""; 0]);
     }
 
     #[test]

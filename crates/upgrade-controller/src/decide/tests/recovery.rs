@@ -90,6 +90,17 @@ fn a_failure_says_that_the_active_system_is_fine_and_a_retry_repeats_only_the_re
 }
 
 #[test]
+fn a_node_whose_recovery_system_has_failed_counts_as_failed() {
+    let mut fixture = started(BOTH);
+    let mut reported = Fixture::node_op_status(FAILED, "a: {phase: Failed}");
+    reported.summary = serde_json::from_value(json!({"total": 1, "failed": 1})).unwrap();
+    fixture.recovery_op.as_mut().unwrap().status = Some(reported);
+    fixture.reconcile();
+    let counts = fixture.status().summary.as_ref().unwrap();
+    assert_eq!((&*counts.done, counts.failed), ("0/1", 1));
+}
+
+#[test]
 fn a_pause_reaches_the_second_node_op_and_shows_in_the_status() {
     let mut fixture = started(BOTH);
     fixture.edit(&format!("{BOTH}\npaused: true"));
