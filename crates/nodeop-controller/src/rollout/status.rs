@@ -114,7 +114,7 @@ pub(crate) fn next(
     node_op: &NodeOp,
     mut entries: BTreeMap<String, NodeStatus>,
     selection: &Selection,
-    rollout: RolloutStatus,
+    mut rollout: RolloutStatus,
     now: Timestamp,
 ) -> NodeOpStatus {
     let before = node_op.status.clone().unwrap_or_default();
@@ -122,6 +122,8 @@ pub(crate) fn next(
     let verdict = verdict(node_op, &entries, selection, &counts);
     let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
     let is_over = verdict.phase.is_terminal();
+    // Nothing would update it, and it would soon be in the past.
+    rollout.next_opening.take_if(|_| is_over);
     // The NodeOp that replaces this one goes on watching its nodes.
     let ends_watch = is_over && selection.stop != Some(Stop::Replaced);
     for entry in entries.values_mut() {

@@ -40,6 +40,17 @@ async fn can_spare(world: &mut World) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_operation_that_ends_outside_its_window_names_no_next_one() {
+    let mut world = World::new(&plain(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.patch(NODE_OP, json!({"spec": closed_window()}));
+    world.end_jobs("Complete");
+    settle(&mut world).await;
+    assert_eq!(world.status().phase, Some(Phase::Completed));
+    assert_eq!(world.status().rollout, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_two_claimed_control_plane_nodes_exactly_one_goes_first() {
     let waits = json!({"phase": "Running", "step": "Draining", "reason": "ControlPlaneBusy"});
     for (path, owner, node, entry, expected) in [
