@@ -144,13 +144,13 @@ fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timest
     status::exclude_new_nodes(&mut status, has_no_node_op);
     if status::is_from_go_operator(&status) {
         let is_complete = status.phase == Some(UpgradePhase::Completed);
-        let end = if is_complete {
-            types::COMPLETE
+        let (end, reason) = if is_complete {
+            (types::COMPLETE, reasons::COMPLETED)
         } else {
-            types::FAILED
+            (types::FAILED, reasons::ADOPTED)
         };
         let message = "finished under the Go operator";
-        status = status::set(status, upgrade, Some(end), reasons::COMPLETED, message, now);
+        status = status::set(status, upgrade, Some(end), reason, message, now);
     }
     Plan::report(status)
 }

@@ -624,12 +624,15 @@ fn an_upgrade_that_is_being_deleted_gets_no_node_op() {
 /// There is often one object per version. Rerunning them all would reinstall the first version.
 #[test]
 fn an_upgrade_that_the_go_operator_has_finished_stays_finished_until_an_edit() {
-    for (phase, state) in [("Completed", "Ready"), ("Failed", "Stalled")] {
+    for (phase, state) in [
+        ("Completed", ["Completed", "Ready"]),
+        ("Failed", ["Adopted", "Stalled"]),
+    ] {
         let mut fixture = Fixture::new("image: i");
         let status = json!({"phase": phase, "nodeOpName": "to-v2", "observedGeneration": -1});
         fixture.upgrade.status = serde_json::from_value(status).unwrap();
         assert_eq!(fixture.reconcile(), "");
-        assert_eq!(fixture.state()[1], state);
+        assert_eq!(fixture.state(), state);
         assert_eq!(fixture.reconcile(), "");
         fixture.edit("image: other");
         assert_eq!(fixture.reconcile(), "create");
