@@ -111,8 +111,8 @@ impl DrainPlan {
         let result = context.requests.evict(&eviction(pod, &self.options)).await;
         context.metrics.evicted(result.as_ref().err());
         let Err(error) = result else {
-            let namespace = pod.namespace();
-            tracing::info!(namespace, pod = name(pod), "evicted a pod");
+            let pod_namespace = pod.namespace();
+            tracing::info!(pod_namespace, pod = name(pod), "evicted a pod");
             return RemainingPod::new(pod, "terminating");
         };
         if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
