@@ -47,8 +47,18 @@ fn series(now: u64) -> String {
         for (node, release) in releases.into_iter().enumerate() {
             let has_fallen_back = number == 4 && release != target;
             let boot = if has_fallen_back { "passive" } else { "active" };
+            // The new image has killed a node after the upgrade had completed.
+            let status = if (number, node) == (6, 0) {
+                "NotReady"
+            } else {
+                "Ready"
+            };
             let labels = format!("node=\"{node}\",release=\"{release}\",boot_state=\"{boot}\"");
-            add("node_info", &labels);
+            add("node_info", &format!("{labels},status=\"{status}\""));
+        }
+        // It has completed without a node that is protected.
+        if number == 7 {
+            add("upgrade_nodes", "name=\"kairos\",state=\"Pending\"");
         }
     }
     text + "# EOF\n"
@@ -77,12 +87,15 @@ async fn each_of_200_clusters_has_a_row_and_those_that_block_a_promotion_are_lis
     ];
     assert_eq!(rows[..3], need_attention);
     assert!(rows.contains(&"site-4|Completed|v4.7.0 + v4.6.0|v4.7.0".to_owned()));
-    assert_eq!(panel.rows(&prometheus, "site-(5|6)").await.0.len(), 2);
+    let two = panel.rows(&prometheus, "site-(5|6)").await;
+    let mut two = two.columns("Cluster|Not Ready");
+    two.sort();
+    assert_eq!(two, ["site-5|0", "site-6|1"]);
 
     let (_, rest) = PAGE.split_once("```promql\n").unwrap();
     let (query, _) = rest.split_once("```").unwrap();
     let mut listed = prometheus.query(query).await.columns("cluster");
     listed.sort();
-    let expected: Vec<_> = (0..=5).map(|number| format!("site-{number}")).collect();
+    let expected: Vec<_> = (0..=7).map(|number| format!("site-{number}")).collect();
     assert_eq!(listed, expected);
 }
