@@ -20,13 +20,14 @@ spec:
             image: quay.io/prometheus/alertmanager:v0.28.1
             env:
             - {name: URL, value: "http://alertmanager-operated.monitoring:9093"}
+            - {name: CLUSTER, value: ""}  # the label cluster of its alerts, if they have one
             command:
             - sh
             - -ec
             - |
-              amtool --alertmanager.url="$URL" silence add --author=kairos-operator --duration=4h \
+              amtool --alertmanager.url="$URL" silence add --author="kairos-operator/$CLUSTER" --duration=4h \
                 --comment="nodes are being rebooted" \
-                'alertname=~"KubeNodeNotReady|KubeNodeUnreachable|KubeletInstanceUnreachable"'
+                'alertname=~"KubeNodeNotReady|KubeNodeUnreachable|KubeletInstanceUnreachable"' "cluster=\"$CLUSTER\""
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -47,12 +48,13 @@ spec:
             image: quay.io/prometheus/alertmanager:v0.28.1
             env:
             - {name: URL, value: "http://alertmanager-operated.monitoring:9093"}
+            - {name: CLUSTER, value: ""}  # the label cluster of its alerts, if they have one
             command:
             - sh
             - -ec
             - |
               # After a failure too, so that a node that stays down raises its alerts.
-              silences=`amtool --alertmanager.url="$URL" silence query --quiet --created-by=kairos-operator`
+              silences=`amtool --alertmanager.url="$URL" silence query --quiet --created-by="kairos-operator/$CLUSTER"`
               for silence in $silences; do
                 amtool --alertmanager.url="$URL" silence expire "$silence"
               done

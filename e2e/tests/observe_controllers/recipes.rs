@@ -78,6 +78,7 @@ async fn the_silence_of_a_rollout_ends_with_it_and_others_stay() {
     for alert in ["KubeNodeNotReady", "KairosUpgradeFailed", "Other"] {
         amtool(&["alert", "add", alert]);
     }
+    amtool(&["alert", "add", "KubeNodeUnreachable", "cluster=other"]);
     amtool(&["silence", "add", "--author=someone", "--comment=c", "Other"]);
     let firing = async || {
         let text = http(&address, "/api/v2/alerts?silenced=false")
@@ -93,11 +94,21 @@ async fn the_silence_of_a_rollout_ends_with_it_and_others_stay() {
     };
 
     run("silence");
-    assert_eq!(firing().await, ["KairosUpgradeFailed"]);
+    assert_eq!(
+        firing().await,
+        ["KairosUpgradeFailed", "KubeNodeUnreachable"]
+    );
     // The second time, there is nothing to expire.
     for _ in 0..2 {
         run("unsilence");
-        assert_eq!(firing().await, ["KairosUpgradeFailed", "KubeNodeNotReady"]);
+        assert_eq!(
+            firing().await,
+            [
+                "KairosUpgradeFailed",
+                "KubeNodeNotReady",
+                "KubeNodeUnreachable"
+            ]
+        );
     }
 }
 
