@@ -40,6 +40,25 @@ pub fn image_path(slot: Slot) -> String {
     format!("{STATE}/cOS/{slot}.img")
 }
 
+/// Returns the environment block whose `saved_entry` makes the host boot another system than its
+/// active one, on every boot for which no entry is selected. The path is relative to the root.
+pub fn block_with_other_default(host: &HostRoot) -> anyhow::Result<Option<&'static str>> {
+    for path in ENVIRONMENTS {
+        if let Some(block) = host.read_text(path)? {
+            return Ok((slot_of(variable(&block, "saved_entry")) != Slot::Active).then_some(path));
+        }
+    }
+    Ok(None)
+}
+
+fn slot_of(entry: Option<&str>) -> Slot {
+    match entry {
+        Some("fallback") => Slot::Passive,
+        Some("recovery" | "statereset") => Slot::Recovery,
+        _ => Slot::Active,
+    }
+}
+
 /// The GRUB installation of a host.
 #[derive(Debug)]
 pub struct Grub<'a> {
@@ -94,11 +113,7 @@ impl BootLoader for Grub<'_> {
             None if self.has_fallen_back()? => return Ok(Slot::Passive),
             None => variable(&environment, "saved_entry"),
         };
-        Ok(match entry {
-            Some("fallback") => Slot::Passive,
-            Some("recovery" | "statereset") => Slot::Recovery,
-            _ => Slot::Active,
-        })
+        Ok(slot_of(entry))
     }
 
     fn image_id(&self, slot: Slot) -> Option<ImageId> {

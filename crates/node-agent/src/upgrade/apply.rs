@@ -266,6 +266,12 @@ fn write_active(
             commands.log(&format!("failed to choose the active entry: {error:#}"));
         }
     }
+    // The new system would otherwise last for one boot.
+    if grub::block_with_other_default(&target.node_root)? == Some(grub::OEM_ENVIRONMENT)
+        && let Err(error) = commands.run("grub2-editenv", &[&of_agent, &"unset", &"saved_entry"])
+    {
+        commands.log(&format!("failed to remove the saved entry: {error:#}"));
+    }
     if let Err(error) = protect_running_system(target) {
         commands.log(&format!(
             "failed to protect the running system from the agent: {error:#}"

@@ -1,9 +1,11 @@
-//! Reads the settings in the node's cloud configs that change what `kairos-agent upgrade` does.
+//! Reads the settings of the node that would redirect an upgrade: its cloud configs, which change
+//! what `kairos-agent upgrade` writes, and the default entry of its GRUB.
 
 use std::fs;
 use std::path::Path;
 
 use api_types::agent::UpgradeCode;
+use kairos_host::boot_loader::grub;
 use serde::Deserialize;
 use walkdir::WalkDir;
 
@@ -28,6 +30,21 @@ struct Settings {
     recovery: Option<bool>,
     /// The slot to write. It takes precedence over `recovery`.
     entry: Option<String>,
+}
+
+/// Checks that GRUB would keep booting the new system. An upgrade changes only `/oem/grubenv`, which
+/// another environment block can hide.
+pub(super) fn boots_active(target: &Target<'_>) -> CheckResult {
+    match grub::block_with_other_default(&target.node_root) {
+        Ok(Some(block)) if block != grub::OEM_ENVIRONMENT => fatal(
+            UpgradeCode::Redirected,
+            format!(
+                "/{block} of the node makes GRUB boot another system than the active one; remove \
+                 saved_entry from it with grub2-editenv, and retry"
+            ),
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Checks that kairos-agent would write the active system. Otherwise an image that has never booted

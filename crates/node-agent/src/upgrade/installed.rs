@@ -161,6 +161,7 @@ pub(super) fn active_system(target: &Target<'_>, before: &Before, written: Writt
         ("content", holds_image(target, &file)),
         passive_slot(target, before),
         next_boot(target),
+        ("later boots", later_boots(target)),
         ("boot fallback", grub_fallback(target)),
     ]
 }
@@ -214,6 +215,16 @@ pub(super) fn next_boot(target: &Target<'_>) -> (&'static str, Finding) {
         Err(error) => Finding::Failed(format!("{error:#}")),
     };
     ("next boot", finding)
+}
+
+fn later_boots(target: &Target<'_>) -> Finding {
+    match grub::block_with_other_default(&target.node_root) {
+        Ok(block) => Finding::require(
+            block.is_none(),
+            "the node would not boot its active system after the next boot",
+        ),
+        Err(error) => Finding::Failed(format!("{error:#}")),
+    }
 }
 
 pub(super) fn fallback(target: &Target<'_>) -> Finding {

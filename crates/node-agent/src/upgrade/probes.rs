@@ -37,6 +37,11 @@ const GRUB: &[Check<Function>] = &[
     ("kairos-init version", Scope::Always, init_version),
     ("admin user", Scope::Always, admin_user),
     ("cloud configs", Scope::Active, cloud_config::writes_active),
+    (
+        "saved boot entry",
+        Scope::Active,
+        cloud_config::boots_active,
+    ),
     ("excluded paths", Scope::Always, excluded_paths),
     ("image disk", Scope::Always, space::image_disk),
     (

@@ -91,6 +91,23 @@ fn a_node_that_would_boot_another_system_is_not_rebooted() {
 }
 
 #[test]
+fn a_saved_entry_for_another_system_does_not_outlast_an_upgrade() {
+    let node = node("");
+    node.write("host/oem/grubenv", "saved_entry=fallback\n");
+    assert_fails(&node.run(APPLY), "after the next boot", "next boot: active");
+    node.fake_command(
+        "grub2-editenv",
+        "#!/bin/sh\n[ $2 != unset ] || sed -i /^$3=/d \"$1\"\n",
+    );
+    assert_eq!(warning(&node.run_again(APPLY)), None);
+
+    // An upgrade does not change this file.
+    node.write("host/usr/local/grubenv", "saved_entry=recovery\n");
+    let message = node.run(&["preflight", "active"]).termination;
+    assert!(message.starts_with("Redirected; /usr/local/"), "{message}");
+}
+
+#[test]
 fn a_permanent_boot_assessment_counts_as_armed() {
     let node = node("unarmed");
     let always = "enable_boot_assessment_always=yes\n";

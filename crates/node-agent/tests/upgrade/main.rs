@@ -91,8 +91,8 @@ fn the_devices_and_the_run_directory_of_the_host_are_mounted_before_the_agent_ru
 fn the_agents_choice_of_the_next_boot_entry_reaches_the_node() {
     for (before, after) in [
         (
-            Some("saved_entry=fallback\n"),
-            "saved_entry=fallback\nnext_entry=cos\n",
+            Some("saved_entry=cos\n"),
+            "saved_entry=cos\nnext_entry=cos\n",
         ),
         (None, "next_entry=cos\n"),
     ] {
