@@ -62,6 +62,7 @@ pub fn kairos(busybox: Image, release: &str, upgrade: Upgrade) -> anyhow::Result
         .file("etc/kairos-release", 0o644, release.as_bytes())?
         .file("etc/stand-in", 0o644, upgrade.text().as_bytes())?
         .file("bin/debugfs", 0o755, DEBUGFS.as_bytes())?
+        .file("bin/e2fsck", 0o755, b"#!/bin/sh\n")?
         .file("bin/kairos-agent", 0o755, AGENT.as_bytes())
 }
 

@@ -254,7 +254,8 @@ fn grub_fallback(target: &Target<'_>) -> Finding {
     }
 }
 
-/// Reads the digest back from the file system in `file`, or the version if there is no digest.
+/// Reads the digest back from the file system in `file`, or the version if there is no digest, and
+/// checks that file system.
 fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
     let name = file.file_name().unwrap_or_default().display();
     let unchecked = |cause: &str| {
@@ -283,7 +284,16 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
         }
         (None, _) => return unchecked("the image has no digest, and no version in its own file"),
     };
-    Finding::require(is_same, &format!("{name} does not hold the image"))
+    if !is_same {
+        return Finding::Failed(format!("{name} does not hold the image"));
+    }
+    // If the partition has filled up, the end of the file is missing, and /etc is written first.
+    match commands.status("e2fsck", &[&"-fn", &file]) {
+        Ok(status) => Finding::require(status.success(), &format!("{name} is damaged")),
+        Err(_) => Finding::Unchecked(format!(
+            "the file system in {name} was not checked, because the image has no e2fsck"
+        )),
+    }
 }
 
 /// A cloud config can select this file system, which debugfs cannot read.

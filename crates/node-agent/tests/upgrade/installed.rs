@@ -58,6 +58,7 @@ fn an_agent_that_succeeds_with_a_wrong_result_fails_every_pod_of_the_job() {
             "the passive slot does not hold the running system",
             "active slot: a new system, passive slot: unchanged",
         ),
+        ("truncated", "active.img is damaged", installed),
         ("unarmed", "the boot fallback is not armed", installed),
     ] {
         let node = node(fault);
@@ -126,6 +127,7 @@ fn a_check_that_cannot_be_made_is_a_warning_and_does_not_pass() {
             "no grub2-editenv",
         ),
         ("empty", Some("debugfs"), "content", "no debugfs"),
+        ("", Some("e2fsck"), "content", "no e2fsck"),
     ] {
         let mut node = node(fault);
         node.restrict_path(SHELL_TOOLS);

@@ -305,6 +305,7 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
     assert_eq!(outcome.termination, "");
     // kairos-agent rejects some older images.
     node.fake_command("debugfs", "#!/bin/sh\necho KAIROS_VERSION=v2\n");
+    node.fake_command("e2fsck", "#!/bin/sh\n");
     let outcome = node.run(&["run", "active", "--"]);
     let advice = "no space left on device\nits previous image has this version: kubectl kairos \
         rollback NODE boots it\n";

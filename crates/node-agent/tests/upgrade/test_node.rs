@@ -37,6 +37,7 @@ write_system() {
     mkdir "$FAKE/system"
     [ "$fault" = empty ] || cp -R "$IMAGE_ROOT/etc" "$FAKE/system"
     "$MKE2FS" -q -t ext2 -d "$FAKE/system" "$1" 256k > /dev/null
+    [ "$fault" != truncated ] || truncate -s 128k "$1"
 }
 [ -d "$state/cOS" ] && [ "$fault" != nothing ] || exit 0
 case $* in *"upgrade --recovery"*)
@@ -152,11 +153,15 @@ impl TestNode {
         }
         node.fake_command("kairos-agent", AGENT);
         node.fake_command("mount", MOUNT);
-        let debugfs = format!(
-            "#!/bin/sh\nexec {} \"$@\"\n",
-            e2fsprogs("debugfs").display()
-        );
-        node.fake_command("debugfs", &debugfs);
+        for name in ["debugfs", "e2fsck"] {
+            let real = format!(
+                "#!/bin/sh
+exec {} \"$@\"
+",
+                e2fsprogs(name).display()
+            );
+            node.fake_command(name, &real);
+        }
         node.write("fake/install", INSTALL);
         node.write("fake/fault", "");
         node.write(&format!("{STATE}/cOS/active.img"), &"a".repeat(2048));
