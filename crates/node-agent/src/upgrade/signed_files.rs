@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use api_types::agent::{OverridableCheck, UpgradeCode};
+use api_types::agent::{OverridableCheck, SkipPolicy, UpgradeCode};
 use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::systemd_boot::{self, Layout, NewSystem, SystemdBoot, UNASSIGNED};
 use kairos_host::digest;
@@ -96,6 +96,14 @@ impl SignedFiles {
         write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
             .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
         let loader = SystemdBoot::new(&target.node_root);
+        // Otherwise both slots would hold the running system, and the previous one would be lost.
+        if self.policy == self.running.policy
+            && self.running.slot == Slot::Active
+            && target.boot_loader().next_boot()? == Slot::Active
+        {
+            let findings = vec![("active slot", same_system(target))];
+            return Ok(installed::conclude(target, &before, findings));
+        }
         loader.upgrade(target.commands, self.running.slot, &self.new)?;
 
         let policy = loader
@@ -137,6 +145,18 @@ impl SignedFiles {
     }
 }
 
+/// Returns what it means that the node runs the signed files of the image already.
+fn same_system(target: &Target<'_>) -> Finding {
+    if target.image_digest.is_some() && target.image_digest == target.node_digest.as_deref() {
+        return Finding::Passed;
+    }
+    Finding::Unchecked(
+        "the node runs the signed files of this image already, so no slot was written; if the \
+         image has other changes, build the signed files from it"
+            .to_owned(),
+    )
+}
+
 fn rejection(path: &Path, defect: &Defect) -> Rejection {
     let (code, remedy) = match defect {
         Defect::Signature(_) => (UpgradeCode::BadSignature, "with the db.key and db.pem of"),
@@ -171,12 +191,16 @@ fn has_release_of_image(uki: &PeFile, image: &Release) -> Result<Finding, Reject
 }
 
 /// A rebuilt image can have the release file of the earlier build. With the signed files of that
-/// build, both slots would hold the running system, under the digest of the new image.
+/// build, the node would run its old system under the digest of the new image. That cannot be told
+/// from an image whose system has not changed, so `force` overrides it.
 fn is_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> CheckResult {
+    let is_forced = target.options.skip == SkipPolicy::Never;
     match target.image_digest.zip(target.node_digest.as_deref()) {
-        Some((image, node)) if image != node && policy == running.policy => {
-            stale("the signed files are those that the node runs already, from another image")
-        }
+        Some((image, node)) if image != node && policy == running.policy && !is_forced => fatal(
+            UpgradeCode::StaleSignedFiles,
+            "the signed files are those that the node runs already, from another image; build \
+             them from this image, or set force: true if its system is meant to be the same",
+        ),
         _ => Ok(()),
     }
 }

@@ -520,6 +520,24 @@ fn signed_files_of_another_build_with_the_same_version_are_rejected() {
     assert_eq!(node.0.run(&["run"]).status, 0);
 }
 
+/// A node that was installed from an ISO has no digest, and `force` overrides a different one.
+#[test]
+fn the_signed_files_of_the_running_system_never_replace_the_previous_system() {
+    for node_digest in [None, Some("sha256:old")] {
+        let mut node = Node::new();
+        node.put(PASSIVE, "v3");
+        node.offer("v1");
+        if let Some(digest) = node_digest {
+            node.0.write("host/etc/kairos-image-digest", digest);
+        }
+        node.0.variables = vec![("IMAGE_DIGEST", "sha256:new".to_owned())];
+        let outcome = node.0.run(&["run"]);
+        let warning = "warning: the node runs the signed files of this image already";
+        assert!(outcome.termination.contains(warning), "{outcome:?}");
+        assert!(node.has(PASSIVE, "v3"));
+    }
+}
+
 #[test]
 fn lost_kernel_arguments_are_rejected_unless_that_is_allowed() {
     let node = Node::new();
