@@ -46,20 +46,18 @@ impl Tail {
         self.0.push_back(shorten(line.trim_end(), MAX_BYTES));
     }
 
-    /// Returns the cause of the tool's failure as one line: its last line, followed by the last
-    /// output of the instruction, if the tool is buildah and an instruction has failed.
+    /// Returns the cause of the tool's failure as one line: its last line, followed by the output
+    /// before it if a command within the tool has failed. The tool then knows only its exit status.
     pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
         let error = self.0.pop_back()?;
         let error = error.trim_start();
-        let Some((before, quoted)) = error.split_once(FAILED_INSTRUCTION) else {
-            return Some(error.to_owned());
-        };
-        let error = match instruction {
-            Instruction::Quoted => error.to_owned(),
-            Instruction::Omitted => {
+        let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
+            (None, _) if !is_about_another_failure(error) => return Some(error.to_owned()),
+            (Some((before, quoted)), Instruction::Omitted) => {
                 let (_, cause) = quoted.rsplit_once("\": ").unwrap_or_default();
                 format!("{before}an instruction failed: {cause}")
             }
+            _ => error.to_owned(),
         };
         let lines = without_usage(&self.0);
         if lines.is_empty() {
@@ -113,6 +111,12 @@ fn says_anything(line: &str) -> bool {
     !line.is_empty() && !is_exit_status
 }
 
+/// Reports whether an error of AuroraBoot only follows from an earlier one: it ends in the exit status
+/// of a command, or is an item in its list of the steps that have failed.
+fn is_about_another_failure(error: &str) -> bool {
+    error.starts_with("* ") || error.contains("exit status ")
+}
+
 /// Reports whether buildah announces an instruction: `STEP 2/3: …`, or `[1/2] STEP 2/3: …`.
 fn begins_instruction(line: &str) -> bool {
     line.split_once("STEP ").is_some_and(|(stage, rest)| {
@@ -154,6 +158,18 @@ mod tests {
             assert_eq!(cause(&output), step, "{output}");
         }
         assert_eq!(last_error(" \n"), None);
+    }
+
+    #[test]
+    fn the_output_of_a_command_that_has_failed_within_auroraboot_is_part_of_the_cause() {
+        for error in [
+            "2 errors occurred:\n\t* exit status 11\n\t* 'gen-iso' deps dump-source failed\n\n",
+            "1 error occurred:\n\t* exit status 1\n",
+            "extracting image source: exit status 11",
+        ] {
+            let cause = cause(&format!("rsync: No space left on device (28)\n{error}"));
+            assert!(cause.contains("No space left on device"), "{cause}");
+        }
     }
 
     #[test]
