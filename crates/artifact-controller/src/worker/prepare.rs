@@ -115,7 +115,11 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<()> {
         );
     }
     let convert = generated::convert_dockerfile(base, &plan.conversion, instructions)?;
+    // The values are not known here, but an instruction may get another Secret or variable.
+    let mounted = plan.dockerfile.as_ref().map(|file| &file.secrets);
+    let inputs = serde_json::to_string(&(mounted, &plan.image.build_env))?;
     let sources = [
+        inputs.as_str(),
         convert.as_str(),
         rendered.as_deref().unwrap_or_default(),
         plan.arch().unwrap_or_else(|| architecture::host()),

@@ -739,6 +739,21 @@ fn an_inline_dockerfile_is_a_template_and_its_secrets_are_redacted() {
 }
 
 #[test]
+fn an_image_is_not_reused_with_another_secret_or_variable() {
+    let hashes = [
+        "ociSpec: {inline: FROM a}",
+        "ociSpec: {inline: FROM a, secrets: [{id: token, name: one}]}",
+        "ociSpec: {inline: FROM a, secrets: [{id: token, name: other}]}",
+        "ociSpec: {inline: FROM a}, buildEnv: [{name: MIRROR, value: m}]",
+    ]
+    .map(|image| {
+        let sandbox = Sandbox::new(&[]).prepared(&format!("image: {{{image}}}"));
+        sandbox.read(paths::IMAGE_SOURCES)
+    });
+    assert_eq!(std::collections::BTreeSet::from(hashes).len(), 4);
+}
+
+#[test]
 fn instructions_get_no_higher_limits_than_the_worker_has() {
     let sandbox = Sandbox::new(&[]).prepared("baseImageName: a");
     let steps = crate::steps::steps(&plan("baseImageName: a"));
