@@ -38,7 +38,17 @@ pub(super) fn check(text: &str, is_signed: bool) -> Result<Vec<&'static str>> {
     }
     check_syntax(text)?;
     // Valid YAML need not be valid JSON.
-    let config: Value = serde_saphyr::from_str(text).unwrap_or_default();
+    let config = serde_saphyr::from_str::<Value>(text);
+    if let Err(error) = &config
+        && let Error::DuplicateMappingKey { location, .. } = error.without_snippet()
+    {
+        bail!(
+            "the cloud config repeats a key in line {}, so Kairos would ignore it; merge the two \
+             in its Secret",
+            location.line()
+        );
+    }
+    let config = config.unwrap_or_default();
     let install = &config["install"];
     let needs_admin = install["auto"] == true && install["nousers"] != true;
     // The users may come from that URL.

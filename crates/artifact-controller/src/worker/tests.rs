@@ -661,6 +661,9 @@ fn a_cloud_config_that_is_not_yaml_fails_the_first_step_without_being_quoted() {
     let error = check_cloud_config("iso: true", "a: b\npasswd: horse: battery\n").unwrap_err();
     assert!(error.contains("not valid YAML in line 3"), "{error}");
     assert!(!error.contains("horse"), "{error}");
+    let error = check_cloud_config("iso: true", "horse: 1\nhorse: 2\n").unwrap_err();
+    assert!(error.contains("repeats a key in line 3"), "{error}");
+    assert!(!error.contains("horse"), "{error}");
     for text in [
         "",
         "hostname: edge-{{ trunc 4 .MachineID }}",
