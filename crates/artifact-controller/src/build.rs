@@ -26,7 +26,7 @@ use crate::args::Settings;
 use crate::plan::Plan;
 use crate::step_name::StepName;
 use crate::steps::steps;
-use container::container;
+use container::{clean_up, container};
 use metadata::{MAX_PREFIX_LENGTH, add_label, exclude_from_backups, metadata};
 use scheduling::{equals, prefer, tolerations};
 use volumes::volumes;
@@ -120,6 +120,8 @@ pub(crate) fn builder_pod(
         .collect();
     request_storage(&mut step_containers, plan);
     let last_step = step_containers.pop();
+    // After the first step, which saves the plan.
+    step_containers.splice(1..1, clean_up(plan, settings));
     let mut init_containers = spec.importers.clone().unwrap_or_default();
     for importer in &mut init_containers {
         // The Go operator allows names such as `prepare`.

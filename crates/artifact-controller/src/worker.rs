@@ -73,13 +73,22 @@ enum StepArgs {
     CheckArchitecture(ExpectedArchitecture),
     /// Runs commands in order, if the conditions are met.
     Run(Run),
+    /// Waits until the Pod ends, and then removes the build's files from the scratch volumes.
+    CleanUp,
 }
 
 /// Runs the step that the command line names, and writes its result or error to the container's
 /// termination message, which the status of the OSArtifact shows.
 pub fn main() -> ExitCode {
-    std::thread::spawn(exit_on_sigterm);
-    let (message, code) = match run_and_clean_up(&Layout::under("/"), StepArgs::parse()) {
+    let step = StepArgs::parse();
+    // The sidecar has done its work then, and must not look like the cause of a failure.
+    let code = if matches!(step, StepArgs::CleanUp) {
+        0
+    } else {
+        TERMINATED
+    };
+    std::thread::spawn(move || exit_on_sigterm(code));
+    let (message, code) = match run_and_clean_up(&Layout::under("/"), step) {
         Ok(message) => (message, ExitCode::SUCCESS),
         Err(error) => match error.downcast::<ToolError>() {
             // The log has the tool's error already.
@@ -102,12 +111,12 @@ pub fn main() -> ExitCode {
 
 /// The worker is PID 1 of its container, for which the kernel ignores signals without a handler.
 /// When it exits, the kernel kills the tools.
-fn exit_on_sigterm() -> io::Result<()> {
+fn exit_on_sigterm(code: i32) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
         signal(SignalKind::terminate())?.recv().await;
         let _lock = scratch::remove_all(&Layout::under("/"));
-        std::process::exit(TERMINATED)
+        std::process::exit(code)
     })
 }
 
@@ -140,6 +149,9 @@ fn run(layout: &Layout, step: StepArgs) -> Result<String> {
         StepArgs::SignedIsoOverlay => overlay::signed_iso(layout, &layout.plan()?),
         StepArgs::Pack(pack) => pack.run(layout, &layout.plan()?),
         StepArgs::CheckArchitecture(expected) => expected.check(layout),
+        StepArgs::CleanUp => loop {
+            std::thread::park();
+        },
     };
     done.map(|()| String::new())
 }

@@ -177,6 +177,9 @@ pub(crate) async fn a_deleted_build_leaves_nothing_in_its_scratch_volume(fixture
         log.contains("\n42\n").then_some(pod)
     })
     .await;
+    let running = pods.get(&pod).await.unwrap().status.unwrap();
+    let sidecar = &running.init_container_statuses.unwrap()[1];
+    assert_eq!((&*sidecar.name, sidecar.ready), ("kairos-clean-up", true));
     objects::delete(&fixture.artifacts(), name).await;
     eventually("the Pod is gone", async || {
         pods.get_opt(&pod).await.unwrap().is_none().then_some(())

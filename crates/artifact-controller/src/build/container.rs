@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::volumes::{mounts, uses_pull_secrets};
+use super::volumes::{clean_up_mounts, mounts, uses_pull_secrets};
 use crate::args::Settings;
 use crate::paths;
 use crate::plan::Plan;
@@ -54,6 +54,22 @@ pub(super) fn container(
         volume_mounts: Some(mounts(plan, step.name)),
         ..Container::default()
     }
+}
+
+/// Returns the sidecar that clears the scratch volumes if the Pod ends while no step can: between two
+/// steps, or because one was killed. `None` without such a volume.
+pub(super) fn clean_up(plan: &Plan, settings: &Settings) -> Option<Container> {
+    plan.scratch_volume()?;
+    Some(Container {
+        name: "kairos-clean-up".to_owned(),
+        image: Some(settings.worker_image.clone()),
+        command: Some([WORKER, "clean-up"].map(str::to_owned).to_vec()),
+        restart_policy: Some("Always".to_owned()),
+        security_context: Some(security_context(Tool::Worker, Privileges::WriteFiles)),
+        resources: Some(resources(Tool::Worker, settings)),
+        volume_mounts: Some(clean_up_mounts(plan)),
+        ..Container::default()
+    })
 }
 
 /// Returns the resources that the spec sets for a step. If the step creates several output formats,

@@ -384,6 +384,27 @@ fn every_step_that_creates_files_hides_the_cloud_config() {
 }
 
 #[test]
+fn a_sidecar_clears_a_scratch_volume_even_if_the_pod_ends_between_two_steps() {
+    let scratch = "image: {ociSpec: {inline: FROM a}, storageVolume: s}\nartifacts: {iso: true}\n\
+                   volumes: [{name: s, persistentVolumeClaim: {claimName: c}}]";
+    let with_volume = pod(&artifact("my", scratch));
+    let sidecar = containers(&with_volume)[1];
+    assert_eq!(sidecar.restart_policy.as_deref(), Some("Always"));
+    let mounts = sidecar.volume_mounts.as_deref().unwrap();
+    assert!(
+        mounts
+            .iter()
+            .any(|it| it.name == "s" && it.sub_path.is_none())
+    );
+    let without = pod(&artifact("my", "{imageName: a, iso: true}"));
+    assert!(
+        containers(&without)
+            .iter()
+            .all(|it| it.restart_policy.is_none())
+    );
+}
+
+#[test]
 fn two_artifacts_share_no_directory_of_a_scratch_volume() {
     let spec = "{image: {ociSpec: {ref: {name: d}}, storageVolume: big},
         artifacts: {iso: true, rootfsVolume: big}}";

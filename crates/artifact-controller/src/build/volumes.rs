@@ -210,6 +210,15 @@ pub(super) fn mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
     mounts
 }
 
+/// Returns the mounts of the sidecar: the plan, and the whole scratch volumes.
+pub(super) fn clean_up_mounts(plan: &Plan) -> Vec<VolumeMount> {
+    scratch_mounts(plan, StepName::Collect)
+        .into_iter()
+        .filter(|mount| mount.sub_path.is_none())
+        .chain([read_only(BUILD, paths::BUILD)])
+        .collect()
+}
+
 /// Returns the mounts of the user's scratch volumes: the parts of the build's own directory, and
 /// the whole volumes, because any step may be the last one and remove that directory.
 fn scratch_mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
