@@ -57,7 +57,12 @@ pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow:
         }
         if artifact.is_finished() {
             artifact.warnings().for_each(|warning| note(&warning));
-            return artifact.status.image.clone().with_context(no_push);
+            let pushed = artifact.status.image.as_ref().with_context(no_push)?;
+            // The digest decides what is pulled. The tag is for `kubectl get` and the dashboards.
+            return Ok(match artifact.spec["image"]["buildImage"]["tag"].as_str() {
+                Some(tag) => pushed.replacen('@', &format!(":{tag}@"), 1),
+                None => pushed.clone(),
+            });
         }
         progress?;
         last = Some(*artifact);
@@ -93,7 +98,8 @@ mod tests {
         let requests = AtomicUsize::new(0);
         let connection = testing::connection_to(PERMISSIONS, move |_, _| {
             let object = json!({
-                "metadata": {"name": "a", "generation": 2}, "spec": {"image": {"push": push}},
+                "metadata": {"name": "a", "generation": 2},
+                "spec": {"image": {"push": push, "buildImage": {"tag": "v2"}}},
                 "status": statuses[requests.fetch_add(1, Ordering::Relaxed)],
             });
             ("200 OK".to_owned(), object.to_string())
@@ -110,8 +116,8 @@ mod tests {
                 "observedGeneration": generation, "phase": phase, "image": image, "message": "why",
             })
         };
-        let edited = vec![status(1, "Ready", "old"), status(2, "Ready", "new")];
-        assert_eq!(result(true, edited).await.unwrap(), "new");
+        let edited = vec![status(1, "Ready", "old"), status(2, "Ready", "os@new")];
+        assert_eq!(result(true, edited).await.unwrap(), "os:v2@new");
         let unsigned = vec![status(2, "Exporting", "new"), status(2, "Error", "new")];
         let error = result(true, unsigned).await.unwrap_err();
         assert!(error.ends_with("no upgrade was created: why"), "{error}");
