@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
+use api_types::conditions::reasons;
 use api_types::rollout::Preview;
 use api_types::{NodeOp, NodeOpUpgrade};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -188,7 +189,17 @@ async fn read_preview(
         if let Some(preview) = operation.status.preview {
             return Ok((preview, operation.manifest));
         }
-        anyhow::ensure!(!operation.is_finished(), "{}", operation.message());
+        // The other upgrade may wait for days, and this one has no NodeOp until then.
+        let is_queued = operation
+            .status
+            .conditions
+            .iter()
+            .any(|condition| condition.reason == reasons::OTHER_UPGRADE);
+        anyhow::ensure!(
+            !operation.is_finished() && !is_queued,
+            "{}",
+            operation.message()
+        );
     }
 }
 
@@ -294,5 +305,23 @@ mod tests {
     fn stop_on_failure_needs_no_value() {
         let yaml = render("--stop-on-failure image:1");
         assert!(yaml.contains("stopOnFailure: true"), "{yaml}");
+    }
+
+    #[tokio::test]
+    async fn a_preview_behind_another_upgrade_ends_at_once_and_names_it() {
+        let message = "waiting for nodeopupgrade/other";
+        let condition = json!({"type": "Progressing", "status": "True", "reason": "OtherUpgrade",
+            "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let upgrade = json!({
+            "metadata": {"name": "preview-1", "generation": 1},
+            "status": {"phase": "Pending", "observedGeneration": 1, "message": message,
+                "conditions": [condition]},
+        });
+        let body = upgrade.to_string();
+        let answer = move |_: &_, _: &_| ("200 OK".to_owned(), body.clone());
+        let connection = crate::testing::connection_to(PREVIEW_PERMISSIONS, answer).await;
+        let upgrade = serde_json::from_value(upgrade).unwrap();
+        let preview = timeout(Duration::from_secs(30), read_preview(&connection, &upgrade));
+        assert_eq!(preview.await.unwrap().unwrap_err().to_string(), message);
     }
 }
