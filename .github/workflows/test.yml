@@ -33,6 +33,17 @@ jobs:
     - name: let the cache read the built files
       if: always()
       run: sudo chown --recursive "$USER" target ~/.cargo
+  # A release has the plugin for macOS.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - run: cargo check --locked --package kubectl-kairos
   # Builds the images, which fails if one is larger than 10 MB, and installs them as a user does.
   kind:
     runs-on: ubuntu-24.04

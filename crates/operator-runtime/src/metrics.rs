@@ -2,9 +2,10 @@
 //! own metrics. docs/metrics.md lists them.
 
 mod objects;
+#[cfg(target_os = "linux")]
+mod process;
 
 use parking_lot::Mutex;
-use procfs::process::Process;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -52,7 +53,8 @@ impl Metrics {
     pub fn new(name: &'static str, version: &'static str) -> Self {
         let mut whole = Registry::default();
         let of_controller = whole.sub_registry_with_label(("controller".into(), name.into()));
-        of_controller.register_collector(Box::new(ProcessCollector));
+        #[cfg(target_os = "linux")]
+        of_controller.register_collector(Box::new(process::ProcessCollector));
         let registry = of_controller.sub_registry_with_prefix(PREFIX);
         let versions: Family<_, Gauge> =
             registered(registry, "build_info", "Version of this binary");
@@ -230,33 +232,6 @@ impl Collector for RunningReconciles {
         let name = "reconcile_longest_running_seconds";
         let help = "Seconds that the oldest reconcile in progress has taken so far";
         seconds.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
-    }
-}
-
-/// Reads what the process uses from /proc at each scrape.
-#[derive(Debug)]
-struct ProcessCollector;
-
-impl Collector for ProcessCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        let Ok((stat, files)) =
-            Process::myself().and_then(|own| Ok((own.stat()?, own.fd_count()?)))
-        else {
-            return Ok(());
-        };
-        let mut encode = |name: &str, help: &str, metric: &dyn EncodeMetric| {
-            metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)
-        };
-        let memory = ConstGauge::new(stat.rss * procfs::page_size());
-        let help = "Resident memory of this process, in bytes";
-        encode("process_resident_memory_bytes", help, &memory)?;
-        let milliseconds = (stat.utime + stat.stime) * 1000 / procfs::ticks_per_second();
-        let time = ConstCounter::new(Duration::from_millis(milliseconds).as_secs_f64());
-        let help = "CPU time that this process has used, in seconds";
-        encode("process_cpu_seconds", help, &time)?;
-        let files = ConstGauge::new(u64::try_from(files).unwrap_or(u64::MAX));
-        let help = "File descriptors this process has open";
-        encode("process_open_fds", help, &files)
     }
 }
 
