@@ -188,6 +188,7 @@ mod tests {
     /// kairos-agent expands Go templates in the files of a cloud config.
     #[test]
     fn the_script_has_no_text_that_the_cloud_config_would_change() {
+        assert!(!SCRIPT.contains('\r'), "see .gitattributes");
         assert!(!SCRIPT.contains("{{"));
     }
 }
