@@ -9,6 +9,8 @@ concurrency:
   cancel-in-progress: true
 jobs:
   publish:
+    # Set this variable of the repository once Pages has the source "GitHub Actions".
+    if: vars.PUBLISH_DOCS == 'true'
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

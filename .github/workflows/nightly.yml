@@ -61,7 +61,8 @@ jobs:
         persist-credentials: false
     - uses: ./.github/actions/setup
     - run: cargo xtask demo --without-root
-    - run: cargo xtask demo
+    # Without a terminal, it would not ask for root, and show the same again.
+    - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask demo
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

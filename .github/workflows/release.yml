@@ -35,7 +35,7 @@ jobs:
     - name: start each program once
       run: |
         cd "target/static/$(uname -m)-unknown-linux-gnu/release"
-        for program in artifact-controller artifact-worker node-labeller node-labeller-detect nodeop-controller \
+        for program in artifact-controller artifact-worker node-labeller nodeop-controller \
           node-agent upgrade-controller kubectl-kairos; do
           "./$program" --help
         done

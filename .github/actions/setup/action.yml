@@ -13,8 +13,13 @@ runs:
       # Some tools are Debian packages, whose signatures Ubuntu cannot check without these keys.
       sudo apt-get update
       sudo apt-get install --yes debian-archive-keyring
-      # With conda, Kubernetes is downloaded instead of built. Only amd64 runners have it.
-      [ -z "${CONDA:-}" ] || echo "$CONDA/condabin" >> "$GITHUB_PATH"
+      # Kubernetes and other tools come from conda-forge. Only amd64 runners have conda.
+      if [ -n "${CONDA:-}" ]; then
+        echo "$CONDA/condabin" >> "$GITHUB_PATH"
+      else
+        curl --fail --silent --location https://micro.mamba.pm/api/micromamba/linux-aarch64/2.3.3 |
+          sudo tar --extract --bzip2 --directory /usr/local bin/micromamba
+      fi
   - if: inputs.cache == 'true'
     uses: Swatinem/rust-cache@98c8021b550208e191a6a3145459bfc9fb29c4c0 # v2.8.0
     with:
