@@ -14,12 +14,11 @@ runs:
       sudo apt-get update
       sudo apt-get install --yes debian-archive-keyring
       # Kubernetes and other tools come from conda-forge. Only amd64 runners have conda.
-      if [ -n "${CONDA:-}" ]; then
-        echo "$CONDA/condabin" >> "$GITHUB_PATH"
-      else
-        curl --fail --silent --location https://micro.mamba.pm/api/micromamba/linux-aarch64/2.3.3 |
-          sudo tar --extract --bzip2 --directory /usr/local bin/micromamba
-      fi
+      [ -z "${CONDA:-}" ] || echo "$CONDA/condabin" >> "$GITHUB_PATH"
+  - if: runner.arch == 'ARM64'
+    uses: mamba-org/setup-micromamba@4b9113af4fba0e9e1124b252dd6497a419e7396d # v1
+    with:
+      init-shell: none
   - if: inputs.cache == 'true'
     uses: Swatinem/rust-cache@98c8021b550208e191a6a3145459bfc9fb29c4c0 # v2.8.0
     with:
