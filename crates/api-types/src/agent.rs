@@ -212,7 +212,7 @@ pub fn code_of<Code: FromStr>(report: &str) -> Option<Code> {
 }
 
 /// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md have the remedies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum UpgradeCode {
     /// Skipped: the node runs the image, and boots it next.
     UpToDate,

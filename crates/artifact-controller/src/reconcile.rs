@@ -123,4 +123,6 @@ fn requeue(activity: Activity, update: StatusUpdate) -> Next {
 #[cfg(test)]
 mod exporter_tests;
 #[cfg(test)]
+mod message_tests;
+#[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ const JOB: &str = "/apis/batch/v1/namespaces/shop/jobs/my-export-0";
 const POD: &str = "/api/v1/namespaces/shop/pods/upload";
 
 /// Returns a cluster in which the files are built, and the exporter has these fields.
-async fn exporting(fields: &str) -> World {
+pub(super) async fn exporting(fields: &str) -> World {
     let exporter =
         format!("{{{fields} template: {{spec: {{containers: [{{name: a, image: b}}]}}}}}}");
     let world = World::new(&format!(
@@ -22,12 +22,12 @@ async fn exporting(fields: &str) -> World {
     world
 }
 
-fn change_job(world: &World, change: impl FnOnce(&mut Value)) {
+pub(super) fn change_job(world: &World, change: impl FnOnce(&mut Value)) {
     change(world.objects.lock().unwrap().objects.get_mut(JOB).unwrap());
 }
 
 /// Gives the Job a Pod whose own container exited `seconds` ago. A running one has a sidecar.
-fn add_pod(world: &World, phase: &str, exit_code: i32, seconds: i64) {
+pub(super) fn add_pod(world: &World, phase: &str, exit_code: i32, seconds: i64) {
     let uid = world.object(JOB).unwrap()["metadata"]["uid"].take();
     let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": "my-export-0", "uid": uid});
     let status = |name: &str, state: Value| {
@@ -48,7 +48,7 @@ fn add_pod(world: &World, phase: &str, exit_code: i32, seconds: i64) {
     world.change(POD, |stored| *stored = pod);
 }
 
-async fn end(world: &World, condition: &str) -> OSArtifactStatus {
+pub(super) async fn end(world: &World, condition: &str) -> OSArtifactStatus {
     change_job(world, |job| {
         job["status"] = json!({"conditions": [{"type": condition, "status": "True",
             "reason": "BackoffLimitExceeded"}]});

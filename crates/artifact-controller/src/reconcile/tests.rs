@@ -9,8 +9,8 @@ use crate::testing::{World, at};
 use api_types::names::{DOWNLOAD_POD, FINALIZER_GO_OPERATOR_OSARTIFACT};
 use api_types::osartifact::ArtifactPhase;
 
-const CLAIM: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/my-artifacts";
-const ISO: &str = "{imageName: a, iso: true}";
+pub(super) const CLAIM: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/my-artifacts";
+pub(super) const ISO: &str = "{imageName: a, iso: true}";
 /// Number of containers of the builder Pod for [`ISO`].
 const STEPS: usize = 6;
 
@@ -18,13 +18,13 @@ fn running() -> Value {
     json!({"running": {"startedAt": at(-5)}})
 }
 
-fn failed(code: i32, reason: &str, message: &str) -> Value {
+pub(super) fn failed(code: i32, reason: &str, message: &str) -> Value {
     json!({"terminated": {"exitCode": code, "reason": reason, "message": message,
         "startedAt": at(-9), "finishedAt": at(-8)}})
 }
 
 /// Returns a cluster in which the build has started, and the name of its Pod.
-async fn building(spec: &str) -> (World, String) {
+pub(super) async fn building(spec: &str) -> (World, String) {
     let world = World::new(spec);
     let status = world.settle().await;
     world.report("Pending", 1, &running());
@@ -389,7 +389,7 @@ async fn a_deleted_artifact_loses_only_the_finalizer_of_the_go_operator() {
 }
 
 /// Returns a cluster in which the files are built and their claim is bound, and the status.
-async fn ready(spec: &str) -> (World, OSArtifactStatus) {
+pub(super) async fn ready(spec: &str) -> (World, OSArtifactStatus) {
     let (world, _) = building(spec).await;
     world.change(CLAIM, |claim| claim["status"] = json!({"phase": "Bound"}));
     world.report("Succeeded", 99, &Value::Null);
@@ -398,7 +398,7 @@ async fn ready(spec: &str) -> (World, OSArtifactStatus) {
     (world, status)
 }
 
-fn make_unschedulable(world: &World) {
+pub(super) fn make_unschedulable(world: &World) {
     let condition = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
     world.change_pod(|pod| pod["status"] = json!({"phase": "Pending", "conditions": [condition]}));
 }

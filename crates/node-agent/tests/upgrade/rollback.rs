@@ -170,3 +170,31 @@ fn only_a_node_that_runs_its_previous_image_is_rolled_back() {
         "{message}"
     );
 }
+
+/// Returns each failure of a rollback, with its situation.
+pub(crate) fn failures() -> Vec<(&'static str, String)> {
+    type Change = fn(&Node);
+    let situations: [(&str, &str, Change); 5] = [
+        ("the recovery system runs", "preflight", |node| {
+            node.write("proc/cmdline", "cos-img/filename=/cOS/recovery.img");
+        }),
+        ("no previous image", "preflight", |node| {
+            node.write(&format!("{STATE}/cOS/passive.img"), &"a".repeat(2048));
+        }),
+        ("no boot assessment", "preflight", |node| {
+            node.0.remove(&format!("host/{STATE}/grub_boot_assessment"));
+        }),
+        ("an older datastore", "preflight", |node| {
+            node.write("var/lib/etcd/member/snap/db", "")
+        }),
+        ("the same system boots", "verify", |_| {}),
+    ];
+    situations
+        .into_iter()
+        .map(|(situation, step, change)| {
+            let node = Node::upgraded();
+            change(&node);
+            (situation, node.run(step).unwrap_err())
+        })
+        .collect()
+}

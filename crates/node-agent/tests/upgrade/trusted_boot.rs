@@ -606,3 +606,37 @@ fn the_partition_is_checked_after_it_was_written() {
         assert!(message.contains(problem), "{message}");
     }
 }
+
+/// Returns each rejection of a node with Trusted Boot, with its situation.
+pub(crate) fn rejections() -> Vec<(&'static str, String)> {
+    type Change = fn(&Node);
+    let situations: [(&str, Change); 8] = [
+        ("no signed files", |node| node.0.remove(NEW)),
+        ("old signed files", |node| node.put(NEW, "v1")),
+        ("another Secure Boot key", |node| {
+            node.put(NEW, "v2-other-key")
+        }),
+        ("another PCR key", |node| node.put(NEW, "v2-other-pcr-key")),
+        ("fewer kernel arguments", |node| {
+            node.put(ACTIVE, "v1-arguments")
+        }),
+        ("a system that is in no slot", |node| {
+            node.0.write(POLICY, "other")
+        }),
+        ("another boot loader", |node| node.0.remove(LOADER)),
+        ("a full EFI partition", |node| {
+            node.0
+                .fake_command("df", "#!/bin/sh\necho 100000 99000 1000");
+        }),
+    ];
+    let recovery = Node::new().0.run(&["preflight", "recovery"]).termination;
+    situations
+        .into_iter()
+        .map(|(situation, change)| {
+            let node = Node::new();
+            change(&node);
+            (situation, node.0.run(PREFLIGHT).termination)
+        })
+        .chain([("the recovery system", recovery)])
+        .collect()
+}

@@ -177,3 +177,15 @@ fn a_control_plane_node_is_not_upgraded_before_it_has_its_network() {
         assert_eq!((outcome.status, &*outcome.termination), expected);
     }
 }
+
+/// Makes the node run its new system, whose watchdog finds no gateway.
+pub(crate) fn lose_network(node: &TestNode) {
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
+    node.write(
+        "host/usr/local/.kairos/upgrade-watchdog/previous-version",
+        "v1\n",
+    );
+    node.write(&format!("host/{NETWORK}"), "unknown");
+    node.fake_command("sleep", "#!/bin/sh\n");
+}

@@ -12,6 +12,7 @@ use crate::testing::{at, node_op_status, upgrade};
 mod digest;
 mod gitops;
 mod intent;
+mod messages;
 mod new_nodes;
 mod precedence;
 mod recovery;

@@ -7,7 +7,7 @@ use super::*;
 const DOWN: &str = "a: {phase: Failed, reason: RebootTimedOut, state: Down, \
                     lastUpdated: 2026-01-01T00:00:00Z}";
 
-fn finished(spec: &str, end: [&str; 2], nodes: &str) -> Fixture {
+pub(super) fn finished(spec: &str, end: [&str; 2], nodes: &str) -> Fixture {
     let mut fixture = Fixture::new(spec);
     fixture.upgrade.metadata.creation_timestamp = Some(Time(at(0)));
     fixture.reconcile();
@@ -27,7 +27,7 @@ fn inherited(fixture: &Fixture) -> Vec<&str> {
 }
 
 /// Creates the upgrade again with nothing but its annotations and its spec.
-fn restore(fixture: &mut Fixture) {
+pub(super) fn restore(fixture: &mut Fixture) {
     let mut upgrade = json!(fixture.upgrade);
     if let Some(patch) = record_end(&fixture.upgrade) {
         upgrade["metadata"]["annotations"] = patch["metadata"]["annotations"].clone();

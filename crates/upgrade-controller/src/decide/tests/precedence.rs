@@ -5,7 +5,7 @@ use api_types::agent::{SkipPolicy, UpgradeOptions};
 use super::*;
 
 /// Returns an upgrade with another name, created at this second.
-fn other(name: &str, spec: &str, second: i64) -> NodeOpUpgrade {
+pub(super) fn other(name: &str, spec: &str, second: i64) -> NodeOpUpgrade {
     let mut other = upgrade(spec);
     other.metadata.name = Some(name.to_owned());
     other.metadata.uid = Some(name.to_owned());
@@ -14,7 +14,7 @@ fn other(name: &str, spec: &str, second: i64) -> NodeOpUpgrade {
 }
 
 /// Returns a fixture whose upgrade was created at second 10, alongside another upgrade.
-fn beside(other: NodeOpUpgrade, spec: &str) -> Fixture {
+pub(super) fn beside(other: NodeOpUpgrade, spec: &str) -> Fixture {
     let mut fixture = Fixture::new(spec);
     fixture.upgrade.metadata.creation_timestamp = Some(Time(at(10)));
     fixture.others = vec![other];

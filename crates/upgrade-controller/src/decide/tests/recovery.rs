@@ -21,7 +21,7 @@ impl Fixture {
 }
 
 /// Returns an upgrade whose active systems are done, and whose second NodeOp was just created.
-fn started(spec: &str) -> Fixture {
+pub(super) fn started(spec: &str) -> Fixture {
     let mut fixture = Fixture::with_status(spec, COMPLETED, NODES);
     let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
     status.image = serde_json::from_value(json!({"name": "i:2", "digest": "sha256:a"})).unwrap();

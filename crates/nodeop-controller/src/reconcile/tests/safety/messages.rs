@@ -300,6 +300,16 @@ async fn in_the_reboot(log: &mut Log) {
     log.record_until_timeout(&mut world, "another control-plane node holds the reboot")
         .await;
 
+    let mut world = at_step(NodeStep::Running, &["cp-1", "cp-2"]).await;
+    let claim = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@uid-9"}}});
+    world.patch(&node_path("cp-2"), claim);
+    world.end_jobs("Complete");
+    log.record(
+        &mut world,
+        "another operation disrupts a control-plane node",
+    )
+    .await;
+
     let mut world = at_step(NodeStep::Rebooting, TWO_NODES).await;
     let message = RebootReport::RequestFailed.message("CAUSE");
     let agent = container(

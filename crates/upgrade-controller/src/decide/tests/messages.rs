@@ -1,0 +1,99 @@
+//! Provokes each wait and failure that the upgrade-controller words itself, and keeps what an
+//! administrator then reads in a snapshot. `m` stands for the message of the NodeOp.
+
+use std::fmt::Write as _;
+
+use super::*;
+
+const SPEC: &str = "image: i";
+const BOTH: &str = "image: 'i:2'\nupgradeRecovery: true";
+
+/// A situation, and a function that brings it about.
+type Situation = (&'static str, fn() -> Fixture);
+
+fn after(mut fixture: Fixture, change: impl FnOnce(&mut Fixture)) -> Fixture {
+    fixture.reconcile();
+    change(&mut fixture);
+    fixture
+}
+
+fn running() -> Fixture {
+    Fixture::with_status(SPEC, RUNNING, "a: {phase: Running}")
+}
+
+fn down(report: &str) -> Fixture {
+    let node = format!(
+        "a: {{phase: Failed, reason: RebootTimedOut, state: Down, message: m, report: '{report}'}}"
+    );
+    Fixture::with_status(SPEC, FAILED, &node)
+}
+
+#[rustfmt::skip]
+const SITUATIONS: &[Situation] = &[
+    ("the NodeOp is new", || Fixture::new(SPEC)),
+    ("there is no nodeop-controller", || after(Fixture::new(SPEC), |it| it.second = 60)),
+    ("a policy rejects the NodeOp", || Fixture { rejection: Some("CAUSE"), ..Fixture::new(SPEC) }),
+    ("another upgrade goes first", || {
+        precedence::beside(precedence::other("older", "image: v3", 0), SPEC)
+    }),
+    ("an edit waits for a node", || after(running(), |it| it.edit("image: other"))),
+    ("the NodeOp is deleted", || after(running(), |it| it.node_op = None)),
+    ("the upgrade is deleted", || after(running(), |it| {
+        it.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
+    })),
+    ("the NodeOp of an earlier upgrade remains", || after(running(), |it| {
+        it.upgrade = upgrade(SPEC);
+        it.upgrade.metadata.uid = Some("uid-2".to_owned());
+    })),
+    ("another NodeOp has the name", || after(running(), |it| {
+        it.upgrade = upgrade(SPEC);
+        let metadata = &mut it.node_op.as_mut().unwrap().metadata;
+        (metadata.owner_references, metadata.labels) = (None, None);
+    })),
+    ("a failed upgrade is restored", || after(intent::finished(SPEC, FAILED, ""), intent::restore)),
+    ("a node with a watchdog does not come back", || down("WatchdogArmed")),
+    ("a node with Trusted Boot does not come back", || down("TrustedBoot")),
+    ("a node without a report does not come back", || down("")),
+    ("the recovery system is written", || recovery::started(BOTH)),
+    ("the recovery system fails", || after(recovery::started(BOTH), |it| {
+        it.report_recovery(FAILED, "a: {phase: Failed}");
+    })),
+    ("the NodeOp for the recovery system is deleted", || after(recovery::started(BOTH), |it| {
+        it.recovery_op = None;
+    })),
+    ("a later upgrade gets the new nodes", || {
+        let spec = "image: i\nincludeNewNodes: true";
+        after(intent::finished(spec, COMPLETED, ""), |it| {
+            it.others = vec![precedence::other("later", "image: v3", 50)];
+        })
+    }),
+];
+
+#[test]
+fn every_wait_and_failure_has_a_short_message() {
+    let mut text = String::new();
+    for (situation, bring_about) in SITUATIONS {
+        let mut fixture = bring_about();
+        fixture.reconcile();
+        let status = fixture.status();
+        let phase = status.phase.unwrap();
+        let message = status.message.as_deref().unwrap();
+        let [reason, _] = fixture.state();
+        writeln!(text, "\n# {situation}\n{phase:?}, {reason}: {message}").unwrap();
+        let of_nodes = status
+            .node_statuses
+            .iter()
+            .filter_map(|(name, entry)| Some(format!("{name}: {}", entry.message.as_ref()?)));
+        let of_new_nodes = status
+            .rollout
+            .iter()
+            .filter_map(|it| it.new_nodes_excluded.clone());
+        for line in of_nodes.chain(of_new_nodes) {
+            writeln!(text, "  {line}").unwrap();
+        }
+    }
+    insta::with_settings!({prepend_module_to_snapshot => false}, {
+        insta::assert_snapshot!("messages", text.trim_start());
+    });
+    assert!(text.lines().all(|line| line.len() <= 300));
+}
