@@ -141,6 +141,27 @@ mod tests {
 
     const PAGE: &str = include_str!("../../../docs/reasons.md");
 
+    /// Users are told to look up the word in the column REASON there.
+    #[test]
+    fn the_page_about_reasons_names_every_reason_of_an_object_and_every_code() {
+        use strum::IntoEnumIterator as _;
+
+        use crate::agent::{OverridableCheck, UpgradeCode};
+
+        let (_, module) = include_str!("conditions.rs")
+            .split_once("pub mod reasons {")
+            .unwrap();
+        let missing: Vec<String> = module
+            .lines()
+            .filter(|line| line.starts_with("    pub const "))
+            .filter_map(|line| Some(line.split('"').nth(1)?.to_owned()))
+            .chain(UpgradeCode::iter().map(|code| code.to_string()))
+            .chain(OverridableCheck::iter().map(|code| code.to_string()))
+            .filter(|reason| !PAGE.contains(&format!("`{reason}`")))
+            .collect();
+        assert_eq!(missing, [""; 0]);
+    }
+
     #[test]
     fn the_page_about_reasons_explains_every_reason_of_a_node() {
         let schema = schemars::schema_for!(NodeReason).to_value();
