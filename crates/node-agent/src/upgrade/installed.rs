@@ -287,7 +287,7 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
     if !is_same {
         return Finding::Failed(format!("{name} does not hold the image"));
     }
-    // If the partition has filled up, the end of the file is missing, and /etc is written first.
+    // If the partition has filled up, the file has holes, but not in /etc, which is written early.
     match commands.status("e2fsck", &[&"-fn", &file]) {
         Ok(status) => Finding::require(status.success(), &format!("{name} is damaged")),
         Err(_) => Finding::Unchecked(format!(

@@ -58,7 +58,7 @@ fn an_agent_that_succeeds_with_a_wrong_result_fails_every_pod_of_the_job() {
             "the passive slot does not hold the running system",
             "active slot: a new system, passive slot: unchanged",
         ),
-        ("truncated", "active.img is damaged", installed),
+        ("hole", "active.img is damaged", installed),
         ("unarmed", "the boot fallback is not armed", installed),
     ] {
         let node = node(fault);

@@ -7,7 +7,7 @@ use api_types::agent::{OverridableCheck, UpgradeCode};
 use strum::IntoEnumIterator as _;
 
 use crate::test_node::{STATE, TestNode};
-use crate::{rollback, trusted_boot};
+use crate::{rollback, space, trusted_boot};
 
 const PREFLIGHT: &[&str] = &["preflight", "active"];
 const APPLY: &[&str] = &["run", "active", "--"];
@@ -45,7 +45,9 @@ const SITUATIONS: &[Situation] = &[
     ("live media", PREFLIGHT, |node| node.boots("root=live:CDLABEL=COS_LIVE")),
     ("no kairos-agent", PREFLIGHT, |node| node.remove("bin/kairos-agent")),
     ("no admin user", PREFLIGHT, |node| node.agent_rejects("Set 'install.nousers: true'")),
-    ("an old kairos-agent", &["preflight", "active", "--", "/opt"], |node| node.agent_help("")),
+    ("an old kairos-agent", &["preflight", "active", "--", "/opt"], |node| {
+        node.agent_help("--source value");
+    }),
     ("no recovery partition", &["preflight", "recovery"], |node| {
         node.link("host/dev/disk/by-label/COS_STATE", "../../sda4");
     }),
@@ -55,16 +57,9 @@ const SITUATIONS: &[Situation] = &[
     ("GRUB selects another system", PREFLIGHT, |node| {
         node.write("host/usr/local/grubenv", "saved_entry=fallback\n");
     }),
-    ("a full state partition", PREFLIGHT, |node| {
-        node.fake_command("du", "#!/bin/sh\ncase $2 in */image*) echo 2097152;; *) echo 0;; esac");
-        node.fake_command("df", "#!/bin/sh\necho 5242880 4194304 0");
-    }),
-    ("a full disk for images", PREFLIGHT, |node| {
-        node.write("host/var/lib/containerd/file", "");
-        node.fake_command("df", "#!/bin/sh\necho 10485760 9437184 1048576");
-    }),
+    ("a full state partition", PREFLIGHT, space::fill),
     ("nothing was written", APPLY, |node| node.write("fake/fault", "nothing")),
-    ("the image is cut off", APPLY, |node| node.write("fake/fault", "truncated")),
+    ("a part of the image is missing", APPLY, |node| node.write("fake/fault", "hole")),
     ("the running system is lost", APPLY, |node| node.write("fake/fault", "no-backup")),
     ("the fallback is not armed", APPLY, |node| {
         node.write("fake/fault", "unarmed");
@@ -116,6 +111,10 @@ fn every_failure_has_a_short_message() {
         bring_about(&node);
         (*situation, node.run(step).termination)
     });
+    let mut full = TestNode::new();
+    full.fake_command("df", "#!/bin/sh\necho 10485760 0 1048576");
+    full.variables = vec![("NODE_IS_DRAINED", "yes".to_owned())];
+    let others = others.chain([("a full disk for images", full.run(PREFLIGHT).termination)]);
     let mut text = String::new();
     for (prefix, messages) in [
         ("", releases.chain(others).collect()),
@@ -123,6 +122,7 @@ fn every_failure_has_a_short_message() {
         ("rollback: ", rollback::failures()),
     ] {
         for (situation, message) in messages {
+            assert!(!message.is_empty(), "{situation}");
             writeln!(text, "\n# {prefix}{situation}\n{message}").unwrap();
         }
     }

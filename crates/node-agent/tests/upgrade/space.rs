@@ -33,11 +33,15 @@ const TOO_LARGE_FOR_RECOVERY: &str = "NoSpace; the image needs 2048 MiB, and the
     COS_RECOVERY has 1024 MiB free; use a smaller image, leave the recovery system as it is, or \
     reinstall the node with a larger partition";
 
-/// Returns a node whose partitions have 1 GiB free, and an image of 2 GiB.
-fn full_node() -> TestNode {
-    let node = TestNode::new();
+/// Leaves 1 GiB free on the partitions, for an image of 2 GiB.
+pub(crate) fn fill(node: &TestNode) {
     node.fake_command("du", DU);
     node.fake_command("df", DF);
+}
+
+fn full_node() -> TestNode {
+    let node = TestNode::new();
+    fill(&node);
     node
 }
 

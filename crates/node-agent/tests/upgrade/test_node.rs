@@ -37,7 +37,8 @@ write_system() {
     mkdir "$FAKE/system"
     [ "$fault" = empty ] || cp -R "$IMAGE_ROOT/etc" "$FAKE/system"
     "$MKE2FS" -q -t ext2 -d "$FAKE/system" "$1" 256k > /dev/null
-    [ "$fault" != truncated ] || truncate -s 128k "$1"
+    # The file is sparse, so what does not fit on the partition leaves a hole.
+    [ "$fault" != hole ] || "${MKE2FS%/*}/debugfs" -w -R "zap_block -f /lost+found 0" "$1"
 }
 [ -d "$state/cOS" ] && [ "$fault" != nothing ] || exit 0
 case $* in *"upgrade --recovery"*)
