@@ -348,7 +348,11 @@ fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
     ];
     let large: Vec<&str> = outputs.copied().chain(temporary).collect();
     let containers = containers(&pod);
-    for container in &containers[1..] {
+    // The sidecar only deletes.
+    for container in containers[1..]
+        .iter()
+        .filter(|it| it.restart_policy.is_none())
+    {
         for path in &large {
             let innermost = container
                 .volume_mounts

@@ -7,7 +7,6 @@ use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use super::budgets;
 use super::choose::*;
 use super::evict::*;
 use super::pod::*;

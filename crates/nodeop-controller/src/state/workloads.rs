@@ -263,7 +263,7 @@ mod tests {
         let record = Record {
             ready,
             budgets: (0..5000).map(|index| format!("shop/{index}")).collect(),
-            inherited: false,
+            ..Record::default()
         };
         let record = record.bounded();
         let annotation = record.to_annotation().unwrap();
