@@ -8,6 +8,8 @@ use oci_image::{Image, ImageConfig};
 /// `/sbin/init` of the systems that Kairos nodes boot. A system without it does not boot.
 pub(crate) const SYSTEM_INIT: &str = "#!/bin/sh\nexec sh /usr/local/lib/node/init.sh\n";
 
+/// Stands in for `grub2-editenv FILE unset NAME`.
+const EDITENV: &str = "#!/bin/sh\n[ $2 = unset ] && exec sed -i \"/^$3=/d\" $1\n";
 /// The stand-in for `kairos-agent`. docs/decisions/test-clusters.md describes its files.
 const AGENT: &str = include_str!("../../assets/kairos-agent.sh");
 
@@ -85,6 +87,7 @@ pub(crate) fn kairos_system(
     };
     let image = Image::of_archive(config, archive)?
         .binary("usr/bin/kairos-agent", agent)?
+        .file("usr/bin/grub2-editenv", 0o755, EDITENV.as_bytes())?
         .file("etc/kairos-release", 0o644, release.as_bytes())?;
     if init == Init::Present {
         image.file("usr/sbin/init", 0o755, SYSTEM_INIT.as_bytes())

@@ -84,10 +84,8 @@ async fn the_new_system_boots_though_the_node_was_set_to_boot_another(fixture: &
         Some(release("v3.7.0"))
     );
     let environment = node.seen_file(ENVIRONMENT).unwrap();
-    assert!(
-        environment.contains("saved_entry=fallback\n"),
-        "{environment}"
-    );
+    // It would undo the upgrade at the next reboot.
+    assert!(!environment.contains("saved_entry"), "{environment}");
     assert!(!environment.contains("next_entry"), "it counts once");
     // Disks are mounted under this directory, which cannot be created on a read-only file system.
     node.write_seen_file("/mnt/file", "").unwrap();
