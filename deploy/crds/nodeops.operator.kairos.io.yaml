@@ -967,6 +967,7 @@ spec:
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:
+            - Pending
             - Running
             - Succeeded
             - Failed

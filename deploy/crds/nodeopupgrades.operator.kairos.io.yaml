@@ -515,6 +515,10 @@ spec:
           pinnedImage:
            description: spec.image with the digest that an earlier attempt has installed on some nodes. Set after a retry, or an edit of any field but image and force.
            type: string
+          prunedFailures:
+           description: Number of failed workers whose Nodes were deleted under an earlier NodeOp. They count against maxFailures until a retry or another image.
+           minimum: 0.0
+           type: integer
           requestedAt:
            description: Time at which the upgrade was created, or image or force was last edited. Nodes that have joined since are never downgraded. Of overlapping upgrades, only the one with the latest time includes new nodes.
            format: date-time
@@ -782,6 +786,7 @@ spec:
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:
+            - Pending
             - Running
             - Succeeded
             - Failed

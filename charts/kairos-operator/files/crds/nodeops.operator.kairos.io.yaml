@@ -969,6 +969,7 @@ spec:
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:
+            - Pending
             - Running
             - Succeeded
             - Failed
