@@ -1,13 +1,18 @@
-//! `cargo xtask arm64`: runs the tests of the code that runs on nodes as arm64 binaries, in QEMU's
-//! user mode emulator. The emulator is called directly, so no binfmt handler is needed.
+//! `cargo xtask arm64`: tests arm64 binaries in QEMU's user mode emulator. The emulator is called
+//! directly, so no binfmt handler is needed.
 
-use std::process::ExitCode;
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt as _, symlink},
+    path::Path,
+    process::ExitCode,
+};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
 use crate::{
-    image::{Platform, platform},
-    workspace::Workspace,
+    image::{self, Platform, platform},
+    workspace::{PLUGIN, Workspace, compile},
 };
 
 /// Older releases have a QEMU without `openat2`, by which the files of a node are opened.
@@ -15,45 +20,89 @@ const QEMU_RELEASE: &str = "trixie";
 /// This test expects the shell of the machine to have the architecture of the test.
 const NEEDS_REAL_MACHINE: &str = "a_binary_for_this_or_an_unknown_architecture_is_not_reported";
 
-/// Cross-compile the tests of kairos-host and node-agent for arm64, and run them in an emulator.
+/// Cross-compile for arm64, and test the result in an emulator.
 ///
-/// Needs the Rust target and the cross compiler, and says how to install them. The workflow arm64
-/// runs more tests, on a real arm64 machine.
+/// Needs the Rust target and the cross compiler, and says how to install them. On an arm64 machine,
+/// run `cargo xtask test` instead, as the workflow arm64 does.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The packages to test.
-    #[arg(long, short, default_values = ["kairos-host", "node-agent"])]
-    package: Vec<String>,
+    /// What to test (default: both).
+    #[arg(default_values = ["node", "controllers"], hide_default_value = true)]
+    parts: Vec<Part>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Part {
+    /// The tests of kairos-host and node-agent.
+    Node,
+    /// The release binaries of the controllers and the plugin, against a real API server.
+    Controllers,
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let arm64 = Platform::Arm64;
-    platform::check_requirements(&[arm64])?;
-    // A compiler from another source than rustup may be a release behind.
-    let mut test = workspace.cargo(["test", "--locked", "--ignore-rust-version", "--tests"]);
-    test.args(["--no-fail-fast", "--target", &arm64.target()])
-        .args(
-            arguments
-                .package
-                .iter()
-                .flat_map(|name| ["--package", name]),
-        )
-        .env(arm64.cargo_variable("LINKER"), arm64.linker())
-        // As in the images. The emulator then needs no libraries either.
-        .env(
-            arm64.cargo_variable("RUSTFLAGS"),
-            "-C target-feature=+crt-static",
-        );
-    if !arm64.is_native() {
-        let qemu = assets::debian_file(QEMU_RELEASE, "qemu-user", "usr/bin/qemu-aarch64")?;
-        test.env(arm64.cargo_variable("RUNNER"), qemu)
-            .args(["--", "--skip", NEEDS_REAL_MACHINE]);
-        println!("not run in the emulator: {NEEDS_REAL_MACHINE}");
+    ensure!(
+        !Platform::Arm64.is_native(),
+        "this machine needs no emulator; run `cargo xtask test`"
+    );
+    platform::check_requirements(&[Platform::Arm64])?;
+    let qemu = assets::debian_file(QEMU_RELEASE, "qemu-user", "usr/bin/qemu-aarch64")?;
+    let mut code = ExitCode::SUCCESS;
+    for part in &arguments.parts {
+        let has_passed = match part {
+            Part::Node => test_node(workspace, &qemu)?,
+            Part::Controllers => test_controllers(workspace, &qemu)?,
+        };
+        if !has_passed {
+            code = ExitCode::FAILURE;
+        }
     }
-    let status = test.status().context("failed to start cargo")?;
-    Ok(if status.success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(code)
+}
+
+fn test_node(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
+    let arm64 = Platform::Arm64;
+    println!("not run in the emulator: {NEEDS_REAL_MACHINE}");
+    // A compiler from another source than rustup may be a release behind.
+    let status = workspace
+        .cargo(["test", "--locked", "--ignore-rust-version", "--tests"])
+        .args(["--no-fail-fast", "--target", &arm64.target()])
+        .args(["--package=kairos-host", "--package=node-agent"])
+        .args(["--", "--quiet", "--skip", NEEDS_REAL_MACHINE])
+        .env(arm64.cargo_variable("LINKER"), arm64.linker())
+        .env(arm64.cargo_variable("RUNNER"), qemu)
+        // As in the images. The emulator then needs no libraries either.
+        .env(arm64.cargo_variable("RUSTFLAGS"), image::STATIC.join(" "))
+        .status()
+        .context("failed to start cargo")?;
+    Ok(status.success())
+}
+
+/// Runs a test of this machine, which finds scripts in place of our binaries that start the arm64
+/// ones in the emulator.
+fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
+    const SERVER: &str = "e2e-server";
+    let binaries = image::compile_for(workspace, Platform::Arm64)?;
+    let scripts = tempfile::tempdir()?;
+    let controllers = image::names(workspace).into_iter().map(|(name, _)| name);
+    for name in controllers.chain([PLUGIN.to_owned()]) {
+        let binary = binaries.join(&name);
+        let script = scripts.path().join(&name);
+        let command = format!("exec '{}' '{}' \"$@\"", qemu.display(), binary.display());
+        fs::write(&script, format!("#!/bin/sh\n{command}\n"))?;
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    }
+    let build = workspace.cargo(["build", "--workspace", "--bin", SERVER]);
+    ensure!(
+        compile("compiling the test cluster", 120, build)?,
+        "failed to build {SERVER}; see the compiler errors above"
+    );
+    let server = workspace.target_directory.join("debug").join(SERVER);
+    symlink(server, scripts.path().join(SERVER))?;
+    let status = workspace
+        // It gives every controller work, and checks the results.
+        .cargo(["test", "--workspace", "--test=observe_controllers"])
+        .env("KAIROS_E2E_BIN_DIR", scripts.path())
+        .status()
+        .context("failed to start cargo")?;
+    Ok(status.success())
 }

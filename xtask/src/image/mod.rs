@@ -226,14 +226,6 @@ fn compile(
     workspace: &Workspace,
     platforms: &[Platform],
 ) -> anyhow::Result<Vec<(Platform, PathBuf)>> {
-    let images = contents::of(workspace);
-    let selection: Vec<&str> = images
-        .iter()
-        .map(|image| &*image.name)
-        .chain([AGENT, PLUGIN])
-        .flat_map(|package| ["--package", package])
-        .chain(["--bins"])
-        .collect();
     println!(
         "the first build takes about {} minutes of CPU time for each platform, so about {} minutes \
          on this machine",
@@ -242,11 +234,21 @@ fn compile(
     );
     platforms
         .iter()
-        .map(|&platform| {
-            let directory = binaries::release(workspace, platform, selection.iter().copied())?;
-            Ok((platform, directory))
-        })
+        .map(|&platform| Ok((platform, compile_for(workspace, platform)?)))
         .collect()
+}
+
+/// Builds the binaries of the images and the plugin for one platform, and returns their directory.
+pub(crate) fn compile_for(workspace: &Workspace, platform: Platform) -> anyhow::Result<PathBuf> {
+    let images = contents::of(workspace);
+    let selection: Vec<&str> = images
+        .iter()
+        .map(|image| &*image.name)
+        .chain([AGENT, PLUGIN])
+        .flat_map(|package| ["--package", package])
+        .chain(["--bins"])
+        .collect();
+    binaries::release(workspace, platform, selection)
 }
 
 /// Writes the archive of each image into `directory`, and the plugin for each platform. `binaries`
