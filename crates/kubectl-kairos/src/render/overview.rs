@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 
 use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
 use crate::render::summary::abbreviate_names;
-use crate::state::inventory::{is_ready, kairos_version};
+use crate::state::inventory::{is_ready, kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
 use crate::state::operation::age;
 
@@ -54,7 +54,11 @@ pub(crate) fn objects(
 pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
     let mut groups: BTreeMap<[String; 3], Vec<String>> = BTreeMap::new();
     for node in nodes {
-        let kairos = kairos_version(node).unwrap_or_default().to_owned();
+        let version = kairos_version(node).unwrap_or_default();
+        let kairos = match other_boot_state(node) {
+            Some(state) => Severity::Warning.paint(&format!("{version} ({state})")),
+            None => version.to_owned(),
+        };
         let info = node
             .status
             .as_ref()
@@ -133,6 +137,19 @@ mod tests {
         v2       -            Ready,SchedulingDisabled   1       d
         v2       -            Ready                      2       b, c
         ");
+    }
+
+    #[test]
+    fn a_node_that_has_fallen_back_stands_out() {
+        let nodes = [("a", "active"), ("b", "passive")].map(|(name, state)| {
+            let mut node = cluster_node(name, "v1").1;
+            node.labels_mut()
+                .insert("kairos.io/boot-state".to_owned(), state.to_owned());
+            node
+        });
+        let text = plain(&versions(&nodes, None));
+        assert_eq!(text.matches("v1 (passive) ").count(), 1, "{text}");
+        assert!(!text.contains("active"), "{text}");
     }
 
     #[test]

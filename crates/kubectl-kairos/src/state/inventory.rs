@@ -98,6 +98,12 @@ pub(crate) fn kairos_version(node: &Node) -> Option<&str> {
     node.labels().get("kairos.io/release").map(String::as_str)
 }
 
+/// Returns the system that the node runs, such as `passive`, unless that is its active one.
+pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
+    let state = node.labels().get("kairos.io/boot-state")?;
+    (state != "active").then_some(state)
+}
+
 /// Reports whether the node has the standard control-plane label. Only used to order rows.
 pub(crate) fn has_control_plane_label(node: &Node) -> bool {
     let labels = node.labels();
