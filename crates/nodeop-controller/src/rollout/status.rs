@@ -513,7 +513,7 @@ fn still_cordoned(entries: &BTreeMap<String, NodeStatus>, selection: &Selection)
         return String::new();
     }
     format!(
-        "; still cordoned: {}",
+        "; left cordoned: {}",
         first_few(&names, ", ", |name| (*name).clone())
     )
 }

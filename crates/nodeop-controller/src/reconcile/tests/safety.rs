@@ -663,7 +663,7 @@ async fn an_earlier_cordon_is_removed_if_the_node_is_up_to_date_and_verified_and
         world.reconcile().await.unwrap();
         assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
         let summary = world.status().message.unwrap();
-        assert_eq!(summary.contains("still cordoned: a"), stays_cordoned);
+        assert_eq!(summary.contains("left cordoned: a"), stays_cordoned);
     }
 }
 
