@@ -83,8 +83,11 @@ fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> 
     const SERVER: &str = "e2e-server";
     let binaries = image::compile_for(workspace, Platform::Arm64)?;
     let scripts = tempfile::tempdir()?;
-    let controllers = image::names(workspace).into_iter().map(|(name, _)| name);
-    for name in controllers.chain([PLUGIN.to_owned()]) {
+    for name in image::names(workspace)
+        .into_iter()
+        .map(|(name, _)| name)
+        .chain([PLUGIN.to_owned()])
+    {
         let binary = binaries.join(&name);
         let script = scripts.path().join(&name);
         let command = format!("exec '{}' '{}' \"$@\"", qemu.display(), binary.display());

@@ -294,10 +294,10 @@ fn checksums(directory: &Path) -> anyhow::Result<String> {
         }
     }
     digests.sort();
-    let lines = digests
+    Ok(digests
         .iter()
-        .map(|(name, digest)| format!("{digest}  {name}\n"));
-    Ok(lines.collect())
+        .map(|(name, digest)| format!("{digest}  {name}\n"))
+        .collect())
 }
 
 fn write(directory: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {

@@ -111,8 +111,8 @@ fn says_anything(line: &str) -> bool {
     !line.is_empty() && !is_exit_status
 }
 
-/// Reports whether an error of AuroraBoot only follows from an earlier one: it ends in the exit status
-/// of a command, or is an item in its list of the steps that have failed.
+/// Reports whether an error of AuroraBoot only follows from an earlier one: it ends in the exit
+/// status of a command, or is an item in its list of the steps that have failed.
 fn is_about_another_failure(error: &str) -> bool {
     error.starts_with("* ") || error.contains("exit status ")
 }

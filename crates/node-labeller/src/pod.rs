@@ -70,7 +70,10 @@ pub(crate) fn pod(node: &Node, mounts: Mounts, args: &Args) -> serde_json::Resul
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "priorityClassName": args.priority_class_name,
-            "imagePullSecrets": args.image_pull_secrets.iter().map(|name| json!({"name": name})).collect::<Value>(),
+            "imagePullSecrets": args.image_pull_secrets
+                .iter()
+                .map(|name| json!({"name": name}))
+                .collect::<Value>(),
             "securityContext": {
                 "runAsUser": 65_532,
                 "runAsGroup": 65_532,

@@ -278,7 +278,8 @@ pub fn job(
     }
 }
 
-/// Adds what `spec.advanced.mountAgent` asks for to a Pod: the volume, and the init container that fills it.
+/// Adds what `spec.advanced.mountAgent` asks for to a Pod: the volume, and the init container that
+/// fills it.
 fn with_mounted_agent(spec: &NodeOpSpec, settings: &BuildSettings, mut pod: PodSpec) -> PodSpec {
     if spec.advanced.mount_agent {
         let copy = Container {

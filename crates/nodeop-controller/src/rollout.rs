@@ -1,5 +1,5 @@
-//! The operation as a whole: which nodes are next, what holds them back, and the status, preview and
-//! Events that say so.
+//! The operation as a whole: which nodes are next, what holds them back, and the status, preview
+//! and Events that say so.
 //!
 //! May use `node` and what it uses.
 

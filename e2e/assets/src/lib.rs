@@ -69,8 +69,8 @@ pub fn tool(tool: Tool) -> anyhow::Result<PathBuf> {
     tool_for(tool, None)
 }
 
-/// Like [`tool()`], for a cluster of this Kubernetes version: `v1.33.5`, or `v1.33` (also `v1.33.x`)
-/// for its newest patch release. Go builds Kubernetes and containerd 2 for it.
+/// Like [`tool()`], for a cluster of this Kubernetes version: `v1.33.5`, or `v1.33` (also
+/// `v1.33.x`) for its newest patch release. Go builds Kubernetes and containerd 2 for it.
 pub fn tool_for(tool: Tool, kubernetes: Option<&str>) -> anyhow::Result<PathBuf> {
     let source = tool.source();
     let must_build = kubernetes.is_some() && source.go.is_some();

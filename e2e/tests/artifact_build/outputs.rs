@@ -202,8 +202,10 @@ fn assert_fails_in(status: &OSArtifactStatus, step: &str) {
 /// Reports whether a build that has succeeded says that it has reused an image.
 fn is_reused(status: &OSArtifactStatus) -> bool {
     assert_eq!(status.phase, Some(ArtifactPhase::Ready), "{status:#?}");
-    let mut warnings = status.warnings.iter();
-    warnings.any(|warning| warning.reason == WarningReason::ImageReused)
+    status
+        .warnings
+        .iter()
+        .any(|warning| warning.reason == WarningReason::ImageReused)
 }
 
 /// The stand-in for AuroraBoot signs nothing: its UKI is the kernel.

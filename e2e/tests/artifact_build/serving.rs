@@ -161,8 +161,12 @@ fn iso_checksum(status: &OSArtifactStatus) -> String {
             .extension()
             .is_some_and(|found| found == "iso")
     };
-    let mut isos = files.filter(|file| extension(&file.file));
-    isos.next().unwrap().sha256.clone()
+    files
+        .filter(|file| extension(&file.file))
+        .next()
+        .unwrap()
+        .sha256
+        .clone()
 }
 
 /// Anyone who reaches a node could otherwise replace the images that others boot.

@@ -1,6 +1,6 @@
 //! Kills or freezes controllers while they work. No action may be repeated, and the work must
-//! succeed. The nodeop-controller's `fault_injection` module covers far more crashes, without a real API
-//! server.
+//! succeed. The nodeop-controller's `fault_injection` module covers far more crashes, without a
+//! real API server.
 
 #![allow(
     clippy::panic,

@@ -423,10 +423,11 @@ mod tests {
         let binaries = [Platform::Amd64, Platform::Arm64].map(|platform| {
             let own = directory.path().join(platform.target());
             fs::create_dir(&own).unwrap();
-            let of_images = contents::of(&workspace)
+            for binary in contents::of(&workspace)
                 .into_iter()
-                .flat_map(|image| image.binaries);
-            for binary in of_images.chain([PLUGIN.to_owned()]) {
+                .flat_map(|image| image.binaries)
+                .chain([PLUGIN.to_owned()])
+            {
                 fs::write(own.join(binary), platform.target()).unwrap();
             }
             (platform, own)

@@ -87,8 +87,8 @@ pub struct OSArtifactStatus {
     pub exporters: Vec<ExporterStatus>,
 
     /// Built, Exported, Ready and Finished. Finished is True in the phases Ready and Error, so that
-    /// kubectl wait --for=condition=Finished also returns when the build fails. Stalled is present in the
-    /// phase Error, for tools such as Flux.
+    /// kubectl wait --for=condition=Finished also returns when the build fails. Stalled is present
+    /// in the phase Error, for tools such as Flux.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,

@@ -56,8 +56,8 @@ pub(super) fn container(
     }
 }
 
-/// Returns the sidecar that clears the scratch volumes if the Pod ends while no step can: between two
-/// steps, or because one was killed. `None` without such a volume.
+/// Returns the sidecar that clears the scratch volumes if the Pod ends while no step can: between
+/// two steps, or because one was killed. `None` without such a volume.
 pub(super) fn clean_up(plan: &Plan, settings: &Settings) -> Option<Container> {
     plan.scratch_volume()?;
     Some(Container {

@@ -30,10 +30,10 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     remove(&staging)?;
     let files = plan.output_files();
     // Find all files before the first copy, so that an incomplete build changes nothing.
-    let sources = files
+    let sources: Vec<PathBuf> = files
         .iter()
-        .map(|file| find(layout, &file.name, file.output));
-    let sources: Vec<PathBuf> = sources.collect::<Result<_>>()?;
+        .map(|file| find(layout, &file.name, file.output))
+        .collect::<Result<_>>()?;
     create_directory(&staging)?;
     let mut report = BuildReport::default();
     let mut names = Vec::new();
@@ -68,8 +68,11 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         )?;
     }
     // Exporters copy everything in the volume.
-    let previous = plan.previous_files.iter();
-    for name in previous.flat_map(|name| [checksum_file(name), name.clone()]) {
+    for name in plan
+        .previous_files
+        .iter()
+        .flat_map(|name| [checksum_file(name), name.clone()])
+    {
         if !names.contains(&name) && !name.contains('/') {
             remove(&volume.join(name))?;
         }
@@ -140,9 +143,12 @@ fn copy_directory(source: &Path, target: &Path) -> Result<(u64, [u8; 32])> {
             }
         }
     }
-    let lines = files
-        .iter()
-        .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)));
-    let sum = Sha256::digest(lines.collect::<String>()).into();
+    let sum = Sha256::digest(
+        files
+            .iter()
+            .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)))
+            .collect::<String>(),
+    )
+    .into();
     Ok((files.values().map(|(bytes, _)| bytes).sum(), sum))
 }

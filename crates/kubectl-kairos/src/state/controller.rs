@@ -77,7 +77,8 @@ impl Controller {
         match installation {
             Installation::Ready => None,
             Installation::NotReady { namespace } => Some(format!(
-                "the {name} has no ready Pod; run `kubectl describe deployment {name} -n {namespace}`"
+                "the {name} has no ready Pod; run `kubectl describe deployment {name} \
+                 -n {namespace}`"
             )),
             Installation::Missing => Some(format!("the {name} is not installed; {install}")),
             Installation::Unknown => Some(format!(

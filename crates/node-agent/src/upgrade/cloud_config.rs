@@ -32,8 +32,8 @@ struct Settings {
     entry: Option<String>,
 }
 
-/// Checks that GRUB would keep booting the new system. An upgrade changes only `/oem/grubenv`, which
-/// another environment block can hide.
+/// Checks that GRUB would keep booting the new system. An upgrade changes only `/oem/grubenv`,
+/// which another environment block can hide.
 pub(super) fn boots_active(target: &Target<'_>) -> CheckResult {
     match grub::block_with_other_default(&target.node_root) {
         Ok(Some(block)) if block != grub::OEM_ENVIRONMENT => fatal(

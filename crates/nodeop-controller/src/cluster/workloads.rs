@@ -44,8 +44,8 @@ pub(crate) async fn visit_ready(
     context.list_filtered(&params, keep_none).await.map(drop)
 }
 
-/// Returns the workloads that have Ready Pods on a node, with the number of those. A Pod that may be
-/// between two crashes does not count.
+/// Returns the workloads that have Ready Pods on a node, with the number of those. A Pod that may
+/// be between two crashes does not count.
 pub(crate) async fn ready_on_node(
     context: &Context,
     node: &str,

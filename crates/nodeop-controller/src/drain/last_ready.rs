@@ -14,7 +14,8 @@ use crate::cluster::workloads::{self, Scope};
 use crate::state::observed::is_cordoned;
 use crate::state::workloads::{Workload, node_of};
 
-/// Returns the name of the Pod on `node` that has to stay, for each of these workloads that has one.
+/// Returns the name of the Pod on `node` that has to stay, for each of these workloads that has
+/// one.
 ///
 /// Of its Ready Pods, a workload relies on one whose node is not disrupted, and otherwise on the
 /// newest. All drains come to the same choice, so two of them never rely on each other's Pod.

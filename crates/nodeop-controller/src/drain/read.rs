@@ -28,8 +28,8 @@ use crate::state::workloads::Workload;
 /// Maximum number of owners that one plan reads to learn whether they name the node.
 const MAX_OWNERS_READ: usize = 16;
 
-/// Returns the workloads whose Pod template names the node. Only the owner shows that, so it is read
-/// for the Pods that have appeared since the cordon, and for those that would block a reboot.
+/// Returns the workloads whose Pod template names the node. Only the owner shows that, so it is
+/// read for the Pods that have appeared since the cordon, and for those that would block a reboot.
 pub(super) async fn bound_workloads(
     context: &Context,
     pods: &[Pod],

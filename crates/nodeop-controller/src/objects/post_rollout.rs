@@ -42,8 +42,10 @@ pub(crate) fn post_rollout_job(node_op: &NodeOp, cron_job: CronJob, end: &Rollou
     job.metadata.name = Some(post_rollout_job_name(node_op));
     let pod = job.spec.as_mut().and_then(|job| job.template.spec.as_mut());
     let containers = pod.into_iter().flat_map(|pod| {
-        let init_containers = pod.init_containers.iter_mut().flatten();
-        init_containers.chain(&mut pod.containers)
+        pod.init_containers
+            .iter_mut()
+            .flatten()
+            .chain(&mut pod.containers)
     });
     let variables = environment(end);
     for container in containers {

@@ -1,7 +1,8 @@
 //! Stops a deleted operation, and releases each of its nodes as soon as nothing can run there.
 //!
-//! The cordons of nodes that have failed are left to the [sweep](crate::teardown::sweep), as for a finished
-//! operation. So they survive when a new NodeOp of the same name takes the place of this one.
+//! The cordons of nodes that have failed are left to the [sweep](crate::teardown::sweep), as for a
+//! finished operation. So they survive when a new NodeOp of the same name takes the place of this
+//! one.
 
 use std::collections::BTreeMap;
 

@@ -28,17 +28,20 @@ pub(crate) fn with_after_last_node(
 
 /// Reports whether the recovery system of a node has started, or has got a result unobserved.
 fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> bool {
-    let mut nodes = after.recovery.iter().flat_map(|recovery| &recovery.nodes);
-    nodes.any(|(name, node)| {
-        let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
-        let has_started = match node.phase {
-            NodePhase::Pending | NodePhase::Preflight => false,
-            // One with a reason was skipped.
-            NodePhase::Completed => node.reason.is_none(),
-            NodePhase::Running | NodePhase::Failed => true,
-        };
-        has_started && then.is_none_or(|then| then.phase != node.phase)
-    })
+    after
+        .recovery
+        .iter()
+        .flat_map(|recovery| &recovery.nodes)
+        .any(|(name, node)| {
+            let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
+            let has_started = match node.phase {
+                NodePhase::Pending | NodePhase::Preflight => false,
+                // One with a reason was skipped.
+                NodePhase::Completed => node.reason.is_none(),
+                NodePhase::Running | NodePhase::Failed => true,
+            };
+            has_started && then.is_none_or(|then| then.phase != node.phase)
+        })
 }
 
 #[cfg(test)]

@@ -188,8 +188,8 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     let shell = Shell::new(started_at, &cluster, vec![directory_of(&kubectl)])?;
     heading(
         "Install the operator and label the nodes",
-        "Each controller is a Deployment. The node labeller starts first, next to two workloads, and \
-         reads each node's Kairos release.",
+        "Each controller is a Deployment. The node labeller starts first, next to two workloads, \
+         and reads each node's Kairos release.",
     );
     shell
         .run("kubectl apply -k e2e/src/bin/demo > /dev/null")

@@ -51,8 +51,8 @@ impl World {
         })
     }
 
-    /// Returns the options of the drain that the user expects on this node, or else those with which
-    /// the NodeOp drains it anyway.
+    /// Returns the options of the drain that the user expects on this node, or else those with
+    /// which the NodeOp drains it anyway.
     fn drain_options(&self, operation: &str, node: &str) -> Option<DrainOptions> {
         let record = &self.history.operations[operation];
         let request = self.history.request(operation);

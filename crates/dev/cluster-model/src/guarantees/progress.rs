@@ -49,8 +49,8 @@ impl World {
 
     /// Reports whether the scenario has ended, and makes the final checks if so.
     pub(crate) fn is_over(&mut self) -> bool {
-        // Without a majority of the control plane, there is no API server, so that no controller can
-        // finish or clean up, and the final checks would judge what it had no chance to do.
+        // Without a majority of the control plane, there is no API server, so that no controller
+        // can finish or clean up, and the final checks would judge what it had no chance to do.
         if !self.control_plane_majority(|machine| machine.power != Power::Dead) {
             return true;
         }
@@ -129,18 +129,21 @@ impl World {
         let leads_since = self
             .api_up_since
             .max(Some(self.processes.last_start(Controller::NodeOp)));
-        let records = self.history.operations.values();
-        let mut live = records.filter(|record| record.exists && !record.object.is_terminating());
-        let silent = live.find_map(|record| {
-            record.work.iter().find_map(|(node, work)| {
-                let since = work.silent_since?.max(leads_since?);
-                // The message of the operation explains why nodes are queued.
-                let step = record.entry(node)["step"]
-                    .as_str()
-                    .filter(|it| *it != "Waiting")?;
-                (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
-            })
-        });
+        let silent = self
+            .history
+            .operations
+            .values()
+            .filter(|record| record.exists && !record.object.is_terminating())
+            .find_map(|record| {
+                record.work.iter().find_map(|(node, work)| {
+                    let since = work.silent_since?.max(leads_since?);
+                    // The message of the operation explains why nodes are queued.
+                    let step = record.entry(node)["step"]
+                        .as_str()
+                        .filter(|it| *it != "Waiting")?;
+                    (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
+                })
+            });
         if let Some((node, step)) = silent {
             let explanation = format!("the status does not say what {node} waits for");
             self.violate(format!("G6 silent-wait-in-{step}"), explanation);

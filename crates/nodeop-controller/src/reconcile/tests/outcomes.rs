@@ -327,10 +327,13 @@ async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {
         );
         assert!(mark(&world, "b", ANNOTATION_NEXT_BOOT).is_null());
         let requests = world.server.requests();
-        let warnings = requests
-            .iter()
-            .filter(|call| call.body["reason"] == "NextBoot");
-        assert_eq!(warnings.count(), 1);
+        assert_eq!(
+            requests
+                .iter()
+                .filter(|call| call.body["reason"] == "NextBoot")
+                .count(),
+            1
+        );
 
         world.sweep_for(100).await;
         assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string());

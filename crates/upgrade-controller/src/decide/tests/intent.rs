@@ -19,8 +19,10 @@ pub(super) fn finished(spec: &str, end: [&str; 2], nodes: &str) -> Fixture {
 
 /// Returns the nodes whose entries the next NodeOp starts with.
 fn inherited(fixture: &Fixture) -> Vec<&str> {
-    let entries = fixture.status().node_statuses.iter();
-    entries
+    fixture
+        .status()
+        .node_statuses
+        .iter()
         .filter(|(_, entry)| entry.is_inherited())
         .map(|(name, _)| name.as_str())
         .collect()
