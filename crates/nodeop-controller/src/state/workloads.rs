@@ -231,7 +231,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::parse;
+    use crate::testing::{at, parse};
 
     fn workload(text: &str) -> Workload {
         text.to_owned().try_into().unwrap()
@@ -285,5 +285,44 @@ mod tests {
         own.align_with(&record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/db", 2)]));
         let expected = record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/api", 3)]);
         assert_eq!(own, expected);
+    }
+
+    #[test]
+    fn only_replicated_workloads_outlive_an_interrupted_drain_and_none_counts_as_inherited() {
+        let ready = [
+            ("ReplicaSet a/web", 2),
+            ("ReplicaSet a/db", 1),
+            ("DaemonSet a/agent", 2),
+        ];
+        let found = Record {
+            ready: ready.map(|(name, n)| (workload(name), n)).into(),
+            ..Record::default()
+        };
+        for (earlier, workloads, inherited) in [
+            (found.clone().of_interrupted_drain(), 1, false),
+            (found, 3, true),
+            (Record::default(), 0, false),
+        ] {
+            let mut record = Record::default();
+            record.inherit(earlier);
+            assert_eq!(
+                (record.ready.len(), record.inherited),
+                (workloads, inherited)
+            );
+        }
+    }
+
+    #[test]
+    fn a_pod_that_is_being_deleted_or_has_ended_is_not_available_though_it_is_still_ready() {
+        for (metadata, phase, expected) in [
+            (json!({}), "Running", true),
+            (json!({"deletionTimestamp": at(0)}), "Running", false),
+            (json!({}), "Failed", false),
+        ] {
+            let conditions = json!([{"type": "Ready", "status": "True"}]);
+            let pod = json!({"metadata": metadata,
+                "status": {"phase": phase, "conditions": conditions}});
+            assert_eq!(is_available(&parse(&pod)), expected, "{pod}");
+        }
     }
 }

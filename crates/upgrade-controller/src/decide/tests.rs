@@ -675,3 +675,36 @@ fn a_crash_between_two_requests_loses_no_node() {
         assert_eq!(entry.reason, Some(NodeReason::Replaced));
     }
 }
+
+#[test]
+fn a_node_op_of_the_same_name_that_another_upgrade_owns_is_not_waited_for() {
+    let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+    fixture.upgrade = upgrade("image: i");
+    let owner = &mut fixture.node_op.as_mut().unwrap().owner_references_mut()[0];
+    (owner.name, owner.uid) = ("other".to_owned(), "other".to_owned());
+    fixture.reconcile();
+    assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
+}
+
+#[test]
+fn a_node_op_without_a_phase_is_awaited_for_a_minute_and_not_created_again() {
+    let mut fixture = Fixture::new("image: i");
+    fixture.reconcile();
+    fixture.node_op.as_mut().unwrap().status = Some(NodeOpStatus::default());
+    fixture.second = 20;
+    assert_eq!(fixture.poll_delay(), Some(SignedDuration::from_secs(40)));
+    fixture.node_op = None;
+    assert_eq!(fixture.reconcile(), "");
+    assert_eq!(fixture.state(), ["NodeOpDeleted", "Stalled"]);
+}
+
+/// The Go operator writes no conditions.
+#[test]
+fn a_node_op_with_only_a_phase_has_started() {
+    let mut fixture = Fixture::new("image: i");
+    fixture.reconcile();
+    let status = node_op_status("phase: Running\nnodeStatuses: {a: {phase: Running}}");
+    fixture.node_op.as_mut().unwrap().status = Some(status);
+    fixture.reconcile();
+    assert_eq!(fixture.status().node_statuses.len(), 1);
+}

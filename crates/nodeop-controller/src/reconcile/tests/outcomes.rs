@@ -5,8 +5,10 @@ use api_types::names::{
     LABEL_NODEOPUPGRADE,
 };
 use api_types::next_boot::{Installation, NextBoot};
+use k8s_openapi::api::core::v1::Node;
 
 use super::*;
+use crate::cluster::marks;
 use crate::testing::{at, parse};
 
 const UPGRADE: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/shop/nodeopupgrades/rollout";
@@ -21,7 +23,8 @@ fn upgrade(fields: Value, nodes: &[&str]) -> World {
     let mut owner = kind.clone();
     owner["name"] = json!("rollout");
     owner["uid"] = json!("upgrade-1");
-    let mut patch = json!({"metadata": {"labels": {LABEL_NODEOPUPGRADE: "rollout"}, "ownerReferences": [owner]}});
+    let mut patch = json!({"metadata": {"labels": {LABEL_NODEOPUPGRADE: "rollout"},
+        "ownerReferences": [owner]}});
     patch["spec"] = fields;
     world.patch(NODE_OP, patch);
     let mut upgrade = kind;
@@ -423,4 +426,142 @@ async fn the_limit_of_a_reboot_pod_is_on_the_clock_of_a_node_that_is_ahead() {
         let arguments = &pod["spec"]["containers"][0]["args"];
         assert_eq!(arguments[3], format!("--not-after={not_after}"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_keeps_the_output_of_its_verification_through_the_soak() {
+    let spec = json!({"command": ["true"], "verify": {"command": ["true"]}, "minReadySeconds": 5});
+    let mut world = World::new(&spec, &["a"]);
+    world.reach("a", NodeStep::Verifying).await;
+    world.end_pods("-verify", 0, "all is well");
+    world.reconcile().await.unwrap();
+    world.reconcile_after(10).await;
+    assert_eq!(world.entry("a").message.as_deref(), Some("all is well"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cordon_of_ours_that_returns_during_the_soak_is_removed() {
+    let mut world = upgrade(json!({"minReadySeconds": 300}), &["a", "b"]);
+    world.reach("a", NodeStep::Soaking).await;
+    world.reconcile().await.unwrap();
+    world.patch(&node_path("a"), cordoned_by("shop/rollout@uid-1"));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (true, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordinary_failure_does_not_hold_the_reboot_of_a_node_in_progress() {
+    let mut world = upgrade(json!({"concurrency": 2}), &["a", "b"]);
+    world.reach("b", NodeStep::Running).await;
+    world.reach("a", NodeStep::Running).await;
+    let failed = json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}});
+    world.patch(&world.paths("/jobs/rollout-a-")[0], failed);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").phase, NodePhase::Failed);
+    let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    world.patch(&world.paths("/jobs/rollout-b-")[0], complete);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("b").step, Some(NodeStep::Rebooting));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_not_rebooted_is_not_watched() {
+    let mut world = World::new(&plain(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").watched_until, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_of_the_same_name_is_not_watched() {
+    let mut world = upgrade(json!({}), &["a", "b"]);
+    complete(&mut world, "a").await;
+    world.set_ready("a", false);
+    let mut node = world.get(&node_path("a"));
+    node["metadata"]["uid"] = json!("another");
+    world.put(&node_path("a"), node);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_results_of_an_upgrade_that_cannot_be_read_still_count() {
+    let mut world = upgrade(json!({}), &["a", "b"]);
+    let failed = json!({"phase": "Failed", "reason": "VerifyFailed", "state": "Unverified"});
+    let unreadable = json!({"spec": {"image": 5}, "status": {"nodeStatuses": {"a": failed}}});
+    world.patch(UPGRADE, unreadable);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+}
+
+/// Returns a cluster whose node `a` is marked as unverified, and has this claim.
+fn marked(claim: Option<&str>) -> (World, NodeOp, Node) {
+    let world = upgrade(json!({}), &["a"]);
+    let annotations = json!({ANNOTATION_UNVERIFIED: "shop/rollout", ANNOTATION_CLAIMED_BY: claim});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    let objects = (
+        parse(&world.get(NODE_OP)),
+        parse(&world.get(&node_path("a"))),
+    );
+    (world, objects.0, objects.1)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_boot_is_marked_only_on_a_claimed_node_that_has_not_rebooted() {
+    let ours = Some("shop/rollout@uid-1");
+    for (claim, step, boot, expected) in [
+        (ours, "Rebooting", "boot-1", true),
+        (None, "Rebooting", "boot-1", false),
+        (ours, "Rebooting", "boot-0", false),
+        (ours, "Verifying", "boot-1", false),
+    ] {
+        let (world, node_op, node) = marked(claim);
+        let entry =
+            json!({"phase": "Running", "step": step, "bootID": boot, "nodeUID": node.uid()});
+        marks::set(world.context(), &node_op, "a", &parse(&entry))
+            .await
+            .unwrap();
+        let is_marked = mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string();
+        assert_eq!(is_marked, expected, "{claim:?} {entry}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_upgrade_heeds_and_removes_the_mark_of_an_unverified_node() {
+    for is_upgrade in [true, false] {
+        let (world, mut node_op, node) = marked(None);
+        if !is_upgrade {
+            node_op.metadata.labels = None;
+        }
+        let needs_verification = async || {
+            marks::needs_verification(world.context(), &node_op, "a")
+                .await
+                .unwrap()
+        };
+        assert_eq!(needs_verification().await, is_upgrade);
+        let entry = NodeStatus::default();
+        marks::clear(world.context(), &node_op, &node, &entry)
+            .await
+            .unwrap();
+        assert_eq!(
+            mark(&world, "a", ANNOTATION_UNVERIFIED).is_null(),
+            is_upgrade
+        );
+        assert!(!needs_verification().await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recheck_removes_a_mark_that_the_cache_does_not_show_yet() {
+    let (world, node_op, mut cached) = marked(None);
+    cached.metadata.annotations = None;
+    let entry = parse(&json!({"phase": "Running", "recheck": "AfterFailure"}));
+    marks::clear(world.context(), &node_op, &cached, &entry)
+        .await
+        .unwrap();
+    assert!(mark(&world, "a", ANNOTATION_UNVERIFIED).is_null());
 }

@@ -98,6 +98,7 @@ const FIELDS: &str = "
 - [/force, true, /options/skip, Never]
 - [/allow, [OtherDistribution], /options/allow, [OtherDistribution]]
 - [/debug, true, /options/debug, true]
+- [/resources, {limits: {cpu: 1m}}, /resources/limits/cpu, 1m]
 - [/excludePaths, [/a b, /c], /command/4, --exclude-path=/a b]
 - [/excludePaths, ['/a,b'], /preflight/command/4, '--exclude-path=/a?b']
 - [/uncordonOnFailure, true, /uncordonOnFailure, true]
@@ -117,7 +118,7 @@ const FIELDS: &str = "
 /// Returns a spec in which each field has a value, so that its JSON contains all fields.
 fn upgrade_of_both_systems() -> Value {
     let spec = "{image: i, imagePullSecrets: [], nodeSelector: {matchLabels: {c: d}}, \
-                excludePaths: [], allow: [], \
+                excludePaths: [], allow: [], resources: {}, \
                 rebootTimeoutSeconds: 5000, stopOnFailure: true, upgradeRecovery: true, \
                 includeNewNodes: true, drainOptions: {gracePeriodSeconds: 0}}";
     serde_json::to_value(upgrade(spec).spec).unwrap()

@@ -269,3 +269,63 @@ fn the_failures_of_deleted_nodes_count_until_a_retry_or_another_image() {
         assert_eq!(accepted.pruned_failures, expected, "{edit}");
     }
 }
+
+#[test]
+fn an_upgrade_that_is_being_deleted_deletes_no_foreign_node_op_and_none_twice() {
+    let changes: [fn(&mut NodeOp); 2] = [
+        |node_op| node_op.metadata.owner_references = None,
+        |node_op| node_op.metadata.deletion_timestamp = Some(Time(at(0))),
+    ];
+    for change in changes {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        change(fixture.node_op.as_mut().unwrap());
+        fixture.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
+        assert_eq!(fixture.reconcile(), "");
+    }
+}
+
+#[test]
+fn the_digest_of_the_previous_image_leaves_the_status_with_an_edit() {
+    let mut fixture = Fixture::with_status("image: v2", COMPLETED, "a: {phase: Completed}");
+    let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+    status.image = serde_json::from_value(json!({"name": "v2", "digest": "a"})).unwrap();
+    fixture.reconcile();
+    fixture.edit("image: v3");
+    assert_eq!(fixture.reconcile(), "delete, create");
+    assert_eq!(fixture.status().image, None);
+}
+
+#[test]
+fn with_a_new_selector_only_a_preflight_says_that_an_active_system_is_done() {
+    let recovery = "image: i\nupgradeActive: false\nupgradeRecovery: true";
+    for (spec, excluded) in [("image: i", ""), (recovery, "a")] {
+        let mut fixture = finished(spec, COMPLETED, "a: {phase: Completed}");
+        fixture.edit(&format!("{spec}\nnodeSelector: {{matchLabels: {{b: c}}}}"));
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(fixture.listed_nodes(), ["", excluded], "{spec}");
+    }
+}
+
+#[test]
+fn a_node_that_fails_under_a_new_selector_is_retried_by_name() {
+    let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
+    fixture.edit("image: i\nnodeSelector: {matchLabels: {b: c}}");
+    fixture.reconcile();
+    fixture.report(FAILED, "b: {phase: Failed, reason: PreflightFailed}");
+    fixture.reconcile();
+    fixture.retry("1");
+    fixture.reconcile();
+    assert_eq!(fixture.listed_nodes()[0], "b");
+}
+
+/// The other upgrades are only read if they can matter.
+#[test]
+fn later_upgrades_matter_for_new_nodes_and_for_an_edit_after_the_end() {
+    let mut fixture = finished("image: i", FAILED, "a: {phase: Failed}");
+    assert!(!yields_to_later_upgrades(&fixture.upgrade));
+    fixture.edit("image: i\ndebug: true");
+    assert!(yields_to_later_upgrades(&fixture.upgrade));
+    assert!(yields_to_later_upgrades(&upgrade(
+        "image: i\nincludeNewNodes: true"
+    )));
+}

@@ -144,3 +144,59 @@ fn a_rejected_patch_is_reported_and_leaves_the_result_as_it_is() {
     fixture.rejection = None;
     assert_eq!(fixture.reconcile(), r#"{"paused":true}"#);
 }
+
+#[test]
+fn a_rejected_patch_does_not_hide_that_a_new_node_is_in_progress() {
+    let mut fixture = completed(FOLLOWING);
+    fixture.report(RUNNING, "a: {phase: Completed}, b: {phase: Running}");
+    fixture.edit(&format!("{FOLLOWING}\npaused: true"));
+    fixture.rejection = Some("policy");
+    fixture.reconcile();
+    assert_eq!(fixture.state()[0], "NodeOpRejected");
+}
+
+#[test]
+fn a_node_op_that_the_go_operator_has_finished_includes_no_new_nodes() {
+    let mut fixture = completed(FOLLOWING);
+    fixture.report(["Complete", "Adopted"], "a: {phase: Completed}");
+    fixture.reconcile();
+    assert!(exclusion(&fixture).unwrap().contains("cannot continue"));
+}
+
+#[test]
+fn an_older_upgrade_that_was_edited_later_gets_the_new_nodes() {
+    let mut older = super::intent::finished("image: v1", COMPLETED, "a: {phase: Completed}");
+    older.edit("image: v3");
+    older.reconcile();
+    older.upgrade.metadata.name = Some("older".to_owned());
+    let mut fixture = completed(FOLLOWING);
+    fixture.others = vec![older.upgrade];
+    assert_eq!(fixture.reconcile(), r#"{"includeNewNodes":null}"#);
+}
+
+#[test]
+fn a_later_upgrade_that_is_running_or_unreadable_is_compared_by_its_digest() {
+    let resolved = |state, digest: &str| {
+        let mut fixture = Fixture::with_status(FOLLOWING, state, "a: {phase: Completed}");
+        let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+        status.image = serde_json::from_value(json!({"name": "v2", "digest": digest})).unwrap();
+        fixture.reconcile();
+        fixture.upgrade
+    };
+    let own = resolved(COMPLETED, "a");
+    for (name, digest, is_preview, supersedes) in [
+        ("z", "b", false, true),
+        ("z", "a", false, false),
+        ("a", "b", false, false),
+        ("z", "b", true, false),
+    ] {
+        let mut other = resolved(RUNNING, digest);
+        other.metadata.name = Some(name.to_owned());
+        other.spec.paused = is_preview;
+        let mut found = [Precedence::default(), Precedence::default()];
+        found[0].add(&own, &other, at(0));
+        found[1].add_unreadable(&own, &serde_json::from_value(json!(other)).unwrap(), at(0));
+        let found = found.map(|it| it.superseding.is_some());
+        assert_eq!(found, [supersedes; 2], "{name} {digest} {is_preview}");
+    }
+}

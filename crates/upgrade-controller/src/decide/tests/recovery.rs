@@ -59,6 +59,8 @@ fn the_upgrade_is_complete_only_with_the_recovery_systems_of_the_nodes_that_run_
     let status = fixture.status();
     let message = status.message.as_deref().unwrap();
     assert!(message.contains("upgraded: 1, skipped: 1"), "{message}");
+    let gone = &status.recovery.as_ref().unwrap().nodes["b"];
+    assert_eq!(gone.message.as_deref(), Some("the Node no longer exists"));
     assert_eq!(status.history[0].result, UpgradeResult::Installed);
 }
 
@@ -92,12 +94,18 @@ fn a_failure_says_that_the_active_system_is_fine_and_a_retry_repeats_only_the_re
 #[test]
 fn a_node_whose_recovery_system_has_failed_counts_as_failed() {
     let mut fixture = started(BOTH);
+    let counts = |counts| serde_json::from_value(counts).unwrap();
+    let active = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+    active.summary = counts(json!({"total": 9, "completed": 9}));
     let mut reported = Fixture::node_op_status(FAILED, "a: {phase: Failed}");
-    reported.summary = serde_json::from_value(json!({"total": 1, "failed": 1})).unwrap();
+    reported.summary = counts(json!({"total": 7, "completed": 2, "failed": 1}));
     fixture.recovery_op.as_mut().unwrap().status = Some(reported);
     fixture.reconcile();
     let counts = fixture.status().summary.as_ref().unwrap();
-    assert_eq!((&*counts.done, counts.failed), ("0/1", 1));
+    assert_eq!(
+        (&*counts.done, counts.failed, counts.pending),
+        ("4/9", 1, 4)
+    );
 }
 
 #[test]
@@ -180,4 +188,27 @@ fn a_new_node_gets_its_recovery_system_even_if_it_has_the_name_of_an_old_one() {
     assert_eq!(fixture.reconcile(), "delete recovery, create recovery");
     assert_eq!(fixture.recovery_spec().include_nodes, ["a"]);
     assert_eq!(fixture.status().recovery.as_ref().unwrap().nodes.len(), 1);
+}
+
+#[test]
+fn the_second_node_op_takes_only_its_listed_nodes_and_has_no_soak_or_post_rollout_job() {
+    let fields = "includeNewNodes: true\nminReadySeconds: 60\nafterLastNode: {cronJob: notify}";
+    let fixture = started(&format!("{BOTH}\n{fields}"));
+    let spec = fixture.recovery_spec();
+    assert_eq!(spec.node_selector, Some(api_types::nodeop::no_node()));
+    assert!(!spec.rollout.include_new_nodes);
+    assert_eq!(spec.rollout.min_ready_seconds, None);
+    assert_eq!(spec.rollout.after_last_node, None);
+}
+
+#[test]
+fn a_retry_repeats_the_recovery_systems_that_were_skipped() {
+    let mut fixture = started(BOTH);
+    let nodes = "a: {phase: Failed}, b: {phase: Completed, reason: Skipped}";
+    fixture.report_recovery(FAILED, nodes);
+    fixture.retry("1");
+    fixture.reconcile();
+    fixture.report(COMPLETED, NODES);
+    fixture.reconcile();
+    assert_eq!(fixture.recovery_spec().include_nodes, ["a", "b"]);
 }

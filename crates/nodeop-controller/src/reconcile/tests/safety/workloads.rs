@@ -280,7 +280,126 @@ async fn a_finished_pod_is_no_replica_that_a_strict_pdb_could_wait_for() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_pdb_counts_only_its_own_running_pods() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
+    deploy(&world, "ReplicaSet", "other", &["a"], &empty_dir());
+    set_budget(&world, "web", [1, 2, 2]);
+    world.reach("a", NodeStep::Rebooting).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pdb_of_a_custom_resource_holds_a_pod_with_an_empty_dir_unless_there_is_no_other_node()
+{
+    for (nodes, waits) in [(&["a", "b"][..], true), (&["a"], false)] {
+        let mut world = rolling(nodes, &json!({}));
+        deploy(&world, "ReplicaSet", "engine", &["a"], &empty_dir());
+        set_budget(&world, "engine", [1, 1, 1]);
+        world.patch(&budget_path("engine"), owned_by_custom_resource());
+        world.allow_all();
+        settle(&mut world).await;
+        assert_eq!(reason(&world, "a") == "DrainBlocked", waits, "{nodes:?}");
+        assert_eq!(count(&world, "/jobs/"), usize::from(!waits), "{nodes:?}");
+        assert!(exists(&world, "engine-0"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_pod_could_move_waits_for_one_whose_pod_of_the_same_pdb_cannot() {
+    let mut world = rolling(&["a", "b", "c"], &json!({"excludeNodes": ["b", "c"]}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
+    set_budget(&world, "web", [1, 2, 2]);
+    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
+        RECORD: r#"{"budgets":["shop/web"]}"#});
+    world.patch(
+        &node_path("b"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "BudgetBusy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_the_node_already_has_does_not_make_its_own_pdb_busy() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
+    set_budget(&world, "db", [1, 2, 2]);
+    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@uid-1",
+        RECORD: r#"{"budgets":["shop/db"]}"#});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    world.reach("a", NodeStep::Running).await;
+}
+
 // The order of a drain.
+
+/// Reports whether the drain of `a` leaves the newer of two replicas, whose peer is on `b`.
+async fn spares_its_replica(prepare: impl AsyncFnOnce(&mut World)) -> bool {
+    let fields = json!({"concurrency": 2, "excludeNodes": ["c"]});
+    let mut world = rolling(&["a", "b", "c"], &fields);
+    protect(&world, "a", Some("true"));
+    prepare(&mut world).await;
+    deploy(&world, "ReplicaSet", "web", &["b", "a"], &json!({}));
+    protect(&world, "a", None);
+    // The cache then shows no claim that the status does not.
+    world.reach("a", NodeStep::Draining).await;
+    world.reconcile().await.unwrap();
+    exists(&world, "web-1")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_relies_on_a_replica_elsewhere_unless_that_node_is_disrupted() {
+    let exclude_b = json!({"spec": {"excludeNodes": ["b", "c"]}});
+    let claim = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@9"}}});
+    let cordon = json!({"spec": {"unschedulable": true}});
+    for (changes, expected) in [
+        (json!({}), false),
+        (cordon.clone(), false),
+        (claim.clone(), false),
+        (with(claim, &cordon), true),
+    ] {
+        let prepare = async |world: &mut World| {
+            world.patch(NODE_OP, exclude_b.clone());
+            world.patch(&node_path("b"), changes.clone());
+        };
+        assert_eq!(spares_its_replica(prepare).await, expected, "{changes}");
+    }
+    for (step, expected) in [(NodeStep::Running, true), (NodeStep::Soaking, false)] {
+        let prepare = async |world: &mut World| {
+            world.patch(NODE_OP, json!({"spec": {"minReadySeconds": 300}}));
+            world.reach("b", step).await;
+            // Only the status shows that the node is disrupted.
+            world.patch(&node_path("b"), json!({"spec": {"unschedulable": null}}));
+        };
+        assert_eq!(spares_its_replica(prepare).await, expected, "{step:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_does_not_wait_if_no_replacement_will_come() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    let scaled = json!({"spec": {"replicas": 1}});
+    world.patch(&owner_path("ReplicaSet", "web"), scaled);
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_without_a_reboot_spares_the_last_ready_pod_and_waits_for_nothing_after_it() {
+    let fields = json!({"excludeNodes": ["b"], "verify": {"command": ["true"]}});
+    let mut world = World::new(&with(drain(), &fields), &["a", "b"]);
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+    add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    pass_verification(&mut world).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_whose_template_names_the_node_is_evicted_only_once() {
@@ -547,6 +666,21 @@ async fn the_rollout_continues_with_a_warning_if_a_workload_does_not_come_back()
     assert!(warning.contains("ReplicaSet shop/web"), "{warning}");
     let event = event_type(&world, "WorkloadsNotReady");
     assert_eq!(event.as_deref(), Some("Warning"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_daemon_set_is_found_behind_another_missing_workload() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+    deploy(&world, "DaemonSet", "agent", &["a"], &json!({}));
+    deploy(&world, "DaemonSet", "proxy", &["a"], &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    set_pod_ready(&world, "agent-0", false);
+    set_pod_ready(&world, "proxy-0", false);
+    pass_verification(&mut world).await;
+    world.reconcile_after(610).await;
+    let both = "DaemonSet shop/agent, DaemonSet shop/proxy";
+    assert_failed(&world, "a", NodeReason::DaemonSetNotReady, both);
 }
 
 #[tokio::test(start_paused = true)]
