@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::nodeop::NodeStep;
-use k8s_openapi::api::core::v1::Pod;
+use api_types::nodeop::{NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
@@ -25,11 +25,14 @@ pub(super) async fn find(
     candidates: &BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, String>> {
     let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
+    let status = pass.node_op.status.as_ref();
     let mut best = BTreeMap::new();
     for namespace in namespaces {
         let compare = |workload: Workload, pod: &Pod| {
             let host = node_of(pod).unwrap_or_default();
-            let is_safe = host != node && !is_disrupted(pass, host);
+            let entry = status.and_then(|status| status.node_statuses.get(host));
+            let node_there = pass.nodes.get(host).map(AsRef::as_ref);
+            let is_safe = host != node && !is_disrupted(entry, node_there);
             let created = pod.creation_timestamp();
             let rank = (is_safe, created, pod.name_any(), host == node);
             let is_better = best.get(&workload).is_none_or(|known| rank > *known);
@@ -51,13 +54,32 @@ pub(super) async fn find(
 
 /// Reports whether an operation is draining the node, or is about to. The status of this operation
 /// shows that before the cache of Nodes does.
-fn is_disrupted(pass: &ReconcileContext<'_>, name: &str) -> bool {
-    let status = pass.node_op.status.as_ref();
-    let entry = status.and_then(|status| status.node_statuses.get(name));
+fn is_disrupted(entry: Option<&NodeStatus>, node: Option<&Node>) -> bool {
     let is_own = entry.is_some_and(|entry| match entry.step {
         Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),
         step => step > Some(NodeStep::Draining) && step < Some(NodeStep::Soaking),
     });
-    let node = pass.nodes.get(name);
     is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::parse;
+
+    #[test]
+    fn the_status_shows_a_disruption_from_the_drain_until_the_soak() {
+        for (step, expected) in [
+            ("Preflight", false),
+            ("Draining", true),
+            ("Running", true),
+            ("Verifying", true),
+            ("Soaking", false),
+        ] {
+            let entry = parse(&json!({"phase": "Running", "step": step}));
+            assert_eq!(is_disrupted(Some(&entry), None), expected, "{step}");
+        }
+    }
 }

@@ -91,3 +91,53 @@ pub(crate) fn is_abandoned(node: Option<&Node>, entry: &NodeStatus, owner: &Owne
 fn is_taken_over(node: &Node, owner: &Owner) -> bool {
     claimed_by(node).is_some_and(|claimant| claimant != *owner)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{at, node_op, parse, plain};
+
+    #[test]
+    fn only_a_verified_boot_of_the_first_rollout_is_watched() {
+        for (boot, resumed, expected) in [
+            (Some("boot-2"), false, true),
+            (Some("boot-2"), true, false),
+            (None, false, false),
+        ] {
+            let mut node_op = node_op(&plain());
+            let status = node_op.status.get_or_insert_default();
+            status.scope.get_or_insert_default().resumed = resumed;
+            let mut entry = parse(&json!({"phase": "Completed", "verifiedBootID": boot}));
+            watch(&node_op, &mut entry, at(0));
+            assert_eq!(
+                entry.watched_until.is_some(),
+                expected,
+                "{boot:?} {resumed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_not_rechecked_if_it_is_another_one_or_has_another_claim() {
+        let owner = Owner::of(&node_op(&plain()));
+        let claim = json!({api_types::names::ANNOTATION_CLAIMED_BY: "shop/other@9"});
+        for (metadata, expected) in [
+            (json!({"uid": "1"}), NodePhase::Running),
+            (json!({"uid": "2"}), NodePhase::Completed),
+            (
+                json!({"uid": "1", "annotations": claim}),
+                NodePhase::Completed,
+            ),
+        ] {
+            let entry = json!({"phase": "Completed", "nodeUID": "1", "watchedUntil": at(60)});
+            let nodes = [(
+                "a".to_owned(),
+                Arc::new(parse(&json!({"metadata": metadata}))),
+            )];
+            let entries = reopen(&parse(&json!({"a": entry})), &nodes.into(), &owner, at(0));
+            assert_eq!(entries["a"].phase, expected, "{metadata}");
+        }
+    }
+}

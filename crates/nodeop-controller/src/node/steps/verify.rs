@@ -179,3 +179,24 @@ fn verify_output(pass: &ReconcileContext<'_>, node: &Node) -> String {
         _ => String::new(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{node_op, parse};
+
+    #[test]
+    fn a_time_of_zero_turns_off_the_wait_for_workloads_and_the_soak() {
+        let fields = json!({"command": ["true"], "rebootOnSuccess": true,
+            "workloadTimeoutSeconds": 0, "minReadySeconds": 0});
+        let spec = node_op(&fields).spec;
+        let record = r#"{"ready":{"ReplicaSet shop/web":1}}"#;
+        let annotations = json!({api_types::names::ANNOTATION_WORKLOADS: record});
+        let node = parse(&json!({"metadata": {"annotations": annotations}}));
+        assert!(!has_workloads(&spec, &node));
+        let outcome = after_verification(&spec, String::new());
+        assert!(matches!(outcome, StepOutcome::Completed(_)));
+    }
+}

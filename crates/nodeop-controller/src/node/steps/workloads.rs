@@ -302,3 +302,24 @@ async fn search(
     }
     Ok(found)
 }
+
+#[cfg(test)]
+mod tests {
+    use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_WORKLOADS};
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::parse;
+
+    /// A cache may still show the claim that the node has had.
+    #[test]
+    fn a_node_does_not_wait_for_itself() {
+        let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@1",
+            ANNOTATION_WORKLOADS: r#"{"budgets":["shop/db"]}"#});
+        let [a, b] = ["a", "b"]
+            .map(|name| parse(&json!({"metadata": {"name": name, "annotations": annotations}})));
+        let budgets = BTreeSet::from(["shop/db".to_owned()]);
+        assert!(budget_wait(&a, &b, &budgets).is_some());
+        assert!(budget_wait(&a, &a, &budgets).is_none());
+    }
+}

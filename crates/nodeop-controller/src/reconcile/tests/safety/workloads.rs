@@ -336,23 +336,8 @@ async fn a_claim_that_the_node_already_has_does_not_make_its_own_pdb_busy() {
 
 // The order of a drain.
 
-/// Reports whether the drain of `a` leaves the newer of two replicas, whose peer is on `b`.
-async fn spares_its_replica(prepare: impl AsyncFnOnce(&mut World)) -> bool {
-    let fields = json!({"concurrency": 2, "excludeNodes": ["c"]});
-    let mut world = rolling(&["a", "b", "c"], &fields);
-    protect(&world, "a", Some("true"));
-    prepare(&mut world).await;
-    deploy(&world, "ReplicaSet", "web", &["b", "a"], &json!({}));
-    protect(&world, "a", None);
-    // The cache then shows no claim that the status does not.
-    world.reach("a", NodeStep::Draining).await;
-    world.reconcile().await.unwrap();
-    exists(&world, "web-1")
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_drain_relies_on_a_replica_elsewhere_unless_that_node_is_disrupted() {
-    let exclude_b = json!({"spec": {"excludeNodes": ["b", "c"]}});
     let claim = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@9"}}});
     let cordon = json!({"spec": {"unschedulable": true}});
     for (changes, expected) in [
@@ -361,20 +346,11 @@ async fn a_drain_relies_on_a_replica_elsewhere_unless_that_node_is_disrupted() {
         (claim.clone(), false),
         (with(claim, &cordon), true),
     ] {
-        let prepare = async |world: &mut World| {
-            world.patch(NODE_OP, exclude_b.clone());
-            world.patch(&node_path("b"), changes.clone());
-        };
-        assert_eq!(spares_its_replica(prepare).await, expected, "{changes}");
-    }
-    for (step, expected) in [(NodeStep::Running, true), (NodeStep::Soaking, false)] {
-        let prepare = async |world: &mut World| {
-            world.patch(NODE_OP, json!({"spec": {"minReadySeconds": 300}}));
-            world.reach("b", step).await;
-            // Only the status shows that the node is disrupted.
-            world.patch(&node_path("b"), json!({"spec": {"unschedulable": null}}));
-        };
-        assert_eq!(spares_its_replica(prepare).await, expected, "{step:?}");
+        let mut world = rolling(&["a", "b", "c"], &json!({"excludeNodes": ["b", "c"]}));
+        world.patch(&node_path("b"), changes.clone());
+        deploy(&world, "ReplicaSet", "web", &["b", "a"], &json!({}));
+        settle(&mut world).await;
+        assert_eq!(exists(&world, "web-1"), expected, "{changes}");
     }
 }
 
@@ -660,7 +636,11 @@ async fn a_node_keeps_its_slot_until_its_workloads_have_the_pods_that_they_had_o
 #[tokio::test(start_paused = true)]
 async fn the_rollout_continues_with_a_warning_if_a_workload_does_not_come_back() {
     let mut world = slow_replacement().await;
-    world.reconcile_after(400).await;
+    // Each takes a second, so one falls exactly on the timeout.
+    world.reconcile_after(390).await;
+    for _ in 0..10 {
+        world.reconcile().await.unwrap();
+    }
     assert_eq!(world.entry("a").phase, NodePhase::Completed);
     let warning = warning(&world, "a", "WorkloadsNotReady").unwrap();
     assert!(warning.contains("ReplicaSet shop/web"), "{warning}");
