@@ -71,19 +71,16 @@ where
             Ok(Event::InitDone) => {
                 let mut listed = store.state();
                 listed.sort_by_cached_key(|object| (object.namespace(), object.name_any()));
-                stream::iter(
-                    [Event::Init]
-                        .into_iter()
-                        .chain(
-                            listed
-                                .into_iter()
-                                .map(Arc::unwrap_or_clone)
-                                .map(Event::InitApply),
-                        )
-                        .chain([Event::InitDone])
-                        .map(Ok),
-                )
-                .boxed()
+                let events = [Event::Init]
+                    .into_iter()
+                    .chain(
+                        listed
+                            .into_iter()
+                            .map(Arc::unwrap_or_clone)
+                            .map(Event::InitApply),
+                    )
+                    .chain([Event::InitDone]);
+                stream::iter(events.map(Ok)).boxed()
             }
             event => stream::iter([event]).boxed(),
         })

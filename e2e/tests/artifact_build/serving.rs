@@ -161,12 +161,8 @@ fn iso_checksum(status: &OSArtifactStatus) -> String {
             .extension()
             .is_some_and(|found| found == "iso")
     };
-    files
-        .filter(|file| extension(&file.file))
-        .next()
-        .unwrap()
-        .sha256
-        .clone()
+    let mut isos = files.filter(|file| extension(&file.file));
+    isos.next().unwrap().sha256.clone()
 }
 
 /// Anyone who reaches a node could otherwise replace the images that others boot.

@@ -143,12 +143,10 @@ fn copy_directory(source: &Path, target: &Path) -> Result<(u64, [u8; 32])> {
             }
         }
     }
-    let sum = Sha256::digest(
-        files
-            .iter()
-            .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)))
-            .collect::<String>(),
-    )
-    .into();
+    let lines: Vec<String> = files
+        .iter()
+        .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)))
+        .collect();
+    let sum = Sha256::digest(lines.concat()).into();
     Ok((files.values().map(|(bytes, _)| bytes).sum(), sum))
 }

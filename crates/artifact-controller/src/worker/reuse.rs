@@ -49,13 +49,8 @@ pub(super) fn record(layout: &Layout, redactor: &Redactor, log: &mut impl Write)
     let mut bases = BTreeMap::new();
     for image in images {
         let id = image.id.trim_start_matches("sha256:");
-        bases.extend(
-            image
-                .names
-                .into_iter()
-                .flatten()
-                .map(|name| (name, id.to_owned())),
-        );
+        let names = image.names.into_iter().flatten();
+        bases.extend(names.map(|name| (name, id.to_owned())));
     }
     bases.remove(LOCAL_TAG);
     let origin = Origin {

@@ -81,17 +81,11 @@ impl Series {
     fn bytes(&self) -> usize {
         const PREFIX_AND_VALUE: usize = 32;
         const PUNCTUATION: usize = 4;
-        self.gauge.name.len()
-            + self
-                .labels
-                .0
-                .iter()
-                .map(|(name, value)| {
-                    let escapes = value.matches(['\\', '"', '\n']).count();
-                    name.len() + value.len() + escapes + PUNCTUATION
-                })
-                .sum::<usize>()
-            + PREFIX_AND_VALUE
+        let labels = self.labels.0.iter().map(|(name, value)| {
+            let escapes = value.matches(['\\', '"', '\n']).count();
+            name.len() + value.len() + escapes + PUNCTUATION
+        });
+        self.gauge.name.len() + labels.sum::<usize>() + PREFIX_AND_VALUE
     }
 }
 

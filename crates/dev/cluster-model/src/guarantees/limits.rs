@@ -72,11 +72,8 @@ impl World {
     /// that the controller has read, so no edit can have escaped it.
     pub(super) fn check_start(&mut self, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
-        if entries(&record.object)
-            .filter(|(_, entry)| has_slot(entry))
-            .count()
-            > concurrency(&record)
-        {
+        let running = entries(&record.object).filter(|(_, entry)| has_slot(entry));
+        if running.count() > concurrency(&record) {
             self.violate(
                 "G5 concurrency-exceeded",
                 format!("{node} gets a slot too many"),

@@ -44,13 +44,11 @@ impl Log {
                 writeln!(self.text, "  {name}: {own}").unwrap();
             }
         }
-        self.reasons.extend(
-            status
-                .node_statuses
-                .values()
-                .filter_map(|entry| entry.reason)
-                .map(<&str>::from),
-        );
+        let reasons = status
+            .node_statuses
+            .values()
+            .filter_map(|entry| entry.reason);
+        self.reasons.extend(reasons.map(<&str>::from));
     }
 
     /// Records a wait, and the failure at its deadline.
