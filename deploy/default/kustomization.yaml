@@ -9,21 +9,6 @@ components:
 - ../artifact-controller
 - ../upgrade-controller
 - ../node-labeller
-# `kubectl delete -k` uses this order too, and fails for an object that is gone. Kubernetes starts
-# to empty a deleted namespace after five seconds, so its contents follow it at once.
-sortOptions:
-  order: legacy
-  legacySortOptions:
-    orderFirst:
-    - PriorityClass
-    - Namespace
-    - NetworkPolicy
-    - ServiceAccount
-    - Role
-    - RoleBinding
-    - Service
-    - Deployment
-    orderLast: []
 # Your registry, and the tag that `cargo xtask image` has printed.
 # images:
 # - {name: nodeop-controller, newName: registry.example.com/kairos/nodeop-controller, newTag: TAG}

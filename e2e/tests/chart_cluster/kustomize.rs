@@ -61,7 +61,10 @@ async fn plain_apply_works_twice_and_delete_leaves_nothing() {
         assert!(line.ends_with("unchanged"), "{line}");
     }
     available.assert_success();
-    let args = ["delete", "-k", "deploy/default", "--timeout=300s"];
+    // The first objects are the namespaces, and others are gone with them.
+    let args: Vec<&str> = "delete -k deploy/default --ignore-not-found --timeout=300s"
+        .split(' ')
+        .collect();
     fixture.kubectl(&args).await.assert_success();
     fixture.remains(&before, &[]).await;
 }
