@@ -111,12 +111,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [0, 1, 2, 3, 4, 5, 6, 7]
+        shard: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]
     steps:
     - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       with:
         persist-credentials: false
     - uses: ./.github/actions/setup
-    - run: cargo xtask mutants --shards 8 --shard "$SHARD"
+    - run: cargo xtask mutants --shards 16 --shard "$SHARD"
       env:
         SHARD: ${{ matrix.shard }}

@@ -56,7 +56,7 @@ const MODEL_ONLY: Suite = Suite {
     scenarios: ("MODEL_CASE", "Upgrade/|Reboot/,!+"),
 };
 
-/// Check that tests notice bugs in the precondition check, node selection, cordons and timeouts.
+/// Check that tests notice bugs in the safety code and in the decisions about upgrades.
 ///
 /// cargo-mutants changes one expression at a time in a copy of the files that .cargo/mutants.toml
 /// names. The unit tests run first, and a sample of the model only for their survivors. A
