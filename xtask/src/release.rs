@@ -294,10 +294,11 @@ fn checksums(directory: &Path) -> anyhow::Result<String> {
         }
     }
     digests.sort();
-    Ok(digests
+    let lines: Vec<String> = digests
         .iter()
         .map(|(name, digest)| format!("{digest}  {name}\n"))
-        .collect())
+        .collect();
+    Ok(lines.concat())
 }
 
 fn write(directory: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
