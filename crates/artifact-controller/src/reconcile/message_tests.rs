@@ -104,7 +104,7 @@ async fn after_the_build(text: &mut String) {
     *world.events.lock().unwrap() = vec![json!({"metadata": {}, "eventTime": at(-6),
         "type": "Warning", "reason": "FailedCreate", "note": "exceeded quota"})];
     change_job(&world, |job| {
-        job["metadata"]["creationTimestamp"] = json!(at(-1801))
+        job["metadata"]["creationTimestamp"] = json!(at(-1801));
     });
     record(text, &world, "an exporter gets no Pod, until the timeout").await;
     let (world, _) = ready(ISO).await;

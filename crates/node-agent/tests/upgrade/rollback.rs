@@ -185,7 +185,7 @@ pub(crate) fn failures() -> Vec<(&'static str, String)> {
             node.0.remove(&format!("host/{STATE}/grub_boot_assessment"));
         }),
         ("an older datastore", "preflight", |node| {
-            node.write("var/lib/etcd/member/snap/db", "")
+            node.write("var/lib/etcd/member/snap/db", "");
         }),
         ("the same system boots", "verify", |_| {}),
     ];

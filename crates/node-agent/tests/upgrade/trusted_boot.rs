@@ -614,14 +614,14 @@ pub(crate) fn rejections() -> Vec<(&'static str, String)> {
         ("no signed files", |node| node.0.remove(NEW)),
         ("old signed files", |node| node.put(NEW, "v1")),
         ("another Secure Boot key", |node| {
-            node.put(NEW, "v2-other-key")
+            node.put(NEW, "v2-other-key");
         }),
         ("another PCR key", |node| node.put(NEW, "v2-other-pcr-key")),
         ("fewer kernel arguments", |node| {
-            node.put(ACTIVE, "v1-arguments")
+            node.put(ACTIVE, "v1-arguments");
         }),
         ("a system that is in no slot", |node| {
-            node.0.write(POLICY, "other")
+            node.0.write(POLICY, "other");
         }),
         ("another boot loader", |node| node.0.remove(LOADER)),
         ("a full EFI partition", |node| {
