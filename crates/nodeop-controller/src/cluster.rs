@@ -13,5 +13,6 @@ pub(crate) mod memory;
 pub(crate) mod metrics;
 pub(crate) mod other_operations;
 pub(crate) mod owning_upgrade;
+pub(crate) mod pod_events;
 pub(crate) mod reconcile_context;
 pub(crate) mod workloads;

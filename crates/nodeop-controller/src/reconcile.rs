@@ -271,6 +271,7 @@ async fn observe<'a>(
         image: Mutex::new(image::recorded(node_op).cloned()),
         budgets: Mutex::default(),
         volumes: OnceCell::new(),
+        pod_events: OnceCell::new(),
         now,
     })
 }

@@ -200,6 +200,18 @@ impl Requests {
         untrusted::stream(&Api::all(self.clients.api.clone()), params)
     }
 
+    /// Like [`stream`](Self::stream), in one namespace.
+    pub fn stream_in<K: Namespaced + Untrusted>(
+        &self,
+        namespace: &str,
+        params: &ListParams,
+    ) -> impl Stream<Item = kube::Result<K>> + Send + use<K> {
+        untrusted::stream(
+            &Api::namespaced(self.clients.api.clone(), namespace),
+            params,
+        )
+    }
+
     /// Returns the version of the API server, such as `v1.34.3`.
     pub async fn server_version(&self) -> Result<String> {
         let request = self.clients.api.apiserver_version();

@@ -13,6 +13,7 @@ use crate::cluster::claims::Owner;
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::BudgetCache;
 use crate::cluster::other_operations::OtherOperations;
+use crate::cluster::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
 use crate::state::timeouts::{Observed, Position, Timeouts};
 
@@ -54,6 +55,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub budgets: Mutex<BudgetCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
+    /// The Events about Pods, once one of them was late.
+    pub pod_events: OnceCell<PodEvents>,
     /// The time at the start of the pass.
     pub now: Timestamp,
 }

@@ -39,6 +39,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         image: Mutex::default(),
         budgets: Mutex::default(),
         volumes: OnceCell::new(),
+        pod_events: OnceCell::new(),
         now: world.now(),
     };
     let unmet = async |action| match Box::pin(check(&pass, NODE, &entry, action)).await.unwrap() {

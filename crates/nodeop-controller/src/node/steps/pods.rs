@@ -4,27 +4,23 @@ use std::sync::Arc;
 
 use api_types::names::CONTAINER_NAME;
 use api_types::nodeop::NodeStatus;
-use k8s_openapi::api::core::v1::{Event, Node, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
-use kube::api::ListParams;
 use kube::runtime::reflector::ObjectRef;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
 
 use crate::cluster::admission::explain_rejection;
 use crate::cluster::cleanup;
+use crate::cluster::pod_events::PodEvents;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
-use crate::state::observed::{Progress, explained, failure, progress, readiness, state};
+use crate::state::observed::{Progress, failure, progress, readiness, state};
 use crate::state::reason::WaitReason;
 
 /// Age at which a Pod that does not start is explained, or replaced if the kubelet has given it up.
 pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
-
-/// Reason of the kubelet's Event that lists missing pull Secrets, in parentheses. Source:
-/// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
-const MISSING_PULL_SECRETS: &str = "FailedToRetrieveImagePullSecret";
 
 /// The result of [`create_pod`].
 pub(super) enum Created {
@@ -127,51 +123,26 @@ pub(super) async fn not_started(
     }))
 }
 
-/// Returns the names of the pull Secrets that the kubelet could not read for a Pod. Only its Event
-/// has them: the Pod's status shows the registry's answer to a pull without credentials.
-async fn missing_pull_secrets(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+/// Returns the names of the pull Secrets that the kubelet could not read for a Pod.
+async fn missing_pull_secrets<'a>(
+    pass: &'a ReconcileContext<'_>,
+    pod: &Pod,
+) -> Result<Option<&'a str>> {
     let own = pass.node_op.spec.image_pull_secrets.as_ref();
     if own.is_none_or(Vec::is_empty) && pass.context.settings.image_pull_secrets.is_empty() {
         return Ok(None);
     }
-    let events = events_of(pass, pod).await?;
-    Ok(events
-        .iter()
-        .filter(|event| event.reason.as_deref() == Some(MISSING_PULL_SECRETS))
-        .find_map(|event| {
-            let (_, rest) = event.message.as_deref()?.split_once('(')?;
-            Some(rest.split_once(')')?.0.to_owned())
-        }))
-}
-
-async fn events_of(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Vec<Event>> {
-    let namespace = pod.namespace().unwrap_or_default();
-    let fields = format!("involvedObject.uid={}", pod.uid().unwrap_or_default());
-    let params = ListParams::default().fields(&fields);
-    pass.context.requests.list_in(&namespace, &params).await
+    Ok(events(pass).await?.missing_pull_secrets(pod))
 }
 
 /// Returns the last Event about a Pod if it is a warning.
 pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
-    let events = events_of(pass, pod).await?;
-    let time = |event: &Event| {
-        let series = event.series.as_ref();
-        let observed = series.and_then(|series| series.last_observed_time.as_ref());
-        let times = [
-            event.last_timestamp.as_ref().map(|time| time.0),
-            observed.map(|time| time.0),
-            event.event_time.as_ref().map(|time| time.0),
-        ];
-        times.into_iter().flatten().max()
-    };
-    // This Event follows each failure to set up the Pod's network, and would hide it.
-    let is_relevant = |event: &Event| event.reason.as_deref() != Some("SandboxChanged");
-    let last = events.into_iter().filter(is_relevant).max_by_key(time);
-    let warning = last.filter(|event| event.type_.as_deref() == Some("Warning"));
-    Ok(warning.map(|event| {
-        let reason = event.reason.as_deref().unwrap_or("Warning");
-        unwrapped(&explained(reason, event.message.as_deref()))
-    }))
+    Ok(events(pass).await?.last_warning(pod).map(unwrapped))
+}
+
+async fn events<'a>(pass: &'a ReconcileContext<'_>) -> Result<&'a PodEvents> {
+    let read = || PodEvents::read(pass.context, &pass.owner.namespace);
+    pass.pod_events.get_or_try_init(read).await
 }
 
 /// Removes what gRPC and containerd put before the cause of an error: status codes, and the ID of

@@ -974,7 +974,7 @@ async fn a_pod_without_a_network_is_explained_by_its_event() {
     let pod = world.get(&world.paths("-verify")[0]);
     let event = json!({
         "metadata": {"name": "sandbox", "namespace": "shop"},
-        "involvedObject": {"uid": pod["metadata"]["uid"]},
+        "involvedObject": {"kind": "Pod", "uid": pod["metadata"]["uid"]},
         "type": "Warning", "reason": "FailedCreatePodSandBox", "lastTimestamp": world.now(),
         "message": "Failed to create pod sandbox: rpc error: code = Unknown desc = no CNI plugin",
     });
@@ -987,6 +987,47 @@ async fn a_pod_without_a_network_is_explained_by_its_event() {
         NodeReason::VerifyFailed,
         "sandbox: no CNI plugin",
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_late_pods_are_explained_by_one_list_of_events() {
+    let mut world = World::new(&reboot(), &["a", "b", "c"]);
+    world.reconcile().await.unwrap();
+    // The Events are listed by name, which is not their order in time.
+    let history = [
+        ("a", "1", 2, "Warning", "FailedMount"),
+        ("a", "2", 1, "Normal", "Pulling"),
+        ("a", "3", 3, "Normal", "SandboxChanged"),
+        ("b", "4", 2, "Normal", "Pulling"),
+        ("b", "5", 1, "Warning", "FailedMount"),
+    ];
+    let pods: Vec<Value> = world
+        .paths("-preflight")
+        .iter()
+        .map(|path| world.get(path))
+        .collect();
+    assert_eq!(pods.len(), 3);
+    for (node, name, second, kind, reason) in history {
+        let pod = pods
+            .iter()
+            .find(|pod| pod["spec"]["nodeName"] == node)
+            .unwrap();
+        let event = json!({
+            "metadata": {"name": name, "namespace": "shop"},
+            "involvedObject": {"kind": "Pod", "uid": pod["metadata"]["uid"]},
+            "type": kind, "reason": reason, "lastTimestamp": crate::testing::at(second),
+        });
+        world.put(&format!("/api/v1/namespaces/shop/events/{name}"), event);
+    }
+    world.reconcile_after(20).await;
+    let requests = world.server.requests();
+    let lists = requests
+        .iter()
+        .filter(|call| call.path == "/api/v1/namespaces/shop/events");
+    assert_eq!(lists.count(), 1);
+    assert_eq!(world.entry("a").message.as_deref(), Some("FailedMount"));
+    assert_eq!(world.entry("b").reason, None);
+    assert_eq!(world.entry("c").reason, None);
 }
 
 #[tokio::test(start_paused = true)]

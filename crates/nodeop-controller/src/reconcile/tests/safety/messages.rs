@@ -122,7 +122,7 @@ async fn in_the_preflight(log: &mut Log) {
     let pod = world.get(&world.paths("-preflight")[0]);
     let event = json!({
         "metadata": {"name": "e", "namespace": "shop"}, "type": "Warning",
-        "involvedObject": {"uid": pod["metadata"]["uid"]},
+        "involvedObject": {"kind": "Pod", "uid": pod["metadata"]["uid"]},
         "reason": "FailedToRetrieveImagePullSecret",
         "message": "Unable to retrieve some image pull secrets (login); attempting to pull",
     });
