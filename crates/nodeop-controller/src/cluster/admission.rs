@@ -1,6 +1,7 @@
 //! Finds out whether the API server admits the Pods of an operation, and explains rejections.
 
 use api_types::agent::NodeRole;
+use futures::future::join_all;
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::{pod_security, webhook};
 
@@ -27,8 +28,8 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
             node_op, node, settings, "dry-run", limit,
         ));
     }
-    for pod in pods {
-        match requests.dry_run(&pod).await {
+    for result in join_all(pods.iter().map(|pod| requests.dry_run(pod))).await {
+        match result {
             Ok(()) => {}
             // Admission comes before the check for an existing name.
             Err(error) if matches!(error.rejection(), Some((409, _))) => {}

@@ -6,6 +6,7 @@ use api_types::names::{
     FINALIZER_GO_OPERATOR_NODEOP, FINALIZER_NODEOP, LABEL_NODE, LABEL_NODEOP, LABEL_REBOOT,
 };
 use api_types::nodeop::{NodeOp, NodePhase};
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::core::NamespaceResourceScope;
@@ -104,12 +105,11 @@ pub(crate) async fn delete_node_pods(
     node: &str,
     failed: FailedPods,
 ) -> Result<()> {
-    for pod in context.pods_of(node_op) {
-        if label(&*pod, LABEL_NODE) == Some(node) && !failed.keeps(&pod) {
-            delete_pod(context, &pod).await?;
-        }
-    }
-    Ok(())
+    let mut pods = context.pods_of(node_op);
+    pods.retain(|pod| label(&**pod, LABEL_NODE) == Some(node) && !failed.keeps(pod));
+    // A node has at most three, and the next node waits for this.
+    let results = join_all(pods.iter().map(|pod| delete_pod(context, pod))).await;
+    results.into_iter().collect()
 }
 
 /// Deletes one Pod of an operation, unless it is being deleted already.

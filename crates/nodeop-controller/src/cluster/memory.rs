@@ -17,7 +17,6 @@ use crate::state::requeue::NodeErrors;
 
 /// Pause after a reconcile, during which watch events only queue the next one. It grows with the
 /// size of the status, because each reconcile reads and writes all of it.
-const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(14);
 /// Number of entries that are too few to matter. A pause would delay each step of their nodes.
 const FREE_ENTRIES: usize = 10;
@@ -47,7 +46,7 @@ impl Pacing {
     /// Starts the pause after a reconcile that left this many entries in the status.
     pub(crate) fn pause(&self, uid: &str, entries: usize) {
         let entries = u32::try_from(entries.saturating_sub(FREE_ENTRIES)).unwrap_or(u32::MAX);
-        let pause = MAX_PAUSE.min(PAUSE + PAUSE_PER_ENTRY.saturating_mul(entries));
+        let pause = MAX_PAUSE.min(PAUSE_PER_ENTRY.saturating_mul(entries));
         let pace = Pace::PausedUntil(Instant::now() + pause);
         self.paces.lock().insert(uid.to_owned(), pace);
     }
