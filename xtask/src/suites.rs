@@ -41,23 +41,27 @@ const ON_REQUEST: [&str; 2] = ["api_recipes", "kairos_build"];
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
 
-/// The test files that take minutes, the longest first, so that none runs alone at the end. Each
-/// real node has a cgroup of its own, and starves the processes outside it. So the two busiest
-/// files with real nodes run beside tests that have no deadlines, and not beside `kwok_nodeop`.
-const LONG_TESTS: [&str; 13] = [
+/// The test files that take minutes, in the order in which they start: the longest early, so that
+/// none runs alone at the end. Each real node has a cgroup of its own, and starves the processes
+/// outside it. So the two busiest files with real nodes run one after the other, and beside tests
+/// that have few deadlines.
+const LONG_TESTS: [&str; 16] = [
     "artifact_build",
-    "node_upgrade",
-    UNIT,
     "guarantees",
+    UNIT,
     "chart_documents",
-    "kwok_nodeop",
     "chart_cluster",
+    "node_upgrade",
+    "kwok_bench",
+    "kwok_tenants",
+    "kwok_nodeop",
     "node_reboot",
     "node_kairos",
-    "kwok_crash",
+    "node_release",
     "node_single",
     "node_network",
-    "node_labeller",
+    "node_nodeop",
+    "node_agent",
 ];
 
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.

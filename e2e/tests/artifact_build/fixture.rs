@@ -116,12 +116,14 @@ impl Fixture {
     }
 
     /// Waits until the artifact reaches a terminal phase, and returns its status. A build can be
-    /// slow on a busy machine, so the timeout applies only to time without progress.
+    /// slow on a busy machine, so the timeout applies only to time without progress. The status
+    /// does not show that of an exporter, so its Pod counts too.
     pub(crate) async fn end(&self, name: &str) -> OSArtifactStatus {
         let artifacts = self.artifacts();
         let mut status = OSArtifactStatus::default();
+        let mut pods = Vec::new();
         loop {
-            let before = status.clone();
+            let before = (status.clone(), pods);
             let finished = wait::until(async || {
                 let artifact = artifacts.get(name).await.unwrap();
                 status = artifact.status.unwrap_or_default();
@@ -134,7 +136,17 @@ impl Fixture {
             if finished {
                 return status;
             }
-            assert_ne!(status, before, "{name} stands still");
+            pods = self
+                .pods_of(name)
+                .await
+                .into_iter()
+                .map(|pod| pod.status)
+                .collect();
+            assert!(
+                (&status, &pods) != (&before.0, &before.1),
+                "{name} stands still: {status:?}\n{pods:?}\n{}",
+                self.logs(name).await
+            );
         }
     }
 
@@ -174,12 +186,17 @@ impl Fixture {
         self.pods().logs(&pod, &params).await.unwrap()
     }
 
+    /// Returns the Pods of the artifact's build and exporters.
+    async fn pods_of(&self, name: &str) -> Vec<Pod> {
+        let selected = ListParams::default().labels(&format!("build.kairos.io/artifact={name}"));
+        self.pods().list(&selected).await.unwrap().items
+    }
+
     /// Returns the last lines of all logs of the artifact's Pods.
     async fn logs(&self, name: &str) -> String {
         let pods = self.pods();
-        let selected = ListParams::default().labels(&format!("build.kairos.io/artifact={name}"));
         let mut text = String::new();
-        for pod in pods.list(&selected).await.unwrap().items {
+        for pod in self.pods_of(name).await {
             let spec = pod.spec.as_ref().unwrap();
             for container in spec
                 .init_containers
