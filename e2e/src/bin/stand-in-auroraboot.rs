@@ -239,8 +239,8 @@ fn netboot(call: &Checked) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the files of Trusted Boot with the kernel as EFI file. It is not signed, but all keys
-/// must exist.
+/// Builds the files of Trusted Boot with the kernel as EFI file, and the system's systemd-boot if it
+/// has one. It signs nothing, but all keys must exist.
 fn build_uki(call: &Checked) -> anyhow::Result<()> {
     let root = root_of(&call.positional[0])?;
     let output = PathBuf::from(flag(call, "--output-dir").unwrap_or("."));
@@ -251,6 +251,14 @@ fn build_uki(call: &Checked) -> anyhow::Result<()> {
     fs::create_dir_all(&efi_binaries)?;
     fs::create_dir_all(&keys)?;
     fs::copy(root.join("boot/vmlinuz"), efi_binaries.join("norole.efi")).context("no kernel")?;
+    let loader = root.join("usr/lib/systemd/boot/efi/systemd-bootx64.efi");
+    if loader.exists() {
+        fs::create_dir_all(tree.join("EFI/BOOT"))?;
+        fs::copy(loader, tree.join("EFI/BOOT/BOOTX64.EFI"))?;
+    }
+    fs::create_dir_all(tree.join("loader/entries"))?;
+    let entry = "title Kairos\nuki /EFI/kairos/norole.efi\n";
+    fs::write(tree.join("loader/entries/norole.conf"), entry)?;
     let public = Path::new(flag(call, "--public-keys").context("no --public-keys")?);
     for name in ["PK.auth", "KEK.auth", "db.auth"] {
         fs::copy(public.join(name), keys.join(name)).with_context(|| format!("no {name}"))?;

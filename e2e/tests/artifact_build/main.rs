@@ -19,6 +19,7 @@ mod outputs;
 mod plugin;
 mod servers;
 mod serving;
+mod trusted_boot;
 mod upgrade;
 mod web_ui;
 
@@ -94,10 +95,12 @@ async fn pushed_images_contain_what_was_asked_for_and_reach_a_node() {
         namespace: "default".to_owned(),
     };
     servers::start_registry(&cluster).await;
+    upgrade::let_node_pull_pushed_images(&fixture).await;
     let parts = vec![
         outputs::concurrent_builds_each_have_one_system(&cluster, &fixture).boxed_local(),
         outputs::only_a_current_image_is_reused_or_tagged(&cluster, &fixture, &nodes).boxed_local(),
-        outputs::a_signed_system_is_pushed_with_its_signed_files(&fixture).boxed_local(),
+        trusted_boot::a_signed_system_is_pushed_and_passes_the_preflight(&fixture, &nodes)
+            .boxed_local(),
         outputs::a_deleted_build_leaves_nothing_in_its_scratch_volume(&fixture).boxed_local(),
     ];
     run_all(parts, 3).await;

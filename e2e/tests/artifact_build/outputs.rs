@@ -13,7 +13,7 @@ use crate::fixture::{Fixture, VOLUMES};
 use crate::images::{self, KAIROS, REGISTRY, in_registry};
 use crate::servers::{PUSHED, is_pushed};
 
-const TOKEN: &str = "correct-horse-battery";
+pub(crate) const TOKEN: &str = "correct-horse-battery";
 
 /// Unpacks every output of the builds `a` and `b`, and compares it with the pushed image.
 const COMPARE: &str = r#"
@@ -206,30 +206,4 @@ fn is_reused(status: &OSArtifactStatus) -> bool {
         .warnings
         .iter()
         .any(|warning| warning.reason == WarningReason::ImageReused)
-}
-
-/// The stand-in for AuroraBoot signs nothing: its UKI is the kernel.
-pub(crate) async fn a_signed_system_is_pushed_with_its_signed_files(fixture: &Fixture) {
-    let keys = json!({
-        "PK.auth": "a", "KEK.auth": "a", "db.auth": "a", "db.pem": "a",
-        "db.key": TOKEN, "tpm2-pcr-private.pem": TOKEN,
-    });
-    fixture.secret("keys", "Opaque", keys).await;
-    let spec = json!({
-        "image": pushed_image("signed", &format!("FROM {KAIROS}\n")),
-        "artifacts": {"uki": {"iso": true, "keysVolume": "keys"}},
-        "volumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
-    });
-    fixture.create("signed", spec).await;
-    fixture.end_ready("signed").await;
-    let script = format!(
-        r#"
-auroraboot unpack --allow-insecure-registries oci:{PUSHED}/edge/signed:v1 /tmp/pushed
-xorriso -osirrox on -indev /volumes/signed-artifacts/signed-uki.iso -extract / /tmp/iso
-diff -r /tmp/iso /tmp/pushed/trusted-boot
-cmp /tmp/pushed/boot/vmlinuz /tmp/pushed/trusted-boot/EFI/kairos/norole.efi
-test -z "$(grep -rl {TOKEN} /tmp/pushed)"
-"#
-    );
-    fixture.read_volumes("read-signed", &script).await;
 }

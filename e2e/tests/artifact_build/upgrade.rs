@@ -39,11 +39,12 @@ pub(crate) async fn an_edit_of_the_dockerfile_reaches_the_node(
     let dockerfile = |site| format!("FROM {base}\nRUN echo SITE={site} >> /etc/kairos-release\n");
     let exporter = json!({"template": {"spec": {"containers": [{
         "name": "check", "image": "busybox",
-        "command": ["sh", "-c", "echo $PUSHED_IMAGE | grep edge/site@sha256:"],
+        "command": ["sh", "-c", "echo $PUSHED_IMAGE | grep -Fx \"$1\" | grep edge/site@sha256:", "sh"],
+        // The kubelet expands it, as for the recipe that signs the image.
+        "args": ["$(PUSHED_IMAGE)"],
     }]}}});
     let spec = json!({"image": pushed_image(NAME, &dockerfile("old")), "exporters": [exporter]});
     fixture.create(NAME, spec).await;
-    let_node_pull_pushed_images(fixture).await;
     start_controllers(cluster, nodes).await;
     let old = fixture.end_ready(NAME).await.image;
 
@@ -65,7 +66,7 @@ pub(crate) async fn an_edit_of_the_dockerfile_reaches_the_node(
 }
 
 /// By default, test nodes pull every image from the read-only registry.
-async fn let_node_pull_pushed_images(fixture: &Fixture) {
+pub(crate) async fn let_node_pull_pushed_images(fixture: &Fixture) {
     // containerd 1.7 ignores a file without a host.
     let hosts = format!("server = \"http://{PUSHED}\"\n[host.\"http://{PUSHED}\"]");
     let script = format!("mkdir /hosts/{PUSHED}; echo '{hosts}' > /hosts/{PUSHED}/hosts.toml");
