@@ -169,8 +169,8 @@ async fn renovate_proposes_the_newest_patch_and_minor_release_for_the_same_kuber
 #[tokio::test]
 async fn kyverno_admits_a_pod_only_if_all_its_images_are_signed_with_the_key() {
     let fixture = Fixture::start().await;
-    let [signed, foreign, unsigned] =
-        ["signed", "foreign", "unsigned"].map(|name| fixture.push(name));
+    let [signed, foreign, unsigned, built] =
+        ["signed", "foreign", "unsigned", "built"].map(|name| fixture.push(name));
     for (key, image) in [("ours", &signed), ("theirs", &foreign)] {
         run(fixture
             .tool(Tool::Cosign)
@@ -180,6 +180,7 @@ async fn kyverno_admits_a_pod_only_if_all_its_images_are_signed_with_the_key() {
             .args(["sign", "--yes", "--key", &format!("{key}.key"), image])
             .args(["--use-signing-config=false", "--tlog-upload=false"]));
     }
+    sign_as_the_exporter(&fixture, &built);
     let mut policy: Value = serde_saphyr::from_str(POLICY).unwrap();
     let attestor = &mut policy["spec"]["attestors"][0]["cosign"];
     let key = fixture.read("ours.pub");
@@ -221,6 +222,13 @@ async fn kyverno_admits_a_pod_only_if_all_its_images_are_signed_with_the_key() {
             &signed,
             Some("fail"),
         ),
+        (
+            "by-exporter",
+            "kairos-operations",
+            &signed,
+            &built,
+            Some("pass"),
+        ),
         ("other-namespace", "default", &unsigned, &unsigned, None),
     ];
     let pods = cases.map(|(name, namespace, agent, image, _)| {
@@ -260,6 +268,34 @@ async fn kyverno_admits_a_pod_only_if_all_its_images_are_signed_with_the_key() {
     for (name, .., expected) in cases {
         assert_eq!(results.get(name).copied(), expected, "{name}: {report}");
     }
+}
+
+/// Runs cosign with the arguments of the exporter in the recipe, and verifies the signature with
+/// the command that the recipe names.
+fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
+    let manifest = RECIPES
+        .split("```")
+        .find(|block| block.contains("name: signed-image"))
+        .unwrap();
+    let artifact: Value = serde_saphyr::from_str(manifest.trim_start_matches("yaml")).unwrap();
+    let container = &artifact["spec"]["exporters"][0]["template"]["spec"]["containers"][0];
+    let arguments = container["args"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|argument| {
+            let argument = argument.as_str().unwrap();
+            argument
+                .replace("$(PUSHED_IMAGE)", image)
+                .replace("/cosign/cosign.key", "ours.key")
+        });
+    run(fixture.tool(Tool::Cosign).args(arguments));
+    run(fixture.tool(Tool::Cosign).args([
+        "verify",
+        "--insecure-ignore-tlog",
+        "--key=ours.pub",
+        image,
+    ]));
 }
 
 /// Writes a TUF repository without targets, and returns the attestor's setting for it.
