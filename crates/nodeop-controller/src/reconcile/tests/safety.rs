@@ -1031,6 +1031,19 @@ async fn all_late_pods_are_explained_by_one_list_of_events() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_list_of_events_that_fails_is_not_repeated_for_each_late_pod() {
+    const EVENTS: &str = "/api/v1/namespaces/shop/events";
+    let mut world = World::new(&reboot(), &["a", "b", "c"]);
+    world.reconcile().await.unwrap();
+    world.reject(EVENTS, 403);
+    world.reconcile_after(20).await;
+    let requests = world.server.requests();
+    let lists = requests.iter().filter(|call| call.path == EVENTS);
+    assert_eq!(lists.count(), 1);
+    assert_eq!(world.entry("a").step, Some(NodeStep::Preflight));
+}
+
+#[tokio::test(start_paused = true)]
 async fn evictions_wait_as_long_as_the_api_server_asks() {
     let mut world = blocked_drain(&drain()).await;
     world.allow_all();
