@@ -86,8 +86,27 @@ pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Re
     found.into_operation()
 }
 
+/// Returns why an unfinished object does not advance, if a controller is the reason. The status
+/// cannot say so, because only they write it. `late` is the controller whose response is overdue.
+pub(crate) async fn controller_problem(
+    connection: &Connection,
+    object: &Object,
+    late: Option<Controller>,
+) -> Option<String> {
+    for &controller in Controller::needed_by(object) {
+        let problem = match installation(connection, controller).await {
+            Installation::Unknown if late != Some(controller) => None,
+            installation => controller.explain(&installation),
+        };
+        if problem.is_some() {
+            return problem;
+        }
+    }
+    None
+}
+
 /// Returns what the Deployments of a controller show, in any namespace.
-pub(crate) async fn installation(connection: &Connection, controller: Controller) -> Installation {
+async fn installation(connection: &Connection, controller: Controller) -> Installation {
     let api: Api<Deployment> = Api::all(connection.client().clone());
     let label = format!("app.kubernetes.io/name={}", controller.name());
     let ours = ListParams::default().labels(&label);

@@ -22,6 +22,9 @@ const MAX_OUTAGE: Duration = Duration::from_mins(30);
 
 /// Time after which a controller that has not responded is looked for.
 pub(crate) const CONTROLLER_DELAY: Duration = Duration::from_secs(3);
+/// Time without a change after which the controllers of a running object are looked for. Most of
+/// its steps take longer than [`CONTROLLER_DELAY`].
+const CONTROLLER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of one read.
 pub(crate) enum Poll {
@@ -38,14 +41,13 @@ pub(crate) struct Poller<'a> {
     last_response: Option<Instant>,
     /// When the object last had a status, or else when polling started.
     last_reconciled: Instant,
-    awaited: Option<Awaited>,
+    controllers: Option<ControllerCheck>,
 }
 
-/// A controller that has yet to respond to the object.
-struct Awaited {
-    controller: Controller,
-    since: Instant,
-    is_checked: bool,
+/// What is known about the controllers since the object last changed.
+struct ControllerCheck {
+    resource_version: Option<String>,
+    due: Instant,
     problem: Option<String>,
 }
 
@@ -57,7 +59,7 @@ impl<'a> Poller<'a> {
             name,
             last_response: None,
             last_reconciled: Instant::now(),
-            awaited: None,
+            controllers: None,
         }
     }
 
@@ -81,35 +83,36 @@ impl<'a> Poller<'a> {
         if object.is_reconciled() {
             self.last_reconciled = Instant::now();
         }
-        self.check_controller(&object).await;
+        self.check_controllers(&object, Instant::now()).await;
         Ok(Poll::Found(object))
     }
 
-    /// Looks once for the Deployment of a controller that is late. The wait goes on, because the
-    /// controller may be starting, or run outside the cluster.
-    async fn check_controller(&mut self, object: &Object) {
-        let controller = Controller::awaited_by(object);
-        self.awaited
-            .take_if(|awaited| Some(awaited.controller) != controller);
-        let Some(controller) = controller else {
-            return;
+    /// Looks for the Deployments of the controllers while the object does not change. The wait goes
+    /// on, because a controller may be starting, or run outside the cluster.
+    async fn check_controllers(&mut self, object: &Object, now: Instant) {
+        let awaited = Controller::awaited_by(object);
+        let delay = if awaited.is_some() || self.controllers.is_none() {
+            CONTROLLER_DELAY
+        } else {
+            CONTROLLER_INTERVAL
         };
-        let awaited = self.awaited.get_or_insert_with(|| Awaited {
-            controller,
-            since: Instant::now(),
-            is_checked: false,
+        let resource_version = &object.metadata().resource_version;
+        self.controllers
+            .take_if(|check| check.resource_version != *resource_version);
+        let check = self.controllers.get_or_insert_with(|| ControllerCheck {
+            resource_version: resource_version.clone(),
+            due: now + delay,
             problem: None,
         });
-        if !awaited.is_checked && awaited.since.elapsed() >= CONTROLLER_DELAY {
-            awaited.is_checked = true;
-            awaited.problem =
-                controller.explain(&find::installation(self.connection, controller).await);
+        if now >= check.due {
+            check.due = now + CONTROLLER_INTERVAL;
+            check.problem = find::controller_problem(self.connection, object, awaited).await;
         }
     }
 
     /// Returns why a controller does not respond to the object, if that is known.
     pub(crate) fn controller_problem(&self) -> Option<&str> {
-        self.awaited.as_ref()?.problem.as_deref()
+        self.controllers.as_ref()?.problem.as_deref()
     }
 
     /// Polls until a read succeeds. Reports an outage or a missing controller once on stderr.
@@ -193,6 +196,41 @@ mod tests {
     use super::*;
     use crate::commands::status::PERMISSIONS;
     use crate::testing;
+
+    #[tokio::test]
+    async fn a_controller_that_stops_during_an_upgrade_is_reported_until_the_upgrade_changes() {
+        let requests = AtomicUsize::new(0);
+        let connection = testing::connection_to(PERMISSIONS, move |_, request| {
+            let is_first_check = requests.fetch_add(1, Ordering::Relaxed) < 2;
+            let ready = u8::from(is_first_check || request.contains("nodeop-controller"));
+            let deployment = serde_json::json!({
+                "metadata": {"namespace": "ours"}, "status": {"readyReplicas": ready},
+            });
+            let list = serde_json::json!({"metadata": {}, "items": [deployment]});
+            ("200 OK".to_owned(), list.to_string())
+        })
+        .await;
+        let mut poller = Poller::new(&connection, ObjectKind::Operation(Kind::Upgrade), "my");
+        let start = Instant::now();
+        for (second, version, is_reported) in [
+            (0, "1", false),
+            (3, "1", false),
+            (4, "2", false),
+            (13, "2", false),
+            (14, "2", true),
+            (15, "3", false),
+        ] {
+            let mut upgrade = testing::operation("Running", &[]);
+            upgrade.kind = Kind::Upgrade;
+            upgrade.metadata.resource_version = Some(version.to_owned());
+            let object = Object::Operation(Box::new(upgrade));
+            let now = start + Duration::from_secs(second);
+            poller.check_controllers(&object, now).await;
+            let problem = poller.controller_problem().unwrap_or_default();
+            let names_it = problem.starts_with("the upgrade-controller has no ready Pod");
+            assert_eq!(names_it, is_reported, "{second}: {problem}");
+        }
+    }
 
     #[tokio::test]
     async fn only_an_error_of_the_first_read_is_final() {

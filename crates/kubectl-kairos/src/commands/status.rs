@@ -14,7 +14,7 @@ use crate::output::terminal::{self, note, print};
 use crate::output::text::Wrap;
 use crate::render::overview;
 use crate::render::view::{self, Viewport};
-use crate::state::controller::{Controller, Installation};
+use crate::state::controller::Controller;
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 
@@ -94,32 +94,13 @@ pub(crate) async fn run(
         lines.extend(terminal::paragraph(&advice));
     }
     print(&lines)?;
-    if let Some(problem) = controller_problem(&connection, &object, now).await {
+    let created = object.metadata().creation_timestamp.as_ref();
+    let age = created.map(|created| now.duration_since(created.0).unsigned_abs());
+    let late = Controller::awaited_by(&object).filter(|_| age >= Some(CONTROLLER_DELAY));
+    if let Some(problem) = find::controller_problem(&connection, &object, late).await {
         note(&terminal::paragraph(&format!("warning: {problem}")).join("\n"));
     }
     Ok(exit_code)
-}
-
-/// Returns why an unfinished object does not advance, if its controller is the reason. The status
-/// cannot say so, because only that controller writes it.
-async fn controller_problem(
-    connection: &Connection,
-    object: &Object,
-    now: Timestamp,
-) -> Option<String> {
-    if object.is_finished() {
-        return None;
-    }
-    let awaited = Controller::awaited_by(object);
-    let controller = awaited.unwrap_or_else(|| Controller::working_on(object));
-    let installation = find::installation(connection, controller).await;
-    let created = object.metadata().creation_timestamp.as_ref()?;
-    let is_late =
-        awaited.is_some() && now.duration_since(created.0).unsigned_abs() >= CONTROLLER_DELAY;
-    match installation {
-        Installation::Unknown if !is_late => None,
-        _ => controller.explain(&installation),
-    }
 }
 
 /// Prints all operations and builds, and the versions that the nodes run. If a list fails, prints

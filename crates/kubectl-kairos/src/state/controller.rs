@@ -41,11 +41,13 @@ impl Controller {
         (operation.phase() == Some(UpgradePhase::Initializing)).then_some(Self::NodeOp)
     }
 
-    /// Returns the controller that does the work of an object.
-    pub(crate) fn working_on(object: &Object) -> Self {
-        match object {
-            Object::Operation(_) => Self::NodeOp,
-            Object::Artifact(_) => Self::Artifact,
+    /// Returns the controllers without which the object does not advance, its own first.
+    pub(crate) fn needed_by(object: &Object) -> &'static [Self] {
+        match object.kind() {
+            _ if object.is_finished() => &[],
+            ObjectKind::Operation(Kind::NodeOp) => &[Self::NodeOp],
+            ObjectKind::Operation(Kind::Upgrade) => &[Self::Upgrade, Self::NodeOp],
+            ObjectKind::Artifact => &[Self::Artifact],
         }
     }
 
