@@ -44,7 +44,8 @@ pub(crate) struct Arguments {
     /// The platforms of the nodes, separated by commas (default: that of this machine).
     #[arg(long, value_delimiter = ',')]
     platform: Vec<Platform>,
-    /// The tag of the images (default: the version, the commit, and a hash of uncommitted changes).
+    /// The tag of the images (default: the version, the commit, the architectures, and a hash of
+    /// uncommitted changes).
     #[arg(long, value_parser = tag::parse)]
     tag: Option<String>,
     /// The directory for the archives (default: target/images).
@@ -137,7 +138,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         registry: arguments.prefix().to_owned(),
         tag: match &arguments.tag {
             Some(tag) => tag.clone(),
-            None => tag::of_checkout(&workspace.root, env!("CARGO_PKG_VERSION"))?,
+            None => tag::of_checkout(&workspace.root, env!("CARGO_PKG_VERSION"), &platforms)?,
         },
     };
     let binaries = compile(workspace, &platforms)?;

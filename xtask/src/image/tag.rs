@@ -5,6 +5,8 @@ use std::{fs, path::Path, process::Command};
 use anyhow::{Context, ensure};
 use oci_image::hex_digest;
 
+use super::Platform;
+
 /// Maximum length of a tag in the OCI distribution specification.
 const MAX_LENGTH: usize = 128;
 
@@ -21,11 +23,18 @@ pub(super) fn parse(text: &str) -> anyhow::Result<String> {
     Ok(text.to_owned())
 }
 
-/// Returns `VERSION-gCOMMIT` for the checkout at `root`. If files differ from the commit, or are
-/// new, `-dirty-HASH` follows, with a hash of their names and contents.
-pub(super) fn of_checkout(root: &Path, version: &str) -> anyhow::Result<String> {
+/// Returns `VERSION-gCOMMIT-ARCHITECTURES` for the checkout at `root`. If files differ from the
+/// commit, or are new, `-dirty-HASH` follows, with a hash of their names and contents.
+///
+/// A node keeps even an image of the wrong architecture, so adding its platform changes the tag.
+pub(super) fn of_checkout(
+    root: &Path,
+    version: &str,
+    platforms: &[Platform],
+) -> anyhow::Result<String> {
     let commit = git(root, "rev-parse HEAD")?;
-    let tag = format!("{version}-g{commit:.12}");
+    let architectures: Vec<&str> = platforms.iter().map(|it| it.architecture()).collect();
+    let tag = format!("{version}-g{commit:.12}-{}", architectures.join("-"));
     let status = git(
         root,
         "status --porcelain -z --untracked-files=all --no-renames",
@@ -81,13 +90,15 @@ mod tests {
             let settings = "-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false";
             git(root, &format!("{settings} commit --message=change")).unwrap();
         };
-        let tag = || of_checkout(root, "1.2.3").unwrap();
+        let tag = || of_checkout(root, "1.2.3", &[Platform::Amd64]).unwrap();
         git(root, "init").unwrap();
         write("a.rs", "first");
         commit();
         let clean = tag();
         let head = git(root, "rev-parse HEAD").unwrap();
-        assert_eq!(clean, format!("1.2.3-g{}", &head[..12]));
+        assert_eq!(clean, format!("1.2.3-g{}-amd64", &head[..12]));
+        let for_both = of_checkout(root, "1.2.3", &[Platform::Amd64, Platform::Arm64]);
+        assert_eq!(for_both.unwrap(), format!("{clean}-arm64"));
 
         let mut tags = BTreeSet::from([clean]);
         for (name, text) in [
