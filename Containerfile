@@ -13,6 +13,7 @@ WORKDIR /kairos-operator
 COPY rust-toolchain.toml .
 # Writes the list of its crates into each binary, for scanners.
 RUN cargo install cargo-auditable --version 0.7.7 --locked --debug
+# In Debian 12, libm.a of libc6-dev-amd64-cross is a linker script with the paths of a native system.
 RUN set -eu; \
     case "$TARGETARCH" in \
     amd64) cpu=x86_64 ;; \
@@ -23,6 +24,10 @@ RUN set -eu; \
         apt-get update; \
         apt-get install --yes --no-install-recommends \
             "gcc-$(echo "$cpu" | tr _ -)-linux-gnu" "libc6-dev-$TARGETARCH-cross"; \
+        if [ "$cpu" = x86_64 ]; then \
+            sed -i 's,/usr/lib/x86_64-linux-gnu/,/usr/x86_64-linux-gnu/lib/,g' \
+                /usr/x86_64-linux-gnu/lib/libm.a; \
+        fi; \
     fi; \
     rustup target add "$cpu-unknown-linux-gnu"; \
     echo "$cpu" > /cpu
