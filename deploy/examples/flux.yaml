@@ -15,6 +15,7 @@ spec:
   interval: 1h
   url: oci://registry.example.com/kairos/charts/kairos-operator
   ref: {tag: 0.1.0}
+  # secretRef: {name: registry-login}  # for a private registry; Flux does not use the credentials of the nodes
 ---
 apiVersion: helm.toolkit.fluxcd.io/v2
 kind: HelmRelease

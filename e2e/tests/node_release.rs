@@ -68,6 +68,16 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
          --plain-http --create-namespace"
     ));
     runs_a_node_op(&world, "by-chart").await;
+    // As in docs/install.md, from a build of one's own to a release. Those images do not exist.
+    let upgrade = format!(
+        "upgrade kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
+         --plain-http --reset-then-reuse-values"
+    );
+    let own = format!("{upgrade} --set=image.registry=own,image.tag=own --namespace={NAMESPACE}");
+    with_cluster(chart::helm(here).unwrap(), &own);
+    helm(&format!(
+        "{upgrade} --set=image.registry={registry},image.tag="
+    ));
     helm("uninstall kairos-operator --cascade=foreground");
 
     kubectl("apply --filename=install.yaml");

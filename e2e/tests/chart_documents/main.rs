@@ -88,9 +88,13 @@ const OTHER_PAGES: &[&str] = &[
     "docs/reference/osartifact.md",
 ];
 /// Commands that would break later commands: the prefix of each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 6] = [
+const ELSEWHERE: [(&str, &str); 7] = [
     (
         "helm install kairos-operator oci://",
+        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+    ),
+    (
+        "helm upgrade kairos-operator oci://",
         "the_chart_and_the_manifest_of_a_release_install_the_operator",
     ),
     (
