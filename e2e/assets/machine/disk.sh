@@ -27,9 +27,10 @@ inside() { chroot "$root" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 
 cp "$config" "$directories/oem/90_custom.yaml"
 chmod 600 "$directories/oem/90_custom.yaml"
-# Without KVM, protection against other processes makes each system call slow.
+# Without KVM, protection against other processes makes each system call slow, and QEMU translates
+# a library again for each address at which it is mapped.
 inside grub-editenv /tmp/environment create
-inside grub-editenv /tmp/environment set timeout=1 "extra_cmdline=console=ttyS0 systemd.show_status=1 mitigations=off"
+inside grub-editenv /tmp/environment set timeout=1 "extra_cmdline=console=ttyS0 systemd.show_status=1 mitigations=off norandmaps init_on_alloc=0"
 mv "$root/tmp/environment" "$directories/oem/grub_oem_env"
 partition 3 oem
 

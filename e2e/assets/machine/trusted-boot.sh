@@ -36,8 +36,9 @@ sign() {
     tool sh -ec "cd $root; find $files \
         -regex '\./\(boot\|dev\|proc\|run\|sys\|tmp\)' -prune -o -print |
         sort | cpio --quiet --create --format newc | zstd -q -f -1 -o /machine/initrd"
-    # Without KVM, protection against other processes makes each system call slow.
-    command_line="mitigations=off console=ttyS0 selinux=0 panic=5 systemd.show_status=1"
+    # As in disk.sh, for speed without KVM.
+    command_line="mitigations=off norandmaps init_on_alloc=0"
+    command_line="$command_line console=ttyS0 selinux=0 panic=5 systemd.show_status=1"
     # The multi-call binary of Kairos 4 does not start under the name init.
     command_line="$command_line rdinit=/usr/bin/immucore rd.immucore.uki"
     command_line="$command_line rd.immucore.oemlabel=COS_OEM rd.immucore.oemtimeout=30"
