@@ -244,10 +244,13 @@ async fn evict(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked)
     );
+    // A list that follows another write waits up to 100 ms for the API server's cache, and an
+    // eviction may need one. So the Event comes second.
+    let evicted = plan.evict(pass, name).await;
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
-    let (reason, message) = plan.evict(pass, name).await?.wait_reason();
+    let (reason, message) = evicted?.wait_reason();
     Ok(StepOutcome::Wait(reason, message))
 }
 
