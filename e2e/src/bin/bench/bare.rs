@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use api_types::names::{LABEL_NODE, LABEL_REBOOT};
+use api_types::names::{LABEL_NODE, LABEL_PREFLIGHT, LABEL_REBOOT};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::batch::v1::Job;
@@ -44,6 +44,10 @@ impl Created {
             Self::Job(job) => &job.metadata,
             Self::Pod(pod) => &pod.metadata,
         }
+    }
+
+    fn is_preflight(&self) -> bool {
+        matches!(self, Self::Pod(pod) if pod.labels().contains_key(LABEL_PREFLIGHT))
     }
 
     fn is_on(&self, node: &str) -> bool {
@@ -175,23 +179,25 @@ pub(crate) async fn jobs(
     Ok(start.elapsed())
 }
 
-/// Cordons, drains, runs the command on, reboots, verifies and uncordons one node at a time, waits
-/// for its workload, and returns the elapsed time.
+/// Pulls the images on all nodes at once, as the controller does. Then cordons, drains, runs the
+/// command on, reboots, verifies and uncordons one node at a time, waits for its workload, and
+/// deletes its Pods. Returns the elapsed time.
 pub(crate) async fn rolling(fixture: &Fixture, created: &[Created]) -> anyhow::Result<Duration> {
     // No controller runs here. The simulated kubelets only finish Pods that have such an owner.
     let node_op = fixture.create_node_op(json!({})).await?;
     let owner = node_op.owner_ref(&()).context("the NodeOp has no UID")?;
     let start = Instant::now();
+    let preflights = created
+        .iter()
+        .filter(|object| object.is_preflight())
+        .map(|object| run(fixture, object, &owner));
+    timeout(TIMEOUT, future::try_join_all(preflights)).await??;
     for node in &fixture.selected {
-        // The Pods that precede the Job pull images and check the node. The baseline omits them.
-        let steps: Vec<&Created> = created
-            .iter()
-            .filter(|object| object.is_on(node))
-            .skip_while(|object| matches!(object, Created::Pod(_)))
-            .collect();
+        let steps: Vec<&Created> = created.iter().filter(|object| object.is_on(node)).collect();
         ensure!(
-            steps.len() >= 3,
-            "expected a Job, a reboot Pod and a verify Pod on {node}, but recorded {} objects",
+            steps.len() == 4,
+            "expected a preflight Pod, a Job, a reboot Pod and a verify Pod on {node}, but \
+             recorded {} objects",
             steps.len()
         );
         timeout(TIMEOUT, Box::pin(roll_node(fixture, node, &steps, &owner))).await??;
@@ -206,35 +212,51 @@ async fn roll_node(
     owner: &OwnerReference,
 ) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(fixture.client.clone());
-    let jobs: Api<Job> = Api::default_namespaced(fixture.client.clone());
     let pods: Api<Pod> = Api::default_namespaced(fixture.client.clone());
     nodes.cordon(node).await?;
     let evicted = workload_pod(node);
     pods.evict(&evicted, &EvictParams::default()).await?;
     await_condition(pods.clone(), &evicted, |pod: Option<&Pod>| pod.is_none()).await?;
-    for step in steps {
-        match step {
-            Created::Job(job) => {
-                jobs.create(&PostParams::default(), job).await?;
-                await_condition(jobs.clone(), &job.name_any(), is_job_completed()).await?;
-            }
-            Created::Pod(pod) => {
-                let mut pod = pod.clone();
-                pod.owner_references_mut().push(owner.clone());
-                pods.create(&PostParams::default(), &pod).await?;
-                if pod.labels().contains_key(LABEL_REBOOT) {
-                    await_condition(nodes.clone(), node, has_rebooted).await?;
-                    pods.delete(&pod.name_any(), &DeleteParams::default())
-                        .await?;
-                } else {
-                    await_condition(pods.clone(), &pod.name_any(), has_succeeded).await?;
-                }
-            }
-        }
+    for step in steps.iter().filter(|step| !step.is_preflight()) {
+        run(fixture, step, owner).await?;
     }
     nodes.uncordon(node).await?;
     let sets: Api<ReplicaSet> = Api::default_namespaced(fixture.client.clone());
     await_condition(sets, NAME, has_all_replicas).await?;
+    let params = DeleteParams::default();
+    let deletions = steps.iter().filter_map(|step| match step {
+        Created::Job(_) => None,
+        Created::Pod(pod) => Some(pods.delete(pod.metadata.name.as_ref()?, &params)),
+    });
+    future::try_join_all(deletions).await?;
+    Ok(())
+}
+
+/// Creates a Job or a Pod, and waits until it has succeeded or has rebooted its node.
+async fn run(fixture: &Fixture, step: &Created, owner: &OwnerReference) -> anyhow::Result<()> {
+    match step {
+        Created::Job(job) => {
+            let jobs: Api<Job> = Api::default_namespaced(fixture.client.clone());
+            jobs.create(&PostParams::default(), job).await?;
+            await_condition(jobs, &job.name_any(), is_job_completed()).await?;
+        }
+        Created::Pod(pod) => {
+            let pods: Api<Pod> = Api::default_namespaced(fixture.client.clone());
+            let mut pod = pod.clone();
+            pod.owner_references_mut().push(owner.clone());
+            pods.create(&PostParams::default(), &pod).await?;
+            if pod.labels().contains_key(LABEL_REBOOT) {
+                let nodes: Api<Node> = Api::all(fixture.client.clone());
+                let node = pod
+                    .labels()
+                    .get(LABEL_NODE)
+                    .context("the Pod has no node")?;
+                await_condition(nodes, node, has_rebooted).await?;
+            } else {
+                await_condition(pods, &pod.name_any(), has_succeeded).await?;
+            }
+        }
+    }
     Ok(())
 }
 
