@@ -50,13 +50,13 @@ sed -n 's/^KAIROS_VERSION=//p' /run/passive/etc/kairos-release
 umount /run/passive
 ";
 
-/// Prints the version of the recovery system.
+/// Prints the version of the recovery system. A loop device would keep the partition busy for a
+/// while after its unmount.
 const RECOVERY_VERSION: &str = r"
-mkdir -p /run/partition /run/recovery
+mkdir -p /run/partition
 mount -o ro LABEL=COS_RECOVERY /run/partition
-mount -o ro,loop /run/partition/cOS/recovery.img /run/recovery
-sed -n 's/^KAIROS_VERSION=//p' /run/recovery/etc/kairos-release
-umount /run/recovery /run/partition
+debugfs -R 'cat /etc/kairos-release' /run/partition/cOS/recovery.img | sed -n 's/^KAIROS_VERSION=//p'
+umount --lazy /run/partition
 ";
 
 /// Prints the containers that the kubelet killed because they did not respond.
