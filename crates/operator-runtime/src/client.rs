@@ -10,6 +10,7 @@ use std::error::Error as _;
 use std::fmt::Display;
 use std::iter::successors;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use strum::{IntoStaticStr, VariantNames};
 
@@ -89,7 +90,7 @@ pub async fn configuration(
 
 /// Errors of a request to the API server. Their text names the request. The category is a metric
 /// label and never contains user data.
-#[derive(Debug, thiserror::Error, IntoStaticStr, VariantNames)]
+#[derive(Clone, Debug, thiserror::Error, IntoStaticStr, VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum ApiError {
     /// There was no answer in time. A write may or may not have happened.
@@ -106,7 +107,7 @@ pub enum ApiError {
         /// The request, as a verb with its object.
         what: String,
         /// The error of the client.
-        source: Box<kube::Error>,
+        source: Arc<kube::Error>,
     },
     /// This process no longer holds the Lease.
     #[error("failed to {what}: this replica is no longer the leader")]
@@ -172,7 +173,7 @@ pub async fn deadline<T>(
         Ok(Ok(value)) => Ok(value),
         Ok(Err(source)) => Err(ApiError::Failed {
             what: what.to_string(),
-            source: Box::new(source),
+            source: Arc::new(source),
         }),
         Err(_) => Err(ApiError::TimedOut {
             what: what.to_string(),
@@ -208,7 +209,7 @@ pub fn describe(error: &kube::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 

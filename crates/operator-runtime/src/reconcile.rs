@@ -126,7 +126,7 @@ mod tests {
         let failure = |retry_after: u32| {
             let status = json!({"code": 429, "details": {"retryAfterSeconds": retry_after}});
             let status: Status = serde_json::from_value(status).unwrap();
-            let source = Box::new(kube::Error::Api(status.boxed()));
+            let source = kube::Error::Api(status.boxed()).into();
             let what = String::new();
             Err(ApiError::Failed { what, source })
         };

@@ -66,7 +66,7 @@ mod tests {
             };
             let error = ApiError::Failed {
                 what: "create nodeop shop/to-v2".to_owned(),
-                source: Box::new(kube::Error::Api(status.boxed())),
+                source: kube::Error::Api(status.boxed()).into(),
             };
             rejection_message(error)
         };

@@ -89,13 +89,14 @@ mod tests {
         let details: StatusDetails = serde_json::from_value(json!({"name": name})).unwrap();
         ApiError::Failed {
             what: "list nodes".to_owned(),
-            source: Box::new(kube::Error::Api(Box::new(Status {
+            source: kube::Error::Api(Box::new(Status {
                 code,
                 reason: reason.to_owned(),
                 message: message.to_owned(),
                 details: Some(details),
                 ..Status::default()
-            }))),
+            }))
+            .into(),
         }
     }
 

@@ -388,7 +388,7 @@ fn require_readable(node: &Node) -> Result<()> {
     let cause = format!("the Node cannot be read because {reason}; correct or delete it");
     Err(ApiError::Failed {
         what: format!("update node {}", node.name_any()),
-        source: Box::new(Unreadable(cause).into()),
+        source: kube::Error::from(Unreadable(cause)).into(),
     })
 }
 

@@ -7,6 +7,7 @@ use api_types::conditions::reasons;
 use api_types::nodeop::{NodeOp, NodeStep, ResolvedImage};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use k8s_openapi::jiff::Timestamp;
+use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::cluster::claims::Owner;
@@ -55,8 +56,9 @@ pub(crate) struct ReconcileContext<'a> {
     pub budgets: Mutex<BudgetCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
-    /// The Events about Pods, once one of them was late.
-    pub pod_events: OnceCell<PodEvents>,
+    /// The Events about Pods, once one of them was late. An error is kept too, or each late Pod
+    /// would wait for a timeout of its own.
+    pub pod_events: OnceCell<Result<PodEvents>>,
     /// The time at the start of the pass.
     pub now: Timestamp,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::pin;
+use std::sync::Arc;
 
 use api_types::nodeop::DrainOptions;
 use futures::TryStreamExt as _;
@@ -155,7 +156,7 @@ async fn budgets_of(
     for budget in cached.iter().filter_map(|name| cache.get(name)).flatten() {
         let kept = keep(budget.clone()).map_err(|source| ApiError::Failed {
             what: "list poddisruptionbudgets".to_owned(),
-            source: Box::new(source),
+            source: Arc::new(source),
         });
         found.extend(kept?);
     }

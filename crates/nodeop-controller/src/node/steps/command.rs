@@ -339,7 +339,7 @@ async fn unfinished(
                 describe_failure("command", pod).unwrap_or(why)
             ),
         ),
-        Progress::Starting(_) => match pods::not_started(pass, node, pod).await {
+        Progress::Starting(_) => match pods::not_started(pass, node, pod).await? {
             StepOutcome::InProgress if pods::age(pass, &**pod) >= MIN_AGE => wait(
                 WaitReason::PodStarting,
                 "waiting for the Pod of the command to start".to_owned(),
@@ -347,7 +347,7 @@ async fn unfinished(
             outcome => Ok(outcome),
         },
         Progress::Succeeded(_) if time_since_exit(pass, pod) >= Some(MIN_AGE) => {
-            match pods::last_warning(pass, pod).await {
+            match pods::last_warning(pass, pod).await? {
                 Some(why) => wait(
                     WaitReason::PodNotStarting,
                     format!("the command succeeded, but its Pod does not end: {why}"),

@@ -95,13 +95,13 @@ pub(super) async fn not_started(
     pass: &ReconcileContext<'_>,
     node: &Node,
     pod: &Pod,
-) -> StepOutcome {
+) -> Result<StepOutcome> {
     if let Progress::Starting(Some(waiting)) = progress(pod) {
         let message = unwrapped(&waiting.message);
         if !waiting.is_image {
-            return StepOutcome::Wait(WaitReason::PodNotStarting, message);
+            return Ok(StepOutcome::Wait(WaitReason::PodNotStarting, message));
         }
-        let message = match missing_pull_secrets(pass, pod).await {
+        let message = match missing_pull_secrets(pass, pod).await? {
             Some(names) => format!(
                 "the kubelet did not find the pull Secret {names}; create it in namespace {}; \
                  {message}",
@@ -109,46 +109,41 @@ pub(super) async fn not_started(
             ),
             None => message,
         };
-        return StepOutcome::Wait(WaitReason::ImagePullFailed, message);
+        return Ok(StepOutcome::Wait(WaitReason::ImagePullFailed, message));
     }
     if let Err(cause) = readiness(node) {
-        return node_not_ready(&cause);
+        return Ok(node_not_ready(&cause));
     }
     if age(pass, pod) < MIN_AGE {
-        return StepOutcome::InProgress;
+        return Ok(StepOutcome::InProgress);
     }
-    let warning = last_warning(pass, pod).await;
-    warning.map_or(StepOutcome::InProgress, |warning| {
+    let warning = last_warning(pass, pod).await?;
+    Ok(warning.map_or(StepOutcome::InProgress, |warning| {
         StepOutcome::Wait(WaitReason::PodNotStarting, warning)
-    })
+    }))
 }
 
 /// Returns the names of the pull Secrets that the kubelet could not read for a Pod.
-async fn missing_pull_secrets<'a>(pass: &'a ReconcileContext<'_>, pod: &Pod) -> Option<&'a str> {
+async fn missing_pull_secrets<'a>(
+    pass: &'a ReconcileContext<'_>,
+    pod: &Pod,
+) -> Result<Option<&'a str>> {
     let own = pass.node_op.spec.image_pull_secrets.as_ref();
     if own.is_none_or(Vec::is_empty) && pass.context.settings.image_pull_secrets.is_empty() {
-        return None;
+        return Ok(None);
     }
-    events(pass).await.missing_pull_secrets(pod)
+    Ok(events(pass).await?.missing_pull_secrets(pod))
 }
 
 /// Returns the last Event about a Pod if it is a warning.
-pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Option<String> {
-    events(pass).await.last_warning(pod).map(unwrapped)
+pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
+    Ok(events(pass).await?.last_warning(pod).map(unwrapped))
 }
 
-/// Events only explain a wait. If they cannot be read, the pass goes on without them, so that each
-/// late Pod does not wait for an attempt of its own.
-async fn events<'a>(pass: &'a ReconcileContext<'_>) -> &'a PodEvents {
-    let read = async || {
-        let events = PodEvents::read(pass.context, &pass.owner.namespace).await;
-        events.unwrap_or_else(|error| {
-            tracing::warn!(%error, "failed to read why Pods do not start; retrying");
-            pass.context.metrics.reconciles.count_error(&error);
-            PodEvents::default()
-        })
-    };
-    pass.pod_events.get_or_init(read).await
+async fn events<'a>(pass: &'a ReconcileContext<'_>) -> Result<&'a PodEvents> {
+    let read = || PodEvents::read(pass.context, &pass.owner.namespace);
+    let events = pass.pod_events.get_or_init(read).await;
+    events.as_ref().map_err(Clone::clone)
 }
 
 /// Removes what gRPC and containerd put before the cause of an error: status codes, and the ID of

@@ -195,7 +195,7 @@ async fn follow_pod(
             let message = entry.message.clone().unwrap_or_default();
             StepOutcome::Wait(WaitReason::PodNotStarting, message)
         }
-        Progress::Starting(_) => pods::not_started(pass, node, pod).await,
+        Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
     })
 }
 

@@ -70,7 +70,7 @@ pub(super) async fn verifying(
             StepOutcome::Failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
-        Progress::Starting(_) => pods::not_started(pass, node, &pod).await,
+        Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,
     })
 }
 

@@ -1040,7 +1040,11 @@ async fn a_list_of_events_that_fails_is_not_repeated_for_each_late_pod() {
     let requests = world.server.requests();
     let lists = requests.iter().filter(|call| call.path == EVENTS);
     assert_eq!(lists.count(), 1);
-    assert_eq!(world.entry("a").step, Some(NodeStep::Preflight));
+    for node in ["a", "b", "c"] {
+        let entry = world.entry(node);
+        assert_eq!(entry.step, Some(NodeStep::Preflight));
+        assert_eq!(entry.reason, Some(NodeReason::RequestRejected));
+    }
 }
 
 #[tokio::test(start_paused = true)]
