@@ -8,6 +8,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+use api_types::nodeop::{NodeReason, NodeStatus};
 use e2e::images::{Image, ImageConfig, Store};
 use e2e::machine::{DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade, image};
 use e2e::nodes::{BootMode, Signing, System};
@@ -82,13 +83,17 @@ async fn run(fixture: &Fixture, script: &str) -> String {
     output.trim().to_owned()
 }
 
-/// Upgrades the machine, and returns the report and the message of its node.
-async fn upgrade(fixture: &mut Fixture, version: &'static str) -> String {
+async fn entry_after_upgrade(fixture: &mut Fixture, version: &'static str) -> NodeStatus {
     let upgrade = Upgrade {
         version,
         ..Upgrade::default()
     };
-    let node = fixture.upgrade(&upgrade).await.unwrap();
+    fixture.upgrade(&upgrade).await.unwrap()
+}
+
+/// Upgrades the machine, and returns the report and the message of its node.
+async fn upgrade(fixture: &mut Fixture, version: &'static str) -> String {
+    let node = entry_after_upgrade(fixture, version).await;
     let [report, message] = [node.report, node.message].map(Option::unwrap_or_default);
     format!("{report}: {message}")
 }
@@ -106,9 +111,10 @@ async fn rejects_images_that_would_not_boot(fixture: &mut Fixture) {
         (OTHER_KEY, "BadSignature; "),
         (OTHER_PCR_KEY, "OtherPcrKey; "),
     ] {
-        let result = upgrade(fixture, version).await;
-        assert!(result.contains(expected), "{result}");
-        assert!(result.contains("preflight"), "{result}");
+        let node = entry_after_upgrade(fixture, version).await;
+        let message = node.message.unwrap_or_default();
+        assert!(message.contains(expected), "{message}");
+        assert_eq!(node.reason, Some(NodeReason::PreflightFailed), "{message}");
     }
     assert_eq!(run(fixture, PARTITION).await, before);
 }
