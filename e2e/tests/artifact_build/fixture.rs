@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use api_types::osartifact::{ArtifactPhase, OSArtifact, OSArtifactStatus};
+use e2e::cluster::Cluster;
 use e2e::{objects, wait};
 use futures::future::{FutureExt as _, LocalBoxFuture};
 use futures::{StreamExt as _, stream};
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Secret};
+use k8s_openapi::api::core::v1::{LimitRange, PersistentVolume, Pod, PodStatus, Secret};
 use kube::api::{ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
@@ -42,6 +43,21 @@ pub(crate) struct Fixture {
 }
 
 impl Fixture {
+    /// Prepares the namespace `default`, in which every container then requests as much CPU as a
+    /// step of a build. The kubelet gives all Pods without requests together the weight of 2m, so
+    /// on a busy node they would not finish until the builds have.
+    pub(crate) async fn new(cluster: &Cluster) -> Self {
+        let client = cluster.client().unwrap();
+        let namespace = "default".to_owned();
+        let ranges: Api<LimitRange> = Api::namespaced(client.clone(), &namespace);
+        let range = json!({
+            "metadata": {"name": "cpu"},
+            "spec": {"limits": [{"type": "Container", "defaultRequest": {"cpu": "10m"}}]},
+        });
+        objects::create(&ranges, range).await;
+        Self { client, namespace }
+    }
+
     pub(crate) fn artifacts(&self) -> Api<OSArtifact> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
@@ -92,13 +108,15 @@ impl Fixture {
     pub(crate) async fn run(&self, name: &str, spec: Value) -> String {
         let pods = self.pods();
         objects::create(&pods, json!({"metadata": {"name": name}, "spec": spec})).await;
-        let phase = wait::eventually(name, async || {
-            let phase = pods.get(name).await.unwrap().status?.phase?;
-            ["Succeeded", "Failed"].contains(&&*phase).then_some(phase)
+        let mut status = PodStatus::default();
+        let has_finished = wait::until(async || {
+            status = pods.get(name).await.unwrap().status.unwrap_or_default();
+            matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
         })
         .await;
+        assert!(has_finished, "{name} does not finish: {status:?}");
         let log = pods.logs(name, &LogParams::default()).await.unwrap();
-        assert_eq!(phase, "Succeeded", "{name}: {log}");
+        assert_eq!(status.phase.unwrap(), "Succeeded", "{name}: {log}");
         log
     }
 

@@ -55,10 +55,7 @@ async fn artifacts_are_built_on_a_real_node() {
     put_images(&nodes).await;
     cluster.start_dns().await.unwrap();
     let _running = controller(&cluster).await.start(&cluster).unwrap();
-    let fixture = Fixture {
-        client: cluster.client().unwrap(),
-        namespace: "default".to_owned(),
-    };
+    let fixture = Fixture::new(&cluster).await;
     let certificate = servers::start(&cluster, &fixture).await;
     let builder = nodes.get("builder").unwrap();
     let parts = vec![
@@ -90,10 +87,7 @@ async fn pushed_images_contain_what_was_asked_for_and_reach_a_node() {
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[node]).await.unwrap();
     put_images(&nodes).await;
     let _running = controller(&cluster).await.start(&cluster).unwrap();
-    let fixture = Fixture {
-        client: cluster.client().unwrap(),
-        namespace: "default".to_owned(),
-    };
+    let fixture = Fixture::new(&cluster).await;
     servers::start_registry(&cluster).await;
     upgrade::let_node_pull_pushed_images(&fixture).await;
     let parts = vec![
