@@ -11,7 +11,7 @@ spec:
   - apiVersion: longhorn.io/v1beta2   # Longhorn
     kind: Volume
     namespace: longhorn-system
-    expression: "!(object.status.robustness in ['degraded', 'faulted'])"
+    expression: object.status.robustness != 'degraded' && object.status.robustness != 'faulted'
   - apiVersion: ceph.rook.io/v1       # Ceph, installed by Rook
     kind: CephCluster
     namespace: rook-ceph

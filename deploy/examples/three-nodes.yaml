@@ -13,7 +13,7 @@ spec:
   - apiVersion: longhorn.io/v1beta2
     kind: Volume
     namespace: longhorn-system
-    expression: "!(object.status.robustness in ['degraded', 'faulted'])"
+    expression: object.status.robustness != 'degraded' && object.status.robustness != 'faulted'
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

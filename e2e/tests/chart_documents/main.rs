@@ -257,7 +257,7 @@ async fn start(fixture: &Fixture) -> Vec<e2e::supervisor::ProcessHandle> {
 
 /// Creates the objects that the commands name.
 async fn objects(shell: &Shell) {
-    let examples = ["nodeop", "nodeopupgrade", "osartifact"]
+    let examples = ["nodeop", "nodeopupgrade", "osartifact", "etcd-snapshot"]
         .map(|name| format!(" -f deploy/examples/{name}.yaml"));
     shell
         .run(
@@ -287,7 +287,8 @@ async fn filled(fixture: &Fixture, commands: &str) -> String {
         .replace("DIRECTORY", "deploy")
         .replace("MACHINE", "127.0.0.1")
         .replace("IMAGE", "registry.example.com/kairos:v4.7.0")
-        // The upgrade of docs/rollouts.md is only checked, and not created.
+        // The upgrades of docs/rollouts.md and docs/three-nodes.md are checked, but not created.
+        .replace("nodeopupgrade/kairos", "nodeopupgrade/to-v4.1.2")
         .replace("to-v4.7.0", "to-v4.1.2")
         .replace("-f FILE", "-f deploy/examples/nodeopupgrade.yaml");
     for (kind, name) in [
