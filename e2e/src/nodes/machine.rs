@@ -107,6 +107,11 @@ mount -o remount,ro /run/initramfs/cos-state
 /// Environment variable that selects the firmware: `uefi`, or a BIOS.
 const FIRMWARE: &str = "KAIROS_E2E_FIRMWARE";
 
+/// Reboots after ssh has answered. The request is repeated, because nobody sees its result, and a
+/// machine that has just booted may be too busy to accept it.
+const REBOOT: &str = "systemd-run --property Restart=on-failure --property RestartSec=10 \
+    sh -c 'sleep 5; systemctl reboot'";
+
 const RELEASE_FILE: &str = "etc/kairos-release";
 /// The file with the cloud config, in the directory of the machine.
 const CLOUD_CONFIG: &str = "cloud-config.yaml";
@@ -499,9 +504,7 @@ impl Machine {
     /// Reboots the machine, and waits until it is Ready.
     pub async fn reboot(&self) -> anyhow::Result<()> {
         let boot = self.boot_id().await?;
-        // It answers before the connection ends.
-        self.run("systemd-run --on-active=1 systemctl reboot")
-            .await?;
+        self.run(REBOOT).await?;
         self.wait_ready(&boot).await
     }
 
