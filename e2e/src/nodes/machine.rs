@@ -107,8 +107,8 @@ mount -o remount,ro /run/initramfs/cos-state
 /// Environment variable that selects the firmware: `uefi`, or a BIOS.
 const FIRMWARE: &str = "KAIROS_E2E_FIRMWARE";
 
-/// Reboots after ssh has answered. The request is repeated, because nobody sees its result, and a
-/// machine that has just booted may be too busy to accept it.
+/// Reboots after ssh has answered. Nobody sees the result of the request, so it is repeated until
+/// it succeeds, or until the test gives up after [`BOOT`] and stops the machine.
 const REBOOT: &str = "systemd-run --property Restart=on-failure --property RestartSec=10 \
     sh -c 'sleep 5; systemctl reboot'";
 
