@@ -28,6 +28,12 @@ fresh_cgroups() {
             echo 1 > "$group/cgroup.clone_children"
         fi
         mkdir -p "$group/init"
+        # The kubelet and containerd go before Pods, which may use more CPU than the machine has.
+        if [ -e "$group/init/cpu.weight" ]; then
+            echo 10000 > "$group/init/cpu.weight"
+        elif [ -e "$group/init/cpu.shares" ]; then
+            echo 262144 > "$group/init/cpu.shares"
+        fi
     done
 }
 

@@ -70,11 +70,11 @@ async fn artifacts_are_built_on_a_real_node() {
         plugin::a_failed_build_fails_the_plugin_with_its_cause(&cluster, &fixture).boxed_local(),
         dockerfiles::failures_are_explained_without_secrets(&fixture).boxed_local(),
         dockerfiles::own_volumes_spare_the_node_s_disk(&cluster, &fixture).boxed_local(),
-        // These are many builds, which would delay those above.
-        manifests::every_manifest_is_built(&cluster, &fixture, &certificate).boxed_local(),
-        flat::every_older_manifest_is_built(&cluster, &fixture).boxed_local(),
     ];
     run_all(parts, 6).await;
+    // Each starts many builds. Together with other parts, they would overload the only node.
+    manifests::every_manifest_is_built(&cluster, &fixture, &certificate).await;
+    flat::every_older_manifest_is_built(&cluster, &fixture).await;
     interrupted::a_build_starts_again_after_an_eviction_and_after_a_reboot(&fixture, builder).await;
 }
 
