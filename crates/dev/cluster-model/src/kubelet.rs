@@ -7,7 +7,7 @@ use crate::machines::is_ready;
 use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::Power;
-use crate::state::pod::{Exit, PodState, Purpose, Report, Run};
+use crate::state::pod::{Exit, LostRun, PodState, Purpose, Report, Run};
 use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
 use crate::time::{Seconds, local_timestamp, seconds};
@@ -64,6 +64,7 @@ impl World {
             pin: None,
             is_ready: false,
             restarts: 0,
+            lost_run: None,
             was_evicted: false,
             reported: None,
         }
@@ -236,8 +237,11 @@ impl World {
         let now = self.now;
         for state in self.pods.values_mut().filter(|state| state.node == node) {
             state.is_ready = false;
-            if matches!(state.run, Run::Running { .. }) {
-                state.restarts += u32::from(state.purpose == Purpose::Workload);
+            if let Run::Running { since } = state.run {
+                if state.purpose == Purpose::Workload {
+                    state.restarts += 1;
+                    state.lost_run = Some(LostRun::new(since, now));
+                }
                 state.run = match state.purpose {
                     Purpose::Workload | Purpose::Reboot => Run::Pending { since: now },
                     _ => Run::Ended {

@@ -12,7 +12,7 @@ use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use crate::cluster::context::Context;
-use crate::state::workloads::{ReadyCounts, Workload, has_just_restarted, is_available};
+use crate::state::workloads::{ReadyCounts, Workload, is_available, may_be_between_crashes};
 
 /// Maximum number of workloads that are counted on one node.
 const MAX_PER_NODE: usize = 500;
@@ -54,7 +54,7 @@ pub(crate) async fn ready_on_node(
     let mut counts = ReadyCounts::new();
     let count = |workload: Workload, pod: &Pod| {
         let fits = counts.len() < MAX_PER_NODE || counts.contains_key(&workload);
-        if fits && !has_just_restarted(pod, now) {
+        if fits && !may_be_between_crashes(pod, now) {
             *counts.entry(workload).or_default() += 1;
         }
     };

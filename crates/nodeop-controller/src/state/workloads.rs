@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use api_types::names::ANNOTATION_WORKLOADS;
-use k8s_openapi::api::core::v1::{Node, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::names::{is_object_name, short_hash};
@@ -19,6 +19,8 @@ use crate::state::observed::{annotation, controller, phase};
 /// Time for which the Pods on the node must stay Ready: ten seconds, and one that the status may
 /// round off. A container without a readiness probe is Ready until it crashes.
 pub(crate) const SETTLE: SignedDuration = SignedDuration::from_secs(11);
+/// A run after which a container is not in a crash loop. The kubelet resets its back-off then.
+const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
 /// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
 /// is enough for the default maximum of 110 Pods per node.
 const MAX_NAMES_BYTES: usize = 8 << 10;
@@ -211,17 +213,34 @@ pub(crate) fn run_hash(pod: &Pod) -> String {
     short_hash(&[&uid, &since, &restarts(pod).to_string()])
 }
 
-/// Reports whether the Pod has only just become Ready after a restart, so that it may be between
-/// two crashes. If the node's clock is wrong, the Pod counts as stable.
-pub(crate) fn has_just_restarted(pod: &Pod, now: Timestamp) -> bool {
+/// Reports whether the Pod has only just become Ready, and the previous run of a container was
+/// short. If the node's clock is wrong, the Pod counts as stable.
+///
+/// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
+/// anew whenever the node does.
+pub(crate) fn may_be_between_crashes(pod: &Pod, now: Timestamp) -> bool {
     let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
-    restarts(pod) > 0 && since.is_some_and(|since| now.duration_since(since.0).abs() < SETTLE)
+    since.is_some_and(|since| now.duration_since(since.0).abs() < SETTLE)
+        && containers(pod)
+            .filter(|container| container.restart_count > 0)
+            .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
 }
 
-fn restarts(pod: &Pod) -> i64 {
+/// Returns how long the previous run of a container lasted, if the kubelet still knows.
+fn previous_run(container: &ContainerStatus) -> Option<SignedDuration> {
+    let run = container.last_state.as_ref()?.terminated.as_ref()?;
+    let (start, end) = (run.started_at.as_ref()?, run.finished_at.as_ref()?);
+    Some(end.0.duration_since(start.0))
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())
+}
+
+fn restarts(pod: &Pod) -> i64 {
+    containers(pod)
         .map(|container| i64::from(container.restart_count))
         .sum()
 }

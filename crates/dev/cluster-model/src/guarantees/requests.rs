@@ -170,11 +170,16 @@ impl World {
         let serving = self
             .profiles()
             .into_iter()
+            .filter(|&profile| {
+                let pods = self.pods_of(profile);
+                !pods.iter().any(|pod| self.looks_unstable(pod, node))
+            })
             .map(|profile| (profile, self.serving(profile)))
             .collect();
         let has_daemon = self
             .pods_of(Profile::Daemon)
             .iter()
+            .filter(|pod| !self.looks_unstable(pod, node))
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
         let request = self.history.operations[operation].request.clone();
         self.history.node(node).claimed_for = Some(request);

@@ -5,7 +5,7 @@ use crate::machines::claimant;
 use crate::state::machine::Power;
 use crate::state::workload::Profile;
 use crate::store::Object;
-use crate::time::Seconds;
+use crate::time::{Seconds, seconds};
 use crate::workloads::shows_ready;
 use crate::world::World;
 
@@ -124,6 +124,15 @@ impl World {
             self.violate("G9 last-ready-pod-evicted", explanation);
         }
         self.await_workload(operation, node, profile);
+    }
+
+    /// Reports whether a Pod on this node cannot be told from one that is between two crashes.
+    pub(super) fn looks_unstable(&self, pod: &Object, node: &str) -> bool {
+        let state = &self.pods[pod.name()];
+        let ran_briefly = state.lost_run.is_some_and(|run| run.lasted < 600);
+        let ready_since = seconds(&pod["status"]["conditions"][0]["lastTransitionTime"]);
+        let is_just_ready = ready_since.is_some_and(|since| self.now.abs_diff(since) <= 10);
+        state.node == node && ran_briefly && is_just_ready
     }
 
     /// Records the workloads that restart with a node.

@@ -42,6 +42,24 @@ pub(crate) enum Run {
     Ended { at: Seconds, exit: Exit },
 }
 
+/// A run of a container that a boot has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LostRun {
+    pub(crate) ended: Seconds,
+    pub(crate) lasted: Seconds,
+}
+
+impl LostRun {
+    /// A container that runs at the start of a scenario has been running for a day.
+    pub(crate) fn new(since: Seconds, ended: Seconds) -> Self {
+        let before_start = if since == 0 { 86_400 } else { 0 };
+        Self {
+            ended,
+            lasted: ended - since + before_start,
+        }
+    }
+}
+
 /// The facts of which a Pod's status is made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -74,6 +92,7 @@ pub(crate) struct PodState {
     pub(crate) is_ready: bool,
     /// How often a boot has restarted its container.
     pub(crate) restarts: u32,
+    pub(crate) lost_run: Option<LostRun>,
     pub(crate) was_evicted: bool,
     /// What the Pod's status shows.
     pub(crate) reported: Option<Report>,
@@ -126,6 +145,12 @@ impl PodState {
             }
         };
         let mut containers = vec![container(main, state)];
+        if let Some(LostRun { ended, lasted }) = self.lost_run {
+            containers[0]["lastState"] = json!({"terminated": {
+                "exitCode": 255, "reason": "Unknown", "finishedAt": timestamp(ended),
+                "startedAt": local_timestamp(ended, clock_error - lasted.cast_signed()),
+            }});
+        }
         if let Some(message) = self.previous_message {
             containers[0]["lastState"] = json!({"terminated": {"exitCode": 1, "message": message}});
             containers[0]["restartCount"] = json!(self.restarts + 1);

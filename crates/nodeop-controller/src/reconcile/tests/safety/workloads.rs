@@ -542,16 +542,36 @@ async fn a_pod_that_is_ready_only_between_its_crashes_is_not_back() {
     assert_completes_soon(&mut world).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_pod_that_is_between_two_crashes_before_the_drain_is_not_expected_back() {
+/// Returns a cluster in which a DaemonSet Pod with this last state became Ready just before the
+/// drain of node `a`, and is not Ready after the reboot.
+async fn restarted_before_the_drain(last_state: &Value) -> World {
     let mut world = rolling(&["a", "b"], &json!({}));
     let restarted = json!({"status": {"containerStatuses": [{"name": "agent", "image": "i",
-        "imageID": "", "ready": true, "restartCount": 7}]}});
+        "imageID": "", "ready": true, "restartCount": 7, "lastState": last_state}]}});
     deploy(&world, "DaemonSet", "agent", &["a"], &restarted);
     world.reach("a", NodeStep::Verifying).await;
     set_pod_ready(&world, "agent-0", false);
     pass_verification(&mut world).await;
-    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    world
+}
+
+fn ran_until(time: &str) -> Value {
+    json!({"terminated": {"exitCode": 255, "startedAt": "2020-01-01T00:00:00Z",
+        "finishedAt": format!("2020-01-01T{time}Z")}})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_is_between_two_crashes_before_the_drain_is_not_expected_back() {
+    for last_state in [json!({}), ran_until("00:09:59")] {
+        let world = restarted_before_the_drain(&last_state).await;
+        assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_is_only_just_ready_again_after_a_long_run_is_expected_back() {
+    let world = restarted_before_the_drain(&ran_until("00:10:00")).await;
+    assert_eq!(reason(&world, "a"), "WorkloadsNotReady");
 }
 
 #[tokio::test(start_paused = true)]
