@@ -147,6 +147,8 @@ pub(crate) enum Disturbance {
     FailWrites,
     /// The next write takes effect, but its response is lost.
     LoseResponse,
+    /// For some minutes, requests fail, lose their response or get it late, each at random.
+    UnreliableRequests,
     /// The API server is down for less than the leader Lease lasts.
     ApiOutage,
     /// The peer, a control-plane node, dies and takes the API server down for a while.
@@ -258,6 +260,12 @@ impl Disturbance {
             | Self::CrashNodeOpController
             | Self::StopUpgradeController
             | Self::ExpireWatches
+            | Self::UnreliableRequests
+            | Self::RevertImage
+            | Self::RaiseConcurrency
+            | Self::StopOnFailure
+            | Self::UncordonOnFailure
+            | Self::SecondCommand
             | Self::ShrinkWorkloads => match moment {
                 Moment::Step(step) => matches!(step, Draining | Running | Rebooting),
                 _ => true,
@@ -277,6 +285,7 @@ impl Disturbance {
                 | Self::RegistryOutage
                 | Self::SlowPull
                 | Self::FailWrites
+                | Self::UnreliableRequests
         )
     }
 
@@ -313,10 +322,17 @@ impl Disturbance {
 
     /// Reports whether the right reaction to it depends on which other nodes there are.
     pub(crate) fn depends_on_shape(self, moment: Moment) -> bool {
+        use NodeStep::{AwaitingReboot, Draining, Preflight, Rebooting, Running, Verifying};
+        let Moment::Step(step) = moment else {
+            return false;
+        };
         match self {
-            Self::PeerNotReady | Self::PeerDies | Self::DeleteNode | Self::ContainerFails => true,
+            // The peer is checked after these steps: before the claim, the command and the reboot.
+            Self::PeerNotReady | Self::PeerDies => matches!(step, Preflight | Draining | Running),
+            Self::DeleteNode => matches!(step, Draining | Rebooting),
+            Self::ContainerFails => matches!(step, Preflight | Running | Verifying),
             // The step outlasts the power cut only if the API server goes down with the node.
-            Self::PowerCut => moment == Moment::Step(NodeStep::AwaitingReboot),
+            Self::PowerCut => step == AwaitingReboot,
             _ => false,
         }
     }
@@ -330,6 +346,7 @@ impl Disturbance {
                 | Self::RaiseConcurrency
                 | Self::SecondOperation
                 | Self::TwoLeaders
+                | Self::PeerDies
         )
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fastrand::Rng;
 use serde_json::{Value, json};
 use strum::VariantArray;
 
@@ -387,6 +388,13 @@ impl Scenario {
             _ => true,
         }
     }
+}
+
+/// Returns random numbers that depend only on a name.
+pub(crate) fn seeded_by(name: &str) -> Rng {
+    Rng::with_seed(name.bytes().fold(0, |seed: u64, byte| {
+        seed.wrapping_mul(31).wrapping_add(byte.into())
+    }))
 }
 
 /// Prints the name by which `MODEL_CASE` selects a scenario.

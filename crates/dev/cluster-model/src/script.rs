@@ -390,6 +390,7 @@ impl World {
             D::DenyNodePatches => self.add_fault(Fault::NodePatchesDenied, HOLD),
             D::FailWrites => self.add_fault(Fault::WritesFail, 25),
             D::LoseResponse => self.add_fault(Fault::ResponseLost, FOREVER),
+            D::UnreliableRequests => self.add_fault(Fault::UnreliableRequests, 3 * HOLD),
             D::ApiOutage => {
                 self.add_fault(Fault::ApiOutage, HOLD);
                 self.update_connectivity();

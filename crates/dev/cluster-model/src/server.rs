@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -36,7 +37,11 @@ pub(crate) fn client(world: &Arc<Mutex<World>>, process: ProcessId) -> Client {
         async move {
             let (parts, body) = request.into_parts();
             let body = body.collect_bytes().await.unwrap();
-            let reply = world.lock().serve(process, &Call::parse(&parts, &body));
+            let call = Call::parse(&parts, &body);
+            let (reply, delay) = world.lock().serve_over_network(process, &call);
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
             let (code, body) = match reply {
                 Reply::Json(code, json) => (code, UnsyncBoxBody::new(Full::from(json))),
                 Reply::Watch(events) => {
@@ -147,6 +152,23 @@ fn meets(object: &Object, preconditions: &Value) -> bool {
 }
 
 impl World {
+    /// Returns the reply that the controller gets, and how long it takes to arrive.
+    fn serve_over_network(&mut self, process: ProcessId, call: &Call) -> (Reply, Duration) {
+        if !self.has_fault(Fault::UnreliableRequests) {
+            return (self.serve(process, call), Duration::ZERO);
+        }
+        let latency = Duration::from_millis(self.random.u64(..100));
+        match self.random.u32(..20) {
+            0 => (failure(500, "InternalError", "etcd is busy"), latency),
+            1 => {
+                drop(self.serve(process, call));
+                (failure(504, "Timeout", "the request timed out"), latency)
+            }
+            2 => (self.serve(process, call), 20 * latency),
+            _ => (self.serve(process, call), latency),
+        }
+    }
+
     fn serve(&mut self, process: ProcessId, call: &Call) -> Reply {
         if !self.processes.is_running(process) || !self.count_request() {
             return Reply::Never;

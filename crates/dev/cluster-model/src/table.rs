@@ -9,7 +9,7 @@ use strum::VariantArray as _;
 
 use crate::disturbance::{Disturbance, Moment};
 use crate::run::{Controllers, steps};
-use crate::scenario::{Event, Operation, Role, Scenario, Shape};
+use crate::scenario::{Event, Operation, Role, Scenario, Shape, seeded_by};
 use crate::setting::Setting;
 use crate::time::Seconds;
 
@@ -101,12 +101,7 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
         // The choice depends only on the cell, so that a new disturbance changes no other case.
         Coverage::Rotating => cells
             .into_iter()
-            .map(|(key, mut cell)| {
-                let seed = key.bytes().fold(0, |seed: u64, byte| {
-                    seed.wrapping_mul(31).wrapping_add(byte.into())
-                });
-                cell.swap_remove(Rng::with_seed(seed).usize(..cell.len()))
-            })
+            .map(|(key, mut cell)| cell.swap_remove(seeded_by(&key).usize(..cell.len())))
             .collect(),
     }
 }

@@ -3,9 +3,10 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use fastrand::Rng;
 use serde_json::{Value, json};
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, seeded_by};
 use crate::state::faults::Faults;
 use crate::state::history::History;
 use crate::state::machine::Machine;
@@ -50,6 +51,8 @@ pub(crate) struct World {
     /// How often the tags of the registry have moved to a new digest.
     pub(crate) tag_moves: u32,
     pub(crate) faults: Faults,
+    /// Chooses the requests that are unreliable.
+    pub(crate) random: Rng,
     pub(crate) script: Script,
     pub(crate) processes: Processes,
     pub(crate) history: History,
@@ -73,6 +76,7 @@ impl World {
             workloads: Vec::new(),
             tag_moves: 0,
             faults: Faults::default(),
+            random: seeded_by(&scenario.to_string()),
             script: Script::new(scenario),
             processes: Processes::default(),
             history: History::default(),

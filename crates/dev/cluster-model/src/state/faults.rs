@@ -18,6 +18,7 @@ pub(crate) enum Fault {
     NodePatchesDenied,
     WritesFail,
     ResponseLost,
+    UnreliableRequests,
     CrashAfterWrite,
     ApiOutage,
     StaleCache(Kind),
