@@ -244,9 +244,7 @@ impl Disturbance {
             | Self::MoveTag
             | Self::StaleImage
             | Self::RejectReboot
-            | Self::InjectSidecar
-            | Self::DisableDrain
-            | Self::EnableDrain => !matches!(moment, Moment::Step(Verifying | Soaking)),
+            | Self::InjectSidecar => !matches!(moment, Moment::Step(Verifying | Soaking)),
             // Neighboring steps treat them alike, and their cases take long.
             Self::NodeJoins
             | Self::IncludeNewNode
@@ -266,6 +264,14 @@ impl Disturbance {
             | Self::StopOnFailure
             | Self::UncordonOnFailure
             | Self::SecondCommand
+            | Self::DisableDrain
+            | Self::EnableDrain
+            | Self::Flap
+            | Self::Retry
+            | Self::Crash
+            | Self::FailWrites
+            | Self::PeerDiesInApiOutage
+            | Self::RaiseMinReady
             | Self::ShrinkWorkloads => match moment {
                 Moment::Step(step) => matches!(step, Draining | Running | Rebooting),
                 _ => true,
