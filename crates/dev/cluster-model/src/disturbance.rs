@@ -291,7 +291,6 @@ impl Disturbance {
                 | Self::RegistryOutage
                 | Self::SlowPull
                 | Self::FailWrites
-                | Self::UnreliableRequests
         )
     }
 
@@ -321,7 +320,9 @@ impl Disturbance {
             | Self::DeleteJob
             | Self::ExceedQuota
             | Self::DenyHostPid
-            | Self::DenyNodePatches => true,
+            | Self::DenyNodePatches
+            // It lasts longer than the model's timeouts, which count the time between retries.
+            | Self::UnreliableRequests => true,
             _ => false,
         }
     }
