@@ -245,7 +245,7 @@ impl Disturbance {
             | Self::StaleImage
             | Self::RejectReboot
             | Self::InjectSidecar => !matches!(moment, Moment::Step(Verifying | Soaking)),
-            // Neighboring steps treat them alike, and their cases take long.
+            // To save time, these come only at three long steps.
             Self::NodeJoins
             | Self::IncludeNewNode
             | Self::IncludeLateNode
