@@ -187,7 +187,7 @@ impl Tool {
             Self::Kyverno => conda("kyverno", "kyverno-cli", "1.17.1"),
             Self::Cosign => conda("cosign", "cosign", "3.0.4"),
             Self::CheckDashboards => nowhere("check-dashboards").or_go("check-dashboards", ".", 20),
-            Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok", 80),
+            Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok", 300),
             Self::CoreDns => conda("coredns", "coredns", "1.8.4").or_go("coredns", ".", 60),
         }
     }
