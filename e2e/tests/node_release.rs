@@ -53,7 +53,7 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
         run(&mut command);
     };
     let helm = |arguments: &str| {
-        let arguments = format!("{arguments} --namespace={NAMESPACE} --wait --timeout=3m");
+        let arguments = format!("{arguments} --namespace={NAMESPACE} --timeout=3m");
         with_cluster(chart::helm(here).unwrap(), &arguments);
     };
     let kubectl = |arguments: &str| {
@@ -65,7 +65,7 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
 
     helm(&format!(
         "install kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
-         --plain-http --create-namespace"
+         --plain-http --create-namespace --wait"
     ));
     runs_a_node_op(&world, "by-chart").await;
     // As in docs/install.md, from a build of one's own to a release. Those images do not exist.
@@ -76,9 +76,10 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
     let own = format!("{upgrade} --set=image.registry=own,image.tag=own --namespace={NAMESPACE}");
     with_cluster(chart::helm(here).unwrap(), &own);
     helm(&format!(
-        "{upgrade} --set=image.registry={registry},image.tag="
+        "{upgrade} --set=image.registry={registry},image.tag= --wait"
     ));
-    helm("uninstall kairos-operator --cascade=foreground");
+    // A plain `--wait` can return before the objects are gone; see the chart's README.
+    helm("uninstall kairos-operator --cascade=foreground --wait=legacy");
 
     kubectl("apply --filename=install.yaml");
     kubectl(&format!(

@@ -98,10 +98,7 @@ async fn an_operation_outlives_upgrade_and_rollback_and_only_crds_outlive_the_ch
     let kept = fixture.node_op(&work).await.unwrap();
     assert_eq!(kept.uid(), started.uid());
 
-    fixture
-        .helm(&["uninstall", "kairos-operator", "--wait"])
-        .await
-        .assert_success();
+    fixture.uninstall().await;
     controller.kill().unwrap();
     assert!(
         fixture.node_op(&work).await.is_some(),

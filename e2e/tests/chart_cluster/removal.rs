@@ -47,10 +47,7 @@ async fn helm_uninstall_does_not_wait_for_operations_and_helm_install_continues_
     fixture.helm(&install).await.assert_success();
     let (controllers, namespace, work) = start_work(&fixture).await;
 
-    fixture
-        .helm(&["uninstall", "kairos-operator", "--wait"])
-        .await
-        .assert_success();
+    fixture.uninstall().await;
     for controller in &controllers {
         controller.kill().unwrap();
     }
@@ -75,10 +72,7 @@ async fn helm_uninstall_does_not_wait_for_operations_and_helm_install_continues_
         .assert_success();
     assert!(!fixture.is_cordoned().await, "the node was not released");
     controller.kill().unwrap();
-    fixture
-        .helm(&["uninstall", "kairos-operator", "--wait"])
-        .await
-        .assert_success();
+    fixture.uninstall().await;
     fixture.follow_readme().await;
     nothing_remains(&fixture, namespace, &work).await;
 }
