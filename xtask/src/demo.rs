@@ -118,7 +118,7 @@ fn with_real_nodes(
         root.prepare(Preparation::NodeFileSystem)
     };
     assets::concurrently(get, || compile(workspace, &FIRST_STEP))?;
-    let mut environment = vec![workspace.binaries_variable()];
+    let mut environment = workspace.cluster_variables();
     environment.extend(
         arguments
             .kairos_vm

@@ -130,6 +130,13 @@ impl Workspace {
         ("KAIROS_E2E_BIN_DIR", self.binaries().display().to_string())
     }
 
+    /// Returns the environment variables of a process that starts test clusters.
+    pub(crate) fn cluster_variables(&self) -> Vec<(&'static str, String)> {
+        // The Kubernetes binaries spend a fifth of their time on garbage collection. This setting
+        // cuts that time to a quarter, at the cost of more memory.
+        vec![self.binaries_variable(), ("GOGC", "400".to_owned())]
+    }
+
     /// Returns the current commit, with `-dirty` if files differ from it.
     pub(crate) fn revision(&self) -> anyhow::Result<String> {
         let output = Command::new("git")

@@ -56,10 +56,7 @@ pub(crate) struct Arguments {
 impl Arguments {
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
-        let mut environment = vec![workspace.binaries_variable()];
-        // The Kubernetes binaries spend a fifth of their time on garbage collection. This setting
-        // cuts that time to a quarter, at the cost of more memory.
-        environment.push(("GOGC", "400".to_owned()));
+        let mut environment = workspace.cluster_variables();
         // Only the nightly run uses new random input: a change must not fail because of an
         // unrelated bug.
         if std::env::var_os("PROPTEST_RNG_SEED").is_none() {
