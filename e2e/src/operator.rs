@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 pub use crate::NAMESPACE;
 use crate::assets::{
     self,
-    root_file_system::{BUILD_TOOLS, WEB_TOOLS},
+    root_file_system::{self, BUILD_TOOLS, WEB_TOOLS},
 };
 use crate::binaries;
 pub use crate::binaries::binary;
@@ -221,10 +221,9 @@ pub fn controller_image(name: &str) -> anyhow::Result<Image> {
 }
 
 /// Returns an image with the tools of image builds: Debian's, and the stand-in for AuroraBoot.
-/// Blocks for about a minute the first time.
+/// Blocks for half a minute the first time.
 pub fn build_tools() -> anyhow::Result<Image> {
-    images::debian(&assets::cache_directory()?, BUILD_TOOLS)?
-        .binary("usr/local/bin/auroraboot", &binary("stand-in-auroraboot")?)
+    image_of_tools(BUILD_TOOLS)?.binary("usr/local/bin/auroraboot", &binary("stand-in-auroraboot")?)
 }
 
 /// Adds the buildah that users get to an image of Debian with its package `buildah`.
@@ -236,10 +235,15 @@ pub fn with_current_buildah(mut image: Image) -> anyhow::Result<Image> {
     image.file("usr/libexec/podman/netavark", 0o755, b"")
 }
 
-/// Returns an image with nginx, tinyproxy and curl from Debian. Blocks for about a minute the first
+/// Returns an image with nginx, tinyproxy and curl from Debian. Blocks for half a minute the first
 /// time.
 pub fn web_tools() -> anyhow::Result<Image> {
-    images::debian(&assets::cache_directory()?, WEB_TOOLS)
+    image_of_tools(WEB_TOOLS)
+}
+
+fn image_of_tools(packages: &[&str]) -> anyhow::Result<Image> {
+    let archive = root_file_system::unpacked(&assets::cache_directory()?, packages)?;
+    images::of_debian(&archive)
 }
 
 /// Returns the path of the static binary of the node agent. Fails if the binary is older than its

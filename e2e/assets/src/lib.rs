@@ -155,7 +155,7 @@ pub fn get_root_file_systems() -> anyhow::Result<()> {
     let cache = cache_directory()?;
     root_file_system::directory(&cache)?;
     for packages in [root_file_system::BUILD_TOOLS, root_file_system::WEB_TOOLS] {
-        root_file_system::with_packages(&cache, packages)?;
+        root_file_system::unpacked(&cache, packages)?;
     }
     Ok(())
 }

@@ -49,26 +49,69 @@ pub const BUILD_TOOLS: &[&str] = &[
 /// Debian packages of a web server, a proxy and an HTTP client.
 pub const WEB_TOOLS: &[&str] = &["nginx-light", "tinyproxy-bin", "curl", "ca-certificates"];
 
-/// Seconds that [`build`] takes on two cores, while Go builds binaries.
-const BUILD_SECONDS: u64 = 100;
-
-/// Documentation is a third of all files, and tests do not need it.
-const OPTIONS: [&str; 4] = [
-    "--variant=minbase",
-    "--dpkgopt=path-exclude=/usr/share/doc/*",
-    "--dpkgopt=path-exclude=/usr/share/man/*",
-    "--dpkgopt=path-exclude=/usr/share/locale/*",
-];
-
-/// Returns the directory with the root file system of nodes, which takes about a minute to build
-/// the first time. Nodes use it read-only, as the lower part of an overlay.
-pub fn directory(cache: &Path) -> anyhow::Result<PathBuf> {
-    let what = "building the root file system of nodes";
-    cached(cache, RELEASE, &NODE_PACKAGES, "directory", what)
+/// How packages get into a system.
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    /// Installed by dpkg, with their maintainer scripts. The system has apt.
+    Install,
+    /// Only unpacked, which takes a third of the time. [`CONFIGURE`] does the rest.
+    Unpack,
 }
 
-/// Returns an archive of a Debian with these packages, which takes about a minute to build the
-/// first time. Needs root and mmdebstrap.
+/// Replaces the maintainer scripts of unpacked packages.
+const CONFIGURE: &str = include_str!("../configure.sh");
+
+impl Method {
+    /// Returns the options of mmdebstrap.
+    fn options(self) -> [&'static str; 4] {
+        match self {
+            Self::Install => [
+                "--variant=minbase",
+                // Documentation is a third of all files, and tests do not need it.
+                "--dpkgopt=path-exclude=/usr/share/doc/*",
+                "--dpkgopt=path-exclude=/usr/share/man/*",
+                "--dpkgopt=path-exclude=/usr/share/locale/*",
+            ],
+            Self::Unpack => [
+                "--variant=extract",
+                "--include=?essential",
+                "--include=mawk",
+                r#"--extract-hook=sh -c "$CONFIGURE" configure.sh "$1""#,
+            ],
+        }
+    }
+
+    /// Returns the seconds that [`build`] takes on two cores, while compilers run.
+    fn seconds(self) -> u64 {
+        match self {
+            Self::Install => 100,
+            Self::Unpack => 40,
+        }
+    }
+}
+
+/// Returns the directory with the root file system of nodes, which is built the first time. Nodes
+/// use it read-only, as the lower part of an overlay.
+pub fn directory(cache: &Path) -> anyhow::Result<PathBuf> {
+    let what = "building the root file system of nodes";
+    cached(
+        cache,
+        RELEASE,
+        &NODE_PACKAGES,
+        Method::Unpack,
+        "directory",
+        what,
+    )
+}
+
+/// Returns an archive of a Debian in which these packages are only unpacked. It is built the first
+/// time. Needs root and mmdebstrap.
+pub fn unpacked(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
+    let what = "unpacking Debian packages";
+    cached(cache, RELEASE, packages, Method::Unpack, "tar", what)
+}
+
+/// Like [`unpacked`], but installs the packages, which takes about a minute.
 pub fn with_packages(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
     of_release(cache, RELEASE, packages)
 }
@@ -76,18 +119,20 @@ pub fn with_packages(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf>
 /// Like [`with_packages`], for another release of Debian.
 pub fn of_release(cache: &Path, release: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
     let what = "building an image of Debian packages";
-    cached(cache, release, packages, "tar", what)
+    cached(cache, release, packages, Method::Install, "tar", what)
 }
 
 fn cached(
     cache: &Path,
     release: &str,
     packages: &[&str],
+    method: Method,
     format: &str,
     what: &str,
 ) -> anyhow::Result<PathBuf> {
     let packages = packages.join(",");
-    let recipe = format!("{release} {format} {packages} {}", OPTIONS.join(" "));
+    let options = method.options().join(" ");
+    let recipe = format!("{release} {format} {packages} {options} {CONFIGURE}");
     let key = format!("{:x}", Sha256::digest(recipe));
     let built = cache.join(format!("debian-{format}-{}", &key[..16]));
     if built.exists() {
@@ -95,20 +140,26 @@ fn cached(
     }
     fs::create_dir_all(cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let lock = built.with_extension("lock");
-    let _lock = crate::build::lock(&lock, "a small Debian", BUILD_SECONDS)?;
+    let _lock = crate::build::lock(&lock, "a small Debian", method.seconds())?;
     if built.exists() {
         return Ok(built);
     }
     let building = built.with_extension("building");
-    crate::progress::with_progress(what, BUILD_SECONDS, || {
-        build(&building, release, format, &packages)
+    crate::progress::with_progress(what, method.seconds(), || {
+        build(&building, release, method, format, &packages)
     })?;
     fs::rename(building, &built)
         .with_context(|| format!("failed to put {} in place", built.display()))?;
     Ok(built)
 }
 
-fn build(target: &Path, release: &str, format: &str, packages: &str) -> anyhow::Result<()> {
+fn build(
+    target: &Path,
+    release: &str,
+    method: Method,
+    format: &str,
+    packages: &str,
+) -> anyhow::Result<()> {
     if target.is_dir() {
         // Left by a build that was killed.
         fs::remove_dir_all(target)
@@ -120,7 +171,8 @@ fn build(target: &Path, release: &str, format: &str, packages: &str) -> anyhow::
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid"])
         .args(["--fork", "--mount-proc", "--kill-child"])
         .args(["--propagation", "private", "mmdebstrap", "--quiet"])
-        .args(OPTIONS)
+        .args(method.options())
+        .env("CONFIGURE", CONFIGURE)
         .arg(format!("--format={format}"))
         .arg(format!("--include={packages}"))
         .arg(release)

@@ -346,7 +346,7 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
 
 /// Prepares what only the OSArtifact build needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
-    let debian = || root_file_system::with_packages(&assets::cache_directory()?, BUILD_TOOLS);
+    let debian = || root_file_system::unpacked(&assets::cache_directory()?, BUILD_TOOLS);
     assets::concurrently(|| debian().map(drop), wait_for_compiler)?;
     store_controller(images, ARTIFACT_CONTROLLER)?;
     let tools = operator::build_tools()?.finish()?;
