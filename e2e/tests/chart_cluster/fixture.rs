@@ -133,8 +133,7 @@ impl Fixture {
         run(kubectl).await
     }
 
-    /// Uninstalls the chart with the command in its README, which promises that the chart can be
-    /// installed again at once. A namespace that is still terminating would prevent that.
+    /// Uninstalls the chart with the command in its README.
     pub(crate) async fn uninstall(&self) {
         let readme = std::fs::read_to_string(chart::directory().join("README.md")).unwrap();
         let command = readme
@@ -143,9 +142,6 @@ impl Fixture {
             .unwrap();
         let arguments: Vec<&str> = command.split(' ').skip(1).collect();
         self.helm(&arguments).await.assert_success();
-        let namespaces: Api<Namespace> = Api::all(self.client.clone());
-        let left = namespaces.get_opt("kairos-operator-detect").await.unwrap();
-        assert!(left.is_none(), "`{command}` did not wait for {left:?}");
     }
 
     /// Runs the last commands in the README of the chart, as a user would copy them into a shell.

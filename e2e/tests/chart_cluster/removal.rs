@@ -4,6 +4,7 @@ use api_types::osartifact::OSArtifact;
 use e2e::chart;
 use e2e::supervisor::ProcessHandle;
 use e2e::wait::eventually;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
@@ -48,6 +49,10 @@ async fn helm_uninstall_does_not_wait_for_operations_and_helm_install_continues_
     let (controllers, namespace, work) = start_work(&fixture).await;
 
     fixture.uninstall().await;
+    // A namespace that is still terminating would fail the next installation.
+    let namespaces: Api<Namespace> = Api::all(fixture.client.clone());
+    let left = namespaces.get_opt("kairos-operator-detect").await.unwrap();
+    assert_eq!(left, None);
     for controller in &controllers {
         controller.kill().unwrap();
     }
