@@ -17,6 +17,8 @@ mkdir -p mnt opt srv run/lock usr/local/bin usr/local/lib usr/local/sbin
 
 cp usr/share/base-passwd/passwd.master etc/passwd
 cp usr/share/base-passwd/group.master etc/group
+sed 's/:.*/:*:::::::/' etc/passwd > etc/shadow
+chmod 600 etc/shadow
 cp usr/share/libc-bin/nsswitch.conf etc/
 printf '127.0.0.1 localhost\n::1 localhost\n' > etc/hosts
 
