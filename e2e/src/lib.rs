@@ -12,6 +12,7 @@
 //! - [`objects`]: creates and changes objects from JSON.
 //! - [`plugin`]: runs `kubectl kairos`.
 //! - [`port`]: reserves ports for servers.
+//! - [`printed`]: what kubectl and Helm print for their user.
 //! - [`tasks`]: a task for each controller, on simulated nodes.
 //! - [`wait`]: waits for an expected change.
 //! - [`world`]: a namespace for one test, and what tests do in it.
@@ -29,6 +30,7 @@ pub mod objects;
 pub mod operator;
 pub mod plugin;
 pub mod port;
+pub mod printed;
 pub mod proxy;
 pub mod supervisor;
 pub mod tasks;

@@ -191,8 +191,7 @@ impl<K> World<K> {
             .output()
             .await
             .unwrap();
-        let text = [output.stdout, output.stderr].concat();
-        String::from_utf8_lossy(&text).into_owned()
+        crate::printed::text(&output)
     }
 
     /// Sets the Pod Security level that the namespace enforces.

@@ -58,11 +58,9 @@ pub(crate) async fn run(mut command: Command) -> Output {
         .await
         .unwrap()
         .unwrap();
-    let out = String::from_utf8_lossy(&output.stdout);
-    let err = String::from_utf8_lossy(&output.stderr);
     Output {
         succeeded: output.status.success(),
-        text: format!("{out}{err}"),
+        text: e2e::printed::text(&output),
     }
 }
 
