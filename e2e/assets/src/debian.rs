@@ -71,7 +71,9 @@ fn unpack(release: &str, package: &str, cache: &Path) -> anyhow::Result<()> {
             ))
             .arg("--option=Dir::Etc::SourceParts=/dev/null")
             .arg(format!("--option=Dir::State::Lists={}", lists.display()))
-            .arg(format!("--option=Dir::Cache={}", work.path().display()))
+            .arg(format!("--option=Dir::Cache={}", cache.display()))
+            // Container images turn this index off, and each call would parse the lists again.
+            .arg("--option=Dir::Cache::pkgcache=pkgcache.bin")
             .args(arguments);
         run(&mut apt)
     };
