@@ -78,7 +78,11 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         return without_root(workspace);
     }
     inputs::check_k3s_user(arguments.k3s.as_deref())?;
-    match Root::obtain() {
+    let root = match Root::authorize() {
+        Ok(root) => prepare_first_step(workspace, &root)?.map(|()| root),
+        Err(reason) => Err(reason),
+    };
+    match root {
         Ok(root) => with_real_nodes(workspace, arguments, &root),
         Err(reason) if arguments.kairos_vm.is_some() || arguments.record.is_some() => Err(reason),
         Err(reason) => {
@@ -106,18 +110,29 @@ fn without_root(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     )
 }
 
+/// Prepares real nodes while the first binaries compile. The inner error says why this host cannot
+/// run real nodes.
+fn prepare_first_step(workspace: &Workspace, root: &Root) -> anyhow::Result<anyhow::Result<()>> {
+    let tools = [&assets::CONTROL_PLANE[..], &assets::NODE, &[Tool::Kubectl]].concat();
+    assets::check_requirements(&tools)?;
+    let mut host = Ok(());
+    let get = || {
+        host = root.prepare(Preparation::Host);
+        if host.is_err() {
+            return Ok(());
+        }
+        assets::get(&tools)?;
+        root.prepare(Preparation::NodeFileSystem)
+    };
+    assets::concurrently(get, || compile(workspace, &FIRST_STEP))?;
+    Ok(host)
+}
+
 fn with_real_nodes(
     workspace: &Workspace,
     arguments: &Arguments,
     root: &Root,
 ) -> anyhow::Result<ExitCode> {
-    let tools = [&assets::CONTROL_PLANE[..], &assets::NODE, &[Tool::Kubectl]].concat();
-    assets::check_requirements(&tools)?;
-    let get = || {
-        assets::get(&tools)?;
-        root.prepare(Preparation::NodeFileSystem)
-    };
-    assets::concurrently(get, || compile(workspace, &FIRST_STEP))?;
     let mut environment = workspace.cluster_variables();
     environment.extend(
         arguments
@@ -205,7 +220,8 @@ fn compile_later_steps(workspace: &Workspace, mut pipe: ChildStdin) -> anyhow::R
 fn compile_in_background(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
     let cargo = workspace.build_binaries(binaries.iter().copied());
     let mut nice = workspace.command("nice");
-    nice.arg(cargo.get_program())
+    nice.args(["-n", "19"])
+        .arg(cargo.get_program())
         .args(cargo.get_args())
         .arg("--quiet");
     ensure_compiled(output::passes(nice)?)

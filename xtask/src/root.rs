@@ -75,18 +75,22 @@ impl Preparation {
 }
 
 impl Root {
-    /// Explains what root is for, asks before using sudo, and prepares the host for real nodes. The
-    /// error says why real nodes cannot run, and callers continue without them.
+    /// Obtains root, and prepares the host for real nodes. The error says why real nodes cannot
+    /// run, and callers continue without them.
     pub(crate) fn obtain() -> anyhow::Result<Self> {
-        println!("{EXPLANATION}");
-        let root = if assets::is_root() {
-            Self::Current
-        } else {
-            authorize_sudo()?;
-            Self::Sudo(sudo_prefix()?)
-        };
+        let root = Self::authorize()?;
         root.prepare(Preparation::Host)?;
         Ok(root)
+    }
+
+    /// Explains what root is for, and asks before using sudo.
+    pub(crate) fn authorize() -> anyhow::Result<Self> {
+        println!("{EXPLANATION}");
+        if assets::is_root() {
+            return Ok(Self::Current);
+        }
+        authorize_sudo()?;
+        Ok(Self::Sudo(sudo_prefix()?))
     }
 
     /// Runs a preparation as root.
