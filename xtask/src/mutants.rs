@@ -120,6 +120,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             .args(*pass_arguments)
             .env("CARGO_TARGET_DIR", directory.join("build"))
             .envs([
+                ("CARGO_INCREMENTAL", "1"),
                 ("RUST_BACKTRACE", "0"),
                 ("MODEL_FAIL_FAST", "1"),
                 suite.scenarios,
