@@ -118,7 +118,9 @@ fn prepare_first_step(workspace: &Workspace, root: &Root) -> anyhow::Result<anyh
     let mut host = Ok(());
     let get = || {
         host = root.prepare(Preparation::Host);
-        if host.is_err() {
+        if let Err(reason) = &host {
+            // Shown at once, because the compiler takes minutes.
+            assets::progress(format!("{reason:#}"));
             return Ok(());
         }
         assets::get(&tools)?;
