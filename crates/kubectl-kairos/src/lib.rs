@@ -3,22 +3,22 @@
 //! The plugin creates the same objects that users could write by hand and reports their status.
 //! The controllers do all the work, so interrupting the plugin does not affect an upgrade.
 //!
-//! `cli` parses the command line, and each module in `commands` implements one subcommand. The
-//! other directories are layers, and each one uses only those before it: `output`, `state`,
-//! `build`, `render`, `client`.
+//! `cli` parses the command line, `completion` completes it, and each module in `commands`
+//! implements one subcommand. The other directories are layers, and each one uses only those before
+//! it: `output`, `state`, `build`, `render`, `client`.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::Parser as _;
 use cli::{Cli, Command};
-use commands::completion;
 use commands::pause::Action;
 
 mod build;
 mod cli;
 mod client;
 mod commands;
+mod completion;
 mod flags;
 mod output;
 mod render;

@@ -15,6 +15,12 @@ use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::{Kind, Operation};
 
+/// The permissions of a subcommand, for tests of the layers below the subcommands.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
+    command: "images",
+    rules: &[("nodes", "list")],
+};
+
 /// Returns a time, in seconds after a fixed start.
 pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds).unwrap()

@@ -8,6 +8,8 @@
 //! - Its messages contain no value of an object other than the object's name.
 //! - It runs in a background task, so that slow checks do not occupy the reconcile workers.
 //! - Once it has proven slow, it queues only with other slow checks; see `Slots`.
+//!
+//! Uses no other directory.
 
 pub mod evaluator;
 mod expression;

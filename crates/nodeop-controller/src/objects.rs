@@ -2,6 +2,8 @@
 //!
 //! All Pods are bound to their node by name, so that they also start on cordoned nodes, and
 //! tolerate every taint.
+//!
+//! May use `state`.
 
 pub(crate) mod post_rollout;
 

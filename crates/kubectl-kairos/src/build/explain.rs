@@ -79,7 +79,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::commands::images::PERMISSIONS;
+    use crate::testing::PERMISSIONS;
 
     fn explained(error: &ApiError) -> String {
         explain(error, &PERMISSIONS, "https://cluster.example:6443", "team").to_string()

@@ -237,7 +237,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::commands::status::PERMISSIONS;
+    use crate::testing::PERMISSIONS;
 
     #[tokio::test]
     async fn flags_select_a_context_and_override_its_cluster_and_namespace() {

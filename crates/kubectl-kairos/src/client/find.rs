@@ -222,8 +222,8 @@ pub(crate) async fn inventory(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::status::PERMISSIONS;
     use crate::testing;
+    use crate::testing::PERMISSIONS;
 
     #[tokio::test]
     async fn a_missing_crd_is_not_reported_as_a_missing_operation() {

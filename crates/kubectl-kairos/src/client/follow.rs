@@ -194,8 +194,8 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::commands::status::PERMISSIONS;
     use crate::testing;
+    use crate::testing::PERMISSIONS;
 
     #[tokio::test]
     async fn a_controller_that_stops_during_an_upgrade_is_reported_until_the_upgrade_changes() {

@@ -18,10 +18,10 @@ use operator_runtime::untrusted;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::status::OVERVIEW_PERMISSIONS;
 use crate::cli::Cli;
 use crate::client::connection::Connection;
 use crate::client::find;
+use crate::commands::status::OVERVIEW_PERMISSIONS;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::print;
 use crate::state::object::{Object, ObjectKind};
