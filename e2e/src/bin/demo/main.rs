@@ -209,6 +209,10 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     }
     let images = nodes.images().clone();
     let last_step = spawn_blocking(move || prepare_last_step(&images));
+    heading(
+        "Start the controllers for upgrades",
+        "The upgrade-controller turns an upgrade into a NodeOp, which the nodeop-controller runs.",
+    );
     shell.run(START_CONTROLLERS).await?;
     shell.run(CONTROLLERS_RUN).await?;
     show_upgrade(&shell, &cluster).await?;
@@ -217,11 +221,11 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
         "A NodeOp runs it with the node's root file system at /host.",
     );
     shell.run(COMMAND).await?;
+    between_steps("making the images for the last step", 20, last_step).await??;
     heading(
         "Build an ISO and download it",
         "An OSArtifact builds it in a Pod, here with a stand-in for AuroraBoot.",
     );
-    between_steps("making the images for the last step", 20, last_step).await??;
     shell.run(START_ARTIFACT_CONTROLLER).await?;
     shell.run(BUILD).await?;
     shell.run(BUILT).await?;
