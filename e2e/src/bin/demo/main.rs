@@ -38,6 +38,7 @@ const START_ARTIFACT_CONTROLLER: &str =
     "kubectl -n kairos-operator scale deployment artifact-controller --replicas 1";
 const BUILD: &str = "kubectl apply -f e2e/src/bin/demo/osartifact.yaml";
 const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --timeout 5m";
+const ARTIFACT: &str = "kubectl get osartifact demo";
 const DOWNLOAD: &str = "kubectl kairos download demo demo.iso";
 const COMMAND: &str = "kubectl kairos run -- grep VERSION /host/etc/kairos-release";
 const KEEP: &str = "- Keep this cluster running, and use it yourself: cargo xtask demo --keep";
@@ -229,6 +230,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     shell.run(START_ARTIFACT_CONTROLLER).await?;
     shell.run(BUILD).await?;
     shell.run(BUILT).await?;
+    shell.run(ARTIFACT).await?;
     // The demo may run as root, which must leave no file in the checkout.
     let shell = Shell {
         directory: cluster.directory().to_owned(),
