@@ -50,6 +50,17 @@ jobs:
         persist-credentials: false
     - uses: ./.github/actions/setup
     - run: cargo xtask test api --only api_recipes
+  benchmark:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      with:
+        persist-credentials: false
+    - uses: ./.github/actions/setup
+    - run: cargo xtask test kwok --only kwok_bench
   demo:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -36,7 +36,7 @@ const PREFIXES: [(&str, Suite); 9] = [
 ];
 
 /// The test files that run only if `--only` names them, because they are slow or need large tools.
-const ON_REQUEST: [&str; 2] = ["api_recipes", "kairos_build"];
+const ON_REQUEST: [&str; 3] = ["api_recipes", "kairos_build", "kwok_bench"];
 
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
@@ -45,14 +45,13 @@ pub(crate) const UNIT: &str = "unit";
 /// none runs alone at the end. Each real node has a cgroup of its own, and starves the processes
 /// outside it. So the two busiest files with real nodes run one after the other, and beside tests
 /// that have few deadlines.
-const LONG_TESTS: [&str; 16] = [
+const LONG_TESTS: [&str; 15] = [
     "artifact_build",
     "guarantees",
     UNIT,
     "chart_documents",
     "chart_cluster",
     "node_upgrade",
-    "kwok_bench",
     "kwok_tenants",
     "kwok_nodeop",
     "node_reboot",
