@@ -41,26 +41,31 @@ const ON_REQUEST: [&str; 3] = ["api_recipes", "kairos_build", "kwok_bench"];
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
 
-/// The test files that take minutes, in the order in which they start: the longest early, so that
-/// none runs alone at the end. Each real node has a cgroup of its own, and starves the processes
-/// outside it. So the two busiest files with real nodes run one after the other, and beside tests
-/// that have few deadlines.
-const LONG_TESTS: [&str; 15] = [
+/// The slow test files, in the order in which they start: the longest early, so that none runs
+/// alone at the end. The two busiest files with real nodes run one after the other, because each
+/// node has a cgroup of its own, and starves the processes outside it. The model runs beside the
+/// files that mostly wait, which would leave the CPUs idle.
+const LONG_TESTS: [&str; 20] = [
     "artifact_build",
-    "guarantees",
     UNIT,
+    "node_release",
     "chart_documents",
     "chart_cluster",
     "node_upgrade",
     "kwok_tenants",
     "kwok_nodeop",
     "node_reboot",
+    "guarantees",
     "node_kairos",
-    "node_release",
-    "node_single",
     "node_network",
+    "node_single",
     "node_nodeop",
+    "node_labeller",
     "node_agent",
+    "kwok_artifact",
+    "kwok_crash",
+    "kwok_labeller",
+    "observe_controllers",
 ];
 
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
