@@ -9,13 +9,16 @@ run=$root/kairos-$$
 # kernel keeps a controller that another group has passed on in the meantime.
 restore_controllers() {
     saved=/run/kairos-operator-e2e.cgroup
-    set -- /sys/fs/cgroup/kairos-[0-9]*
+    unified=/sys/fs/cgroup
+    # A machine with cgroup v1 may have this hierarchy beside the others.
+    [ -e "$unified/cgroup.controllers" ] || unified=$unified/unified
+    set -- "$unified"/kairos-[0-9]*
     if [ ! -e "$saved" ] || [ -d "$1" ]; then
         return
     fi
-    read -r enabled < /sys/fs/cgroup/cgroup.subtree_control
+    read -r enabled < "$unified/cgroup.subtree_control"
     for controller in $enabled; do
-        grep -qw "$controller" "$saved" || echo "-$controller" 2> /dev/null > /sys/fs/cgroup/cgroup.subtree_control
+        grep -qw "$controller" "$saved" || echo "-$controller" 2> /dev/null > "$unified/cgroup.subtree_control"
     done
     rm -f "$saved"
 }
