@@ -17,7 +17,7 @@ pub fn explain(code: ErrorKind, message: &str) -> Option<String> {
     let name = truncate(webhook, 100);
     Some(format!(
         "The admission webhook {name} is not responding. Check the Pods behind it, or delete its \
-         webhook configuration"
+         webhook configuration."
     ))
 }
 

@@ -126,7 +126,7 @@ fn explain_rejection<K: Namespaced>(object: &K, error: &ApiError) -> Option<Reje
         ) => {
             format!("The API server rejects the {kind} {name}: {cause}. The controller retries.")
         }
-        (code, cause) => webhook::explain(code, cause)? + ".",
+        (code, cause) => webhook::explain(code, cause)?,
     };
     Some(Rejection::Temporary {
         reason: BuildReason::PodRejected,
