@@ -224,13 +224,14 @@ impl World {
             request.is_upgrade() && self.exceeds_failure_limit(request, request.spec());
         // A restored operation has had its run.
         let is_restored = record.object.label(RESTORED).is_some();
+        // Only a worker that was down when its turn came is sure to be exempt.
+        let is_over_limit = self.has_too_many_failures(record, |work| work.started_at.is_some());
         if is_replaced
             || has_stopped
             || is_restored
             || has_protection
             || control_plane_failed
-            // Only a worker that was down when its turn came is sure to be exempt.
-|| self.has_too_many_failures(record, |work| work.started_at.is_some())
+            || is_over_limit
         {
             return;
         }
