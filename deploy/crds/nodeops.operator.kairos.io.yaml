@@ -157,7 +157,7 @@ spec:
          description: Cordon the node before the command runs, and uncordon it once it has succeeded. Defaults to false.
          type: boolean
         drainOptions:
-         description: Options for evicting Pods from the node before the command runs. If the node reboots, Pods that cannot be scheduled on any other node are not evicted, unless a custom resource protects them with a PodDisruptionBudget.
+         description: Options for evicting Pods from the node before the command runs. If the node reboots, Pods that fit no other node may restart in place instead.
          properties:
           deleteEmptyDirData:
            default: false
@@ -478,7 +478,7 @@ spec:
            rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
-         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion. Defaults to false.
+         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion, unless they are still waiting for their cordon. Defaults to false.
          type: boolean
         preflight:
          description: A command that runs on each node before anything is changed, and determines whether the node needs the operation.
@@ -605,7 +605,7 @@ spec:
          type: object
         stopOnFailure:
          default: false
-         description: Do not start any more nodes once a node has failed. Nodes in progress run to completion. Workers that were never Ready do not count as failures. Defaults to false.
+         description: Do not start any more nodes once a node has failed. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures. Defaults to false.
          type: boolean
         ttlSecondsAfterFinished:
          default: 86400
@@ -769,7 +769,7 @@ spec:
          maxItems: 64
          type: array
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, the node fails. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, the node fails. A drain waits up to twice as long for such a Pod. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer

@@ -356,7 +356,7 @@ spec:
            rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
-         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion. Defaults to false.
+         description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion, unless they are still waiting for their cordon. Defaults to false.
          type: boolean
         preflightResources:
          description: Requests and limits of the containers that check a node before and after the command. An unset or empty ({}) value has the same meaning as for resources.
@@ -442,7 +442,7 @@ spec:
            type: object
          type: object
         stopOnFailure:
-         description: Do not start any more nodes once a node has failed. If not set, this is true unless maxFailures is set. Nodes in progress run to completion. Workers that were never Ready do not count as failures. Regardless of this field, no worker is upgraded after a control-plane node has failed.
+         description: Do not start any more nodes once a node has failed. If not set, this is true unless maxFailures is set. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures. Regardless of this field, no worker is upgraded after a control-plane node has failed.
          type: boolean
         uncordonOnFailure:
          default: false
@@ -463,7 +463,7 @@ spec:
          minimum: 180.0
          type: integer
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, the node fails. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, the node fails. A drain waits up to twice as long for such a Pod. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer

@@ -167,8 +167,7 @@ pub struct NodeOpSpec {
     pub uncordon_on_failure: bool,
 
     /// Options for evicting Pods from the node before the command runs. If the node reboots, Pods
-    /// that cannot be scheduled on any other node are not evicted, unless a custom resource
-    /// protects them with a PodDisruptionBudget.
+    /// that fit no other node may restart in place instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_options: Option<DrainOptions>,
 
@@ -191,8 +190,9 @@ pub struct NodeOpSpec {
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Option<Concurrency>,
 
-    /// Do not start any more nodes once a node has failed. Nodes in progress run to completion.
-    /// Workers that were never Ready do not count as failures.
+    /// Do not start any more nodes once a node has failed. Nodes in progress run to completion,
+    /// unless they are still waiting for their cordon. Workers that were never Ready do not count
+    /// as failures.
     #[serde(default)]
     pub stop_on_failure: bool,
 
@@ -233,7 +233,8 @@ pub struct NodeOpSpec {
     pub ttl_seconds_after_finished: i32,
 
     /// While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting
-    /// their reboot stay cordoned. Other nodes in progress run to completion.
+    /// their reboot stay cordoned. Other nodes in progress run to completion, unless they are still
+    /// waiting for their cordon.
     #[serde(default)]
     pub paused: bool,
 

@@ -144,9 +144,9 @@ pub struct NodeOpUpgradeSpec {
     pub concurrency: Concurrency,
 
     /// Do not start any more nodes once a node has failed. If not set, this is true unless
-    /// maxFailures is set. Nodes in progress run to completion. Workers that were never Ready do
-    /// not count as failures. Regardless of this field, no worker is upgraded after a control-plane
-    /// node has failed.
+    /// maxFailures is set. Nodes in progress run to completion, unless they are still waiting for
+    /// their cordon. Workers that were never Ready do not count as failures. Regardless of this
+    /// field, no worker is upgraded after a control-plane node has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_on_failure: Option<bool>,
 
@@ -201,7 +201,8 @@ pub struct NodeOpUpgradeSpec {
     pub drain_options: UpgradeDrainOptions,
 
     /// While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting
-    /// their reboot stay cordoned. Other nodes in progress run to completion.
+    /// their reboot stay cordoned. Other nodes in progress run to completion, unless they are still
+    /// waiting for their cordon.
     #[serde(default)]
     pub paused: bool,
 

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// Options for evicting Pods from a node before its upgrade. Evictions respect
 /// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place when
-/// their PodDisruptionBudget allows it. So do Pods that fit no other node, unless a
-/// PodDisruptionBudget can allow their eviction. The node's status lists the Pods that stay.
+/// their PodDisruptionBudget allows it. So do Pods that fit no other node, unless an eviction
+/// helps, as it does for a replica that can be spared. The node's status lists the Pods that stay.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UpgradeDrainOptions {

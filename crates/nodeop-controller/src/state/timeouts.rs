@@ -471,8 +471,8 @@ pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Drain, now);
 }
 
-/// Resets the timer of the wait for workloads, which start anew in another boot. A node that keeps
-/// rebooting still times out, because its verifications add up.
+/// Resets the timer of the wait for workloads, in another boot or once they have settled. A node
+/// that keeps rebooting still times out, because its verifications add up.
 pub(crate) fn restart_workloads(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Workloads, now);
 }

@@ -492,7 +492,7 @@ impl Search<'_> {
         {
             tally.completed_hosts.insert(host.to_owned());
         }
-        // In a crash loop, or if the node's clock is wrong, the age of the Pod  says more.
+        // In a crash loop, or if the node's clock is wrong, the age of the Pod says more.
         tally.note_change(age(self.pass, pod));
         if let Some(changed) = readiness_changed_at(pod)
             && changed <= self.pass.now
