@@ -171,11 +171,10 @@ pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
         .collect();
     nodes.sort_by_cached_key(|(name, node)| {
         let is_own = view.own_node == Some(name.as_str());
-        (
-            !is_control_plane(node),
-            !(spec.disrupts() && needs_repair(view.node_op, node)),
-            is_own,
-        )
+        let is_repair = spec.disrupts() && needs_repair(view.node_op, node);
+        // The drains of the other repairs may need the room that this one brings back.
+        let makes_room = is_repair && has_cordon_of_other(view, node);
+        (!is_control_plane(node), !is_repair, !makes_room, is_own)
     });
     nodes
 }
@@ -279,9 +278,19 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     {
         return None;
     }
-    // Only a node whose command has not started can give up its slot.
-    let (earliest, entry) = cordoned
-        .min_by_key(|(_, entry)| (entry.step == Some(NodeStep::Draining), &entry.claim_time))?;
+    // Only a node whose command has not started can give up its slot, and one that keeps its cordon
+    // makes no room by that.
+    let (earliest, entry) = cordoned.min_by_key(|(name, entry)| {
+        let keeps_cordon = view
+            .nodes
+            .get(*name)
+            .is_some_and(|node| has_cordon_of_other(view, node));
+        (
+            entry.step == Some(NodeStep::Draining),
+            !keeps_cordon,
+            &entry.claim_time,
+        )
+    })?;
     let broken_worker = selected(view)
         .into_iter()
         .find(|(name, node)| !is_control_plane(node) && awaits_repair(view, name, node));
@@ -289,6 +298,11 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
         Some((worker, _)) if view.is_control_plane(earliest, entry) => Some(worker.clone()),
         _ => Some(earliest.clone()),
     }
+}
+
+/// Reports whether another operation has cordoned the node. Only a success removes that cordon.
+fn has_cordon_of_other(view: &View<'_>, node: &Node) -> bool {
+    cordoned_by(node).is_some_and(|owner| owner != Owner::of(view.node_op))
 }
 
 /// Returns the selected nodes that need repair, unless they are protected.

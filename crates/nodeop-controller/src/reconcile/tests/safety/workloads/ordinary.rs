@@ -787,6 +787,16 @@ async fn a_worker_that_needs_repair_follows_the_control_plane_and_precedes_other
 }
 
 #[tokio::test(start_paused = true)]
+async fn of_two_workers_that_need_repair_the_cordoned_one_goes_first() {
+    let mut world = draining_upgrade(&["a", "b"], &json!({}));
+    annotate(&world, "a", &json!({ANNOTATION_UNVERIFIED: "shop/rollout"}));
+    world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
+    settle(&mut world).await;
+    assert_eq!(world.entry("b").step, Some(NodeStep::Running));
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_control_plane_drain_that_waits_for_the_replica_of_a_failed_worker_lets_it_go_first() {
     let mut world = draining_upgrade(&["cp-1", "a", "b"], &json!({}));
     world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
