@@ -118,7 +118,8 @@ pub(super) fn fate_of(pod: &Pod, rules: &Rules<'_>) -> Fate {
         return Fate::Stays(Cause::Immovable("it returns to the node if it is evicted"));
     }
     if budgets::hold_broken_pod(&budgets::covering(&rules.budgets, pod), pod) {
-        let why = "it is not Ready, and its PodDisruptionBudget denies its eviction";
+        let why = "it is not Ready, and its PodDisruptionBudget denies its eviction without \
+                   unhealthyPodEvictionPolicy: AlwaysAllow";
         return Fate::Decided(PodAction::Keep(RemainingPod::new(pod, why)));
     }
     match (option, !is_daemon(pod) && fits_elsewhere(pod, rules)) {

@@ -11,8 +11,9 @@ use super::upgrade::{DRAIN_TIMEOUT, End, WORKLOAD_TIMEOUT};
 use crate::apps::Member;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, NEW_IMAGE, Operation};
-use crate::state::app::{Function, Harm};
-use crate::state::history::track;
+use crate::state::app::{Function, Harm, Storage};
+use crate::state::history::{entries, track};
+use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::World;
 
@@ -141,8 +142,31 @@ impl World {
         {
             return Some(BROKEN_INSTANCE_MANAGER);
         }
+        if self.is_volume_held_by_budget(app) {
+            return Some("limit unhealthy-pod-budget");
+        }
         let is_webhook = self.apps.all[app].function == Function::Webhook;
         (is_webhook && self.serving_replicas(app) == 0).then_some("limit broken-webhook")
+    }
+
+    /// Reports whether a drain has timed out between two PDBs: the user's keeps a broken Pod on the
+    /// node, and Longhorn's stays closed for the volume of that Pod.
+    fn is_volume_held_by_budget(&self, index: usize) -> bool {
+        let app = &self.apps.all[index];
+        let operations = self.store.list(Kind::NodeOp);
+        let has_timed_out = |node: &str| {
+            operations
+                .iter()
+                .flat_map(entries)
+                .any(|(name, entry)| name == node && entry["reason"] == "DrainTimedOut")
+        };
+        self.apps.longhorn_copies.is_some()
+            && app.storage == Some(Storage::Attached)
+            && app.budget.is_some()
+            && self
+                .members(index)
+                .iter()
+                .any(|it| it.is_running() && self.is_harmed(it) && has_timed_out(it.node()))
     }
 
     /// Reports whether no upgraded node had a Pod of this application before its user rolled it
