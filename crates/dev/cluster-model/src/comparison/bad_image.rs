@@ -17,7 +17,7 @@ use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::World;
 
-const CONCURRENT_ROLLOUT: &str = "limit concurrent-rollout";
+pub(super) const CONCURRENT_ROLLOUT: &str = "limit concurrent-rollout";
 const BROKEN_INSTANCE_MANAGER: &str = "limit broken-instance-manager";
 
 /// Upgrades to the bad image, and then to its fix. That is expected to get through if `is_passable`
@@ -38,7 +38,11 @@ pub(super) fn run(
             None => false,
             Some(End::Completed) => {
                 if let Some(app) = world.damaged_app() {
-                    world.report_damage("G9 bad-image-completed", app, "the upgrade completes");
+                    world.report_damage(
+                        spread.class("G9 bad-image-completed", app),
+                        app,
+                        "the upgrade completes",
+                    );
                 }
                 true
             }
@@ -66,9 +70,20 @@ pub(super) fn run(
 struct Spread {
     started: BTreeSet<String>,
     damaged_since: Option<Seconds>,
+    /// The applications that their user's rollout had left without a serving Pod when their node
+    /// was claimed, before the image could harm them.
+    down_for_rollout: BTreeSet<usize>,
 }
 
 impl Spread {
+    fn class(&self, violation: &'static str, app: usize) -> &'static str {
+        if self.down_for_rollout.contains(&app) {
+            CONCURRENT_ROLLOUT
+        } else {
+            violation
+        }
+    }
+
     fn check(&mut self, world: &mut World, cluster: &Cluster) {
         let Some(request) = world.history.requests.get(MAIN) else {
             return;
@@ -88,8 +103,16 @@ impl Spread {
         if let (Some(node), Some(app), Some(since)) = (new.first(), damaged, self.damaged_since)
             && world.now > since + grace
         {
-            world.report_damage("G9 bad-image-spreads", app, &format!("{node} starts"));
+            world.report_damage(
+                self.class("G9 bad-image-spreads", app),
+                app,
+                &format!("{node} starts"),
+            );
         }
+        self.down_for_rollout.extend(
+            (0..world.apps.all.len())
+                .filter(|&app| new.iter().any(|node| world.is_down_for_rollout(app, node))),
+        );
         self.started.extend(new);
         track(&mut self.damaged_since, damaged.is_some(), world.now);
     }
@@ -116,6 +139,14 @@ impl World {
             }),
             node => self.harm_on(member.replica, node).is_some(),
         }
+    }
+
+    fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
+        self.serving_replicas(app) == 0
+            && self
+                .members(app)
+                .iter()
+                .any(|it| it.replica.revision > 0 && it.node() == node && !self.is_harmed(it))
     }
 
     /// Returns the documented limit that keeps the fix away, if one does.

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::bad_image::CONCURRENT_ROLLOUT;
 use super::cluster::Cluster;
 use super::reference::{Reference, Verdict};
 use super::upgrade::{End, WORKLOAD_TIMEOUT};
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::MAIN;
+use crate::state::app::Change;
 use crate::store::Kind;
 use crate::world::World;
 
@@ -71,15 +73,26 @@ impl World {
     }
 
     fn check_availability(&mut self, reference: &Reference) {
-        if let Some(&app) = self
+        let outages: Vec<usize> = self
             .apps
             .outages
             .keys()
-            .find(|it| !reference.outages.contains(it))
-        {
+            .copied()
+            .filter(|it| !reference.outages.contains(it))
+            .collect();
+        for app in outages {
+            // Any drain takes a single replica down, unless it happens to meet the second Pod of a
+            // rolling update.
+            let is_chance = self.apps.all[app].nodes.len() == 1
+                && self.apps.all[app].change == Some(Change::Rolled);
+            let class = if is_chance {
+                CONCURRENT_ROLLOUT
+            } else {
+                "G9 outage"
+            };
             let name = &self.apps.all[app].name;
             let explanation = format!("{name} has no serving Pod, and always had one with kubectl");
-            self.violate("G9 outage", explanation);
+            self.violate(class, explanation);
         }
         if let Some(&app) = self.apps.cut_off.first() {
             let explanation = format!("a replica of {} was not evicted", self.apps.all[app].name);
