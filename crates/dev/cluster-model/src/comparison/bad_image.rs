@@ -38,11 +38,8 @@ pub(super) fn run(
             None => false,
             Some(End::Completed) => {
                 if let Some(app) = world.damaged_app() {
-                    world.report_damage(
-                        spread.class("G9 bad-image-completed", app),
-                        app,
-                        "the upgrade completes",
-                    );
+                    let class = spread.class("G9 bad-image-completed", app);
+                    world.report_damage(class, app, "the upgrade completes");
                 }
                 true
             }
@@ -57,6 +54,8 @@ pub(super) fn run(
             }
             Some(_) => {
                 is_fixed = true;
+                // What it has seen says nothing about the fix.
+                spread = Spread::default();
                 world.log("* the administrator sets a fixed image");
                 world.edit_spec(&json!({"image": Operation::Upgrade.newer_image()}));
                 false
@@ -73,11 +72,14 @@ struct Spread {
     /// The applications that their user's rollout had left without a serving Pod when their node
     /// was claimed, before the image could harm them.
     down_for_rollout: BTreeSet<usize>,
+    /// The application whose damage came only from such a rollout at the previous check. A claim
+    /// is seen one check later, when its drain has moved Pods already.
+    only_rolled: Option<usize>,
 }
 
 impl Spread {
     fn class(&self, violation: &'static str, app: usize) -> &'static str {
-        if self.down_for_rollout.contains(&app) {
+        if self.down_for_rollout.contains(&app) || self.only_rolled == Some(app) {
             CONCURRENT_ROLLOUT
         } else {
             violation
@@ -113,6 +115,7 @@ impl Spread {
             (0..world.apps.all.len())
                 .filter(|&app| new.iter().any(|node| world.is_down_for_rollout(app, node))),
         );
+        self.only_rolled = damaged.filter(|&app| world.is_only_rolled_onto_bad_nodes(app));
         self.started.extend(new);
         track(&mut self.damaged_since, damaged.is_some(), world.now);
     }
@@ -235,7 +238,7 @@ impl World {
             .any(|it| it.class == CONCURRENT_ROLLOUT);
         let class = if is_remote {
             "limit broken-addon"
-        } else if was_short || self.is_only_rolled_onto_bad_nodes(app) {
+        } else if was_short {
             CONCURRENT_ROLLOUT
         } else if self.has_only_broken_instance_managers() {
             BROKEN_INSTANCE_MANAGER
