@@ -179,7 +179,8 @@ pub(super) fn not_evicted(
         }
         rejection => {
             let why = rejection.and_then(|(code, message)| webhook::explain(code, message));
-            RemainingPod::blocked(pod, why.unwrap_or_else(|| error.to_string()))
+            let why = why.unwrap_or_else(|| error.to_string());
+            RemainingPod::blocked(pod, why.trim_end_matches('.'))
         }
     }
 }

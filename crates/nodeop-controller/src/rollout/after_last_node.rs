@@ -201,6 +201,7 @@ async fn create_job(
             Creation::Failed(error) => explain_error(&error).ok_or(error)?,
         },
     };
+    let cause = cause.trim_end_matches('.');
     let problem = format!("cannot be created: {cause}. Do its work by hand");
     Ok(fail(context, node_op, &problem).await)
 }
