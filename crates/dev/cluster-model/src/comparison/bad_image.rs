@@ -69,9 +69,9 @@ pub(super) fn run(
 struct Spread {
     started: BTreeSet<String>,
     damaged_since: Option<Seconds>,
-    /// The applications that their user's rollout had left without a serving Pod when their node
-    /// was claimed, before the image could harm them.
-    down_for_rollout: BTreeSet<usize>,
+    /// The applications that were short because of their user's rollout when a node was claimed,
+    /// and have been since. To later nodes, their Pods were unready before the drain.
+    short_for_rollout: BTreeSet<usize>,
     /// The application whose damage came only from such a rollout at the previous check. A claim
     /// is seen one check later, when its drain has moved Pods already.
     only_rolled: Option<usize>,
@@ -79,7 +79,7 @@ struct Spread {
 
 impl Spread {
     fn class(&self, violation: &'static str, app: usize) -> &'static str {
-        if self.down_for_rollout.contains(&app) || self.only_rolled == Some(app) {
+        if self.short_for_rollout.contains(&app) || self.only_rolled == Some(app) {
             CONCURRENT_ROLLOUT
         } else {
             violation
@@ -111,10 +111,12 @@ impl Spread {
                 &format!("{node} starts"),
             );
         }
-        self.down_for_rollout.extend(
-            (0..world.apps.all.len())
-                .filter(|&app| new.iter().any(|node| world.is_down_for_rollout(app, node))),
-        );
+        self.short_for_rollout.retain(|&app| world.is_short(app));
+        for node in &new {
+            let down =
+                (0..world.apps.all.len()).filter(|&app| world.is_down_for_rollout(app, node));
+            self.short_for_rollout.extend(down.chain(self.only_rolled));
+        }
         self.only_rolled = damaged.filter(|&app| world.is_only_rolled_onto_bad_nodes(app));
         self.started.extend(new);
         track(&mut self.damaged_since, damaged.is_some(), world.now);
@@ -144,12 +146,14 @@ impl World {
         }
     }
 
+    /// Reports whether a rollout has left no serving Pod, before the image has harmed any.
     fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
+        let members = self.members(app);
         self.serving_replicas(app) == 0
-            && self
-                .members(app)
+            && !members.iter().any(|it| self.is_harmed(it))
+            && members
                 .iter()
-                .any(|it| it.replica.revision > 0 && it.node() == node && !self.is_harmed(it))
+                .any(|it| it.replica.revision > 0 && it.node() == node)
     }
 
     /// Returns the documented limit that keeps the fix away, if one does.
@@ -196,11 +200,11 @@ impl World {
         };
         self.apps.longhorn_copies.is_some()
             && app.storage == Some(Storage::Attached)
-            && app.budget.is_some()
-            && self
-                .members(index)
-                .iter()
-                .any(|it| it.is_running() && self.is_harmed(it) && has_timed_out(it.node()))
+            && self.members(index).iter().any(|it| {
+                self.is_harmed(it)
+                    && has_timed_out(it.node())
+                    && !self.budgets_allow_eviction_of_replica(&it.pod)
+            })
     }
 
     /// Reports whether no upgraded node had a Pod of this application before its user rolled it
@@ -230,16 +234,8 @@ impl World {
         // Only the distribution knows that it has rolled an addon on a node that was not upgraded.
         let is_remote =
             self.apps.all[app].harm == Some(Harm::BadTemplate) && self.machines.len() > 1;
-        // To later nodes, such a Pod was unready before their drain.
-        let was_short = self
-            .history
-            .violations
-            .iter()
-            .any(|it| it.class == CONCURRENT_ROLLOUT);
         let class = if is_remote {
             "limit broken-addon"
-        } else if was_short {
-            CONCURRENT_ROLLOUT
         } else if self.has_only_broken_instance_managers() {
             BROKEN_INSTANCE_MANAGER
         } else {

@@ -82,9 +82,10 @@ impl World {
             .collect();
         for app in outages {
             // Any drain takes a single replica down, unless it happens to meet the second Pod of a
-            // rolling update.
+            // rolling update. Ours has no such excuse while the old Pod exists.
             let is_chance = self.apps.all[app].nodes.len() == 1
-                && self.apps.all[app].change == Some(Change::Rolled);
+                && self.apps.all[app].change == Some(Change::Rolled)
+                && self.members(app).iter().all(|it| it.replica.revision > 0);
             let class = if is_chance {
                 CONCURRENT_ROLLOUT
             } else {
