@@ -70,7 +70,14 @@ pub(super) async fn satisfy_preconditions(
 ) -> Result<Option<StepOutcome>> {
     for _ in 0..MAX_CHECKS {
         let unmet = match preconditions::check(pass, name, entry, action).await? {
-            Check::Passed { kept_pods, .. } => {
+            Check::Passed { node, kept_pods } => {
+                if action == Action::Reboot
+                    && kept_pods.is_some()
+                    && let Some(record) = workloads::with_late_starters(pass, &node).await?
+                {
+                    write_claim(pass, &node, entry, Some(&record)).await?;
+                    continue;
+                }
                 entry.claim_time.get_or_insert(Time(pass.now));
                 set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref());
                 return Ok(None);
