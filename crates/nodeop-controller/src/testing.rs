@@ -70,6 +70,44 @@ pub(crate) fn node(name: &str, labels: &Value) -> Arc<Node> {
     Arc::new(as_read(&node))
 }
 
+/// The numbers in the status of a PodDisruptionBudget.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pdb {
+    pub desired: u32,
+    pub healthy: u32,
+    pub expected: u32,
+}
+
+impl Pdb {
+    /// Returns a PDB of this many healthy Pods, which requires none of them.
+    pub(crate) fn of(expected: u32) -> Self {
+        Self {
+            desired: 0,
+            healthy: expected,
+            expected,
+        }
+    }
+
+    pub(crate) fn requiring(self, desired: u32) -> Self {
+        Self { desired, ..self }
+    }
+
+    pub(crate) fn healthy(self, healthy: u32) -> Self {
+        Self { healthy, ..self }
+    }
+
+    /// Returns it as the PDB of the Pods in namespace `shop` that have this label `app`.
+    pub(crate) fn for_app(self, app: &str) -> Value {
+        json!({
+            "metadata": {"name": app, "namespace": "shop", "generation": 1},
+            "spec": {"selector": {"matchLabels": {"app": app}}},
+            "status": {"observedGeneration": 1, "expectedPods": self.expected,
+                "desiredHealthy": self.desired, "currentHealthy": self.healthy,
+                "disruptionsAllowed": self.healthy.saturating_sub(self.desired)},
+        })
+    }
+}
+
 /// Returns the object that this JSON describes, without the fields that the controller never gets.
 pub(crate) fn as_read<K: Untrusted>(object: &Value) -> K {
     untrusted::from_json(object).unwrap()

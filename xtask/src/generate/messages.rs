@@ -16,7 +16,7 @@ each reason. `CAUSE`, `NEXT STEP` and `m` stand for the text of another componen
 
 /// The heading of each section, and its snapshot below `crates`.
 const SNAPSHOTS: [(&str, &str); 4] = [
-    ("NodeOps", "nodeop-controller/src/reconcile/tests/safety"),
+    ("NodeOps", "nodeop-controller/src/reconcile/tests"),
     ("Upgrades", "upgrade-controller/src/decide/tests"),
     ("The node agent", "node-agent/tests/upgrade"),
     ("Builds", "artifact-controller/src/controller/reconcile"),

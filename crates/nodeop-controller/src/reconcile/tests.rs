@@ -1,21 +1,41 @@
 //! Sequences of reconciles in a simulated cluster. Single decisions are tested beside their code.
 
 mod after_last_node;
+mod apps;
+mod at_most_once;
+mod control_plane;
+mod cordons;
+mod drain;
+mod fixtures;
+mod limits;
+mod messages;
 mod new_nodes;
-mod outcomes;
-mod safety;
+mod no_surprises;
+mod node_marks;
+mod previews;
+mod progress;
+mod repair;
+mod replacements;
+mod reporting;
+mod stalls;
+mod untrusted;
+mod verification;
+mod workloads;
 
 use api_types::conditions::types;
 use api_types::names::{
-    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, FINALIZER_NODEOP,
+    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_FINISHED,
+    ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED, FINALIZER_NODEOP, LABEL_NODEOPUPGRADE,
 };
 use operator_runtime::conditions;
 use serde_json::{Value, json};
 
 use api_types::nodeop::{NodeReason, Phase};
 
+use self::apps::*;
+use self::fixtures::*;
 use super::*;
-use crate::testing::{NODE_OP, World, cordon, node_path, plain};
+use crate::testing::{NODE_OP, Pdb, THROTTLED, World, at, cordon, node, node_path, parse, plain};
 
 fn drain() -> Value {
     json!({"command": ["true"], "drainOptions": {"enabled": true}})

@@ -183,26 +183,20 @@ async fn in_the_drain(log: &mut Log) {
 }
 
 async fn with_workloads(log: &mut Log) {
-    let mut world = workloads::rolling(TWO_NODES, &json!({"concurrency": 0}));
-    workloads::deploy(
-        &world,
-        "StatefulSet",
-        "db",
-        &["a", "b", "x"],
-        &workloads::pinned(),
-    );
-    workloads::set_budget(&world, "db", [2, 3, 3]);
+    let mut world = rolling(TWO_NODES, &json!({"concurrency": 0}));
+    deploy(&world, "StatefulSet", "db", &["a", "b", "x"], &pinned());
+    set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(3));
     settle(&mut world).await;
     log.record(&mut world, "two nodes share a PDB").await;
     let mut world = at_step(NodeStep::Preflight, TWO_NODES).await;
     let leaving = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["slow"]}});
-    workloads::deploy(&world, "ReplicaSet", "web", &["a"], &leaving);
+    deploy(&world, "ReplicaSet", "web", &["a"], &leaving);
     world.end_pods("-preflight", 0, "");
     log.record(&mut world, "an evicted Pod terminates").await;
-    let mut world = workloads::broken_daemon_set(TWO_NODES).await;
+    let mut world = broken_daemon_set(TWO_NODES).await;
     log.record_until_timeout(&mut world, "a DaemonSet does not come back")
         .await;
-    let mut world = workloads::broken("StatefulSet", "db", TWO_NODES).await;
+    let mut world = broken("StatefulSet", "db", TWO_NODES).await;
     log.record_until_timeout(&mut world, "a database does not come back")
         .await;
 }

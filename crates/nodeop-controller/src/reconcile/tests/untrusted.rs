@@ -1,6 +1,6 @@
 //! What tenants and kubelets write is never taken for the controller's own text or facts.
 
-use api_types::names::ANNOTATION_FINISHED;
+use k8s_openapi::jiff::Timestamp;
 
 use super::*;
 
@@ -89,7 +89,7 @@ async fn text_in_nodes_pods_and_budgets_becomes_one_bounded_line() {
     let mut quoted = Vec::new();
     for (field, path, change) in cases {
         for paused in [true, false] {
-            let mut world = workloads::rolling(&["a", "b"], &json!({"paused": paused}));
+            let mut world = rolling(&["a", "b"], &json!({"paused": paused}));
             add_workload(&world, "a", &json!([]));
             world.reject("/eviction", 500);
             world.patch(path, change.clone());

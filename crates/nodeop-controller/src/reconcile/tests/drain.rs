@@ -1,0 +1,657 @@
+//! G2 and G9: what a drain does with Pods and their PodDisruptionBudgets.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_uncordoned_after_its_drain_is_drained_again_before_its_reboot() {
+    let mut world = World::new(&drain_and_reboot(), &["a", "b"]);
+    world.reach("a", NodeStep::Running).await;
+    world.patch(NODE_OP, json!({"spec": {"paused": true}}));
+    world.reach("a", NodeStep::AwaitingReboot).await;
+    uncordon(&world, "a");
+    add_protected_workload(&world, "a");
+    world.patch(NODE_OP, json!({"spec": {"paused": false}}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "-reboot"), 0);
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+    assert!(message(&world, "a").contains("shop/web"));
+    world.allow_all();
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(world.get(WEB_POD).is_null());
+    assert_eq!(count(&world, "/jobs/"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cordon_that_is_removed_while_the_command_runs_is_set_again() {
+    let mut world = World::new(&cordon(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    uncordon(&world, "a");
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_arrives_after_the_step_was_recorded_holds_the_job() {
+    let mut world = World::new(&drain(), &["a", "b"]);
+    world.reject("POST /apis/batch", 500);
+    world.reach("a", NodeStep::Starting).await;
+    world.allow_all();
+    add_protected_workload(&world, "a");
+    world.reconcile().await.unwrap();
+    assert_eq!(count(&world, "/jobs/"), 0);
+    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_outage_or_a_startup_taint_of_the_other_node_does_not_end_a_drain() {
+    let taint = json!({"key": "node.cilium.io/agent-not-ready", "effect": "NoSchedule"});
+    for has_taint in [false, true] {
+        let mut world = World::new(&drain_and_reboot(), &["a", "b"]);
+        add_protected_workload(&world, "a");
+        world.reach("a", NodeStep::Draining).await;
+        if has_taint {
+            world.patch(&node_path("b"), json!({"spec": {"taints": [taint]}}));
+        } else {
+            world.set_ready("b", false);
+        }
+        world.reconcile_after(60).await;
+        assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_names_the_pods_that_restart_in_place() {
+    let mut world = World::new(&drain_and_reboot(), &["a"]);
+    add_protected_workload(&world, "a");
+    world.reach("a", NodeStep::Rebooting).await;
+    let kept = warning(&world, "a", "PodsKept").unwrap();
+    assert!(kept.contains("shop/web"), "{kept}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pdb_that_covers_only_the_primary_of_a_database_may_be_lifted_after_the_cordon() {
+    let mut world = World::new(&drain(), &["a", "b"]);
+    add_workload(&world, "a", &json!([]));
+    let replica = json!({"metadata": {"name": "replica", "labels": {"app": "replica"}},
+        "spec": {"nodeName": "b"}});
+    world.put(
+        "/api/v1/namespaces/shop/pods/replica",
+        with(world.get(WEB_POD), &replica),
+    );
+    world.reject("/eviction", 429);
+    settle(&mut world).await;
+    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_terminated_pod_holds_a_reboot_for_three_minutes_whatever_its_grace_period() {
+    let mut world = World::new(&drain_and_reboot(), &["a", "b"]);
+    add_workload(&world, "a", &json!([]));
+    let metadata = json!({"deletionTimestamp": at(3000), "deletionGracePeriodSeconds": 3000,
+        "finalizers": ["example.com/unmount"]});
+    let status = json!({"containerStatuses": [container("main", &succeeded())]});
+    world.patch(WEB_POD, json!({"metadata": metadata, "status": status}));
+    world.reach("a", NodeStep::Draining).await;
+    world.reconcile_after(170).await;
+    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    world.reconcile_after(10).await;
+    assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_eviction_that_a_webhook_denies_with_429_is_explained() {
+    let mut world = World::new(&drain(), &["a", "b"]);
+    add_protected_workload(&world, "a");
+    world.remove(WEB_BUDGET);
+    world.reach("a", NodeStep::Draining).await;
+    assert_eq!(world.entry("a").reason, Some(NodeReason::DrainBlocked));
+    // The mocked API server sends this message with every rejection.
+    assert!(message(&world, "a").contains("Forbidden"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_start_of_a_drain_is_an_event_on_the_node() {
+    let mut world = World::new(&drain(), &["a", "b"]);
+    add_protected_workload(&world, "a");
+    world.reach("a", NodeStep::Draining).await;
+    assert_eq!(event_type(&world, "Draining").as_deref(), Some("Normal"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_on_a_local_volume_is_evicted_when_its_pdb_allows_it() {
+    let mut world = rolling(&["a", "b", "c"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "b", "c"], &pinned());
+    set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
+    assert_eq!(count(&world, "/jobs/"), 0);
+
+    set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    world.reach("a", NodeStep::Running).await;
+    assert!(!exists(&world, "db-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_with_an_empty_dir_restarts_in_place_only_when_its_pdb_allows_it() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    world.reach("a", NodeStep::Running).await;
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(1));
+    world.end_jobs("Complete");
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
+    assert!(message(&world, "a").contains("PodDisruptionBudget shop/web"));
+    assert_eq!(count(&world, "-reboot"), 0);
+
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(exists(&world, "web-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_fails_before_its_cordon_if_an_option_keeps_more_pods_than_their_pdb_can_spare() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &empty_dir());
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    settle(&mut world).await;
+    let option = "deleteEmptyDirData";
+    assert_failed(&world, "a", NodeReason::DrainForbidden, option);
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_whose_pinned_pods_share_a_pdb_go_one_at_a_time() {
+    let mut world = rolling(&["a", "b", "c"], &json!({"concurrency": 0}));
+    deploy(&world, "StatefulSet", "db", &["a", "b", "x"], &pinned());
+    set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    settle(&mut world).await;
+    let mut claimed = ["a", "b"].map(|node| (world.claim_and_cordon(node), node));
+    claimed.sort_unstable();
+    let [((false, false), later), ((true, true), first)] = claimed else {
+        panic!("{claimed:?}");
+    };
+    assert_eq!(reason(&world, later), "BudgetBusy");
+    assert!(message(&world, later).contains(&format!("node {first}")));
+    assert_eq!(world.claim_and_cordon("c"), (true, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_waits_for_another_operation_whose_node_shares_a_pdb() {
+    let mut world = rolling(&["a", "b"], &json!({"excludeNodes": ["b"]}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    world.reach("a", NodeStep::Running).await;
+    let other = with(drain_and_reboot(), &json!({"excludeNodes": ["a"]}));
+    add_other_operation(&world, &other);
+    advance_other_operation(&mut world).await;
+    assert_eq!(world.claim_and_cordon("b"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_pod_is_not_evicted_from_a_node_that_an_administrator_keeps_cordoned() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
+    set_budget(&world, "db", Pdb::of(2).requiring(1).healthy(1));
+    cordon_by_hand(&world, "a");
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
+    set_budget(&world, "db", Pdb::of(2).requiring(1).healthy(2));
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(exists(&world, "db-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_clusters_and_broken_workloads_reboot_without_waiting() {
+    let taint = json!({"spec": {"taints": [{"key": "control-plane", "effect": "NoSchedule"}]}});
+    for (nodes, is_tainted, budget) in [
+        // A single replica with a strict PDB, and one with a PDB that requires nothing.
+        (&["a", "b"][..], false, Pdb::of(1).requiring(1).healthy(1)),
+        (&["a", "b"], false, Pdb::of(1).requiring(0).healthy(1)),
+        // The second replica has no node to run on.
+        (&["a"], false, Pdb::of(2).requiring(1).healthy(1)),
+        (&["a", "b"], true, Pdb::of(2).requiring(1).healthy(1)),
+    ] {
+        let mut world = rolling(nodes, &json!({}));
+        if is_tainted {
+            world.patch(&node_path("b"), taint.clone());
+        }
+        deploy(&world, "StatefulSet", "db", &["a"], &pinned());
+        set_budget(&world, "db", budget);
+        deploy(&world, "DaemonSet", "agent", &["a"], &json!({}));
+        set_pod_ready(&world, "agent-0", false);
+        deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+        set_pod_ready(&world, "web-1", false);
+        world.reach("a", NodeStep::Verifying).await;
+        assert!(exists(&world, "db-0"), "{nodes:?} {budget:?}");
+        if !exists(&world, "web-0") {
+            add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+        }
+        pass_verification(&mut world).await;
+        assert_completes_soon(&mut world).await;
+    }
+}
+
+/// Kubernetes denies the eviction of such a Pod unless its PDB requires Pods and has them.
+#[tokio::test(start_paused = true)]
+async fn a_broken_pod_that_its_pdb_does_not_let_go_restarts_in_place() {
+    for (budget, stays) in [
+        (Pdb::of(1).requiring(0).healthy(0), true),
+        (Pdb::of(3).requiring(2).healthy(0), true),
+        (Pdb::of(2).requiring(1).healthy(1), false),
+    ] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+        set_pod_ready(&world, "web-0", false);
+        set_budget(&world, "web", budget);
+        if !stays {
+            world.allow_all();
+        }
+        world.reach("a", NodeStep::Rebooting).await;
+        assert_eq!(exists(&world, "web-0"), stays, "{budget:?}");
+        assert_eq!(warning(&world, "a", "PodsKept").is_some(), stays);
+    }
+}
+
+/// Kubernetes counts finished Pods as expected if `minAvailable` is a number.
+#[tokio::test(start_paused = true)]
+async fn a_finished_pod_is_no_replica_that_a_strict_pdb_could_wait_for() {
+    for (phase, waits) in [("Succeeded", false), ("Pending", true)] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "db", &["a", "b"], &pinned());
+        world.patch(&pod_path("db-1"), json!({"status": {"phase": phase}}));
+        set_budget(&world, "db", Pdb::of(2).requiring(1).healthy(1));
+        world.patch(&budget_path("db"), json!({"spec": {"minAvailable": 1}}));
+        settle(&mut world).await;
+        assert_eq!(reason(&world, "a") == "DrainBlocked", waits, "{phase}");
+        assert_eq!(count(&world, "/jobs/"), usize::from(!waits), "{phase}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pdb_counts_only_its_own_running_pods() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
+    deploy(&world, "ReplicaSet", "other", &["a"], &empty_dir());
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    world.reach("a", NodeStep::Rebooting).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pdb_of_a_custom_resource_holds_a_pod_with_an_empty_dir_unless_there_is_no_other_node()
+{
+    for (nodes, waits) in [(&["a", "b"][..], true), (&["a"], false)] {
+        let mut world = rolling(nodes, &json!({}));
+        deploy(&world, "ReplicaSet", "engine", &["a"], &empty_dir());
+        set_budget(&world, "engine", Pdb::of(1).requiring(1).healthy(1));
+        world.patch(&budget_path("engine"), owned_by_custom_resource());
+        world.allow_all();
+        settle(&mut world).await;
+        assert_eq!(reason(&world, "a") == "DrainBlocked", waits, "{nodes:?}");
+        assert_eq!(count(&world, "/jobs/"), usize::from(!waits), "{nodes:?}");
+        assert!(exists(&world, "engine-0"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_pod_could_move_waits_for_one_whose_pod_of_the_same_pdb_cannot() {
+    let mut world = rolling(&["a", "b", "c"], &json!({"excludeNodes": ["b", "c"]}));
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
+    set_budget(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
+        RECORD: r#"{"budgets":["shop/web"]}"#});
+    world.patch(
+        &node_path("b"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "BudgetBusy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_the_node_already_has_does_not_make_its_own_pdb_busy() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
+    set_budget(&world, "db", Pdb::of(2).requiring(1).healthy(2));
+    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@uid-1",
+        RECORD: r#"{"budgets":["shop/db"]}"#});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    world.reach("a", NodeStep::Running).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_relies_on_a_replica_elsewhere_unless_that_node_is_disrupted() {
+    let claim = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@9"}}});
+    let cordon = json!({"spec": {"unschedulable": true}});
+    for (changes, expected) in [
+        (json!({}), false),
+        (cordon.clone(), false),
+        (claim.clone(), false),
+        (with(claim, &cordon), true),
+    ] {
+        let mut world = rolling(&["a", "b", "c"], &json!({"excludeNodes": ["b", "c"]}));
+        world.patch(&node_path("b"), changes.clone());
+        deploy(&world, "ReplicaSet", "web", &["b", "a"], &json!({}));
+        settle(&mut world).await;
+        assert_eq!(exists(&world, "web-1"), expected, "{changes}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_does_not_wait_if_no_replacement_will_come() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    let scaled = json!({"spec": {"replicas": 1}});
+    world.patch(&owner_path("ReplicaSet", "web"), scaled);
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_without_a_reboot_spares_the_last_ready_pod_and_waits_for_nothing_after_it() {
+    let fields = json!({"excludeNodes": ["b"], "verify": {"command": ["true"]}});
+    let mut world = World::new(&with(drain(), &fields), &["a", "b"]);
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+    add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    pass_verification(&mut world).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_whose_template_names_the_node_is_evicted_only_once() {
+    for spec in [drain(), drain_and_reboot()] {
+        let mut world = World::new(&with(spec, &json!({"concurrency": 1})), &["a", "b"]);
+        deploy(&world, "ReplicaSet", "camera", &["a"], &json!({}));
+        let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
+        world.patch(&owner_path("ReplicaSet", "camera"), bound);
+        world.reach("a", NodeStep::Draining).await;
+        assert!(!exists(&world, "camera-0"));
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        add_pod(&world, "ReplicaSet", "camera-1", "a", &json!({}));
+        world.reconcile().await.unwrap();
+        assert!(exists(&world, "camera-1"));
+        assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_replica_that_names_its_node_restarts_in_place_despite_a_strict_pdb() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "camera", &["a"], &json!({}));
+    let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
+    world.patch(&owner_path("ReplicaSet", "camera"), bound);
+    set_budget(&world, "camera", Pdb::of(1).requiring(1).healthy(1));
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(warning(&world, "a", "PodsKept").unwrap().contains("camera"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_is_evicted_once_a_replacement_is_ready_or_at_the_timeout() {
+    for is_replaced in [true, false] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+        settle(&mut world).await;
+        add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+        set_pod_ready(&world, "web-2", false);
+        world.reconcile_after(500).await;
+        assert_eq!(count(&world, "/pods/web-"), 2);
+        assert!(message(&world, "a").contains("last Ready Pod of ReplicaSet shop/web"));
+
+        set_pod_ready(&world, "web-2", is_replaced);
+        let seconds = if is_replaced { 0 } else { 100 };
+        world.reconcile_after(seconds).await;
+        assert_eq!(count(&world, "/pods/web-"), 1, "{is_replaced}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_still_waits_after_its_drain_was_interrupted() {
+    let mut world = rolling(&["a", "b"], &json!({"excludeNodes": ["b"]}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+    protect(&world, "a", Some("true"));
+    settle(&mut world).await;
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    protect(&world, "a", None);
+    world.reach("a", NodeStep::Draining).await;
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_drains_at_once_leave_one_of_two_replicas() {
+    let fields = json!({"concurrency": 2, "excludeNodes": ["c"]});
+    let mut world = rolling(&["a", "b", "c"], &fields);
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/pods/web-"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn critical_pods_are_evicted_when_the_others_have_gone_or_may_not_go() {
+    for is_denied in [false, true] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        let critical = json!({"spec": {"priorityClassName": "system-node-critical"}});
+        deploy(&world, "ReplicaSet", "storage", &["a"], &critical);
+        deploy(&world, "ReplicaSet", "client", &["a"], &json!({}));
+        if is_denied {
+            set_budget(&world, "client", Pdb::of(2).requiring(1).healthy(1));
+        }
+        world.reach("a", NodeStep::Draining).await;
+        assert_eq!(exists(&world, "client-0"), is_denied);
+        assert_eq!(exists(&world, "storage-0"), !is_denied);
+        world.reconcile().await.unwrap();
+        assert!(!exists(&world, "storage-0"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_storage_pod_names_the_kept_pods_with_volumes_and_the_option() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "engine", &["a"], &pinned());
+    set_budget(&world, "engine", Pdb::of(1).requiring(1).healthy(1));
+    world.patch(&budget_path("engine"), owned_by_custom_resource());
+    let volumes = json!({"spec": {"volumes": [{"name": "cache", "emptyDir": {}},
+        {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    deploy(&world, "StatefulSet", "db", &["a"], &volumes);
+    settle(&mut world).await;
+    let message = message(&world, "a");
+    for part in ["shop/engine-0", "shop/db-0", "deleteEmptyDirData"] {
+        assert!(message.contains(part), "{message}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_pod_is_evicted_if_a_storage_operator_may_wait_for_its_attached_volume() {
+    for is_ready in [true, false] {
+        let mut world = rolling(&["a", "b", "c"], &json!({}));
+        deploy_managed(&world, "engine", "a");
+        deploy_with_volume(&world, "zigbee");
+        set_pod_ready(&world, "zigbee-0", is_ready);
+        attach(&world, "zigbee");
+        settle(&mut world).await;
+        assert!(!exists(&world, "zigbee-0"), "{is_ready}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_pinned_pod_stays_if_its_eviction_frees_nothing_for_an_operator() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "engine", "a");
+    deploy(&world, "ReplicaSet", "plugin", &["a"], &pinned());
+    deploy_with_volume(&world, "local");
+    settle(&mut world).await;
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
+    assert!(exists(&world, "plugin-0") && exists(&world, "local-0"));
+
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_with_volume(&world, "zigbee");
+    attach(&world, "zigbee");
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(exists(&world, "zigbee-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_pod_with_a_strict_pdb_restarts_in_place_beside_a_database_primary() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "primary", "a");
+    for app in ["nfs", "block"] {
+        deploy_with_volume(&world, app);
+        set_budget(&world, app, Pdb::of(1).requiring(1).healthy(1));
+    }
+    attach(&world, "block");
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(exists(&world, "nfs-0") && exists(&world, "block-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_local_replica_without_a_pdb_is_evicted_and_a_failure_says_that_it_is_pending() {
+    let mut world = rolling(&["a", "b", "c"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "b", "c"], &pinned());
+    world.reach("a", NodeStep::Running).await;
+    assert!(!exists(&world, "db-0"));
+    world.end_jobs("Failed");
+    settle(&mut world).await;
+    assert_failed(&world, "a", NodeReason::CommandFailed, "stay Pending");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_local_replica_stays_if_it_might_not_be_created_again() {
+    let causes: [fn(&World); 3] = [
+        |world| cordon_by_hand(world, "a"),
+        // An ordered StatefulSet creates no Pod while an earlier one is not Ready.
+        |world| set_pod_ready(world, "db-0", false),
+        |world| set_pod_ready(world, "db-1", false),
+    ];
+    for (index, cause) in causes.into_iter().enumerate() {
+        let mut world = rolling(&["a", "b", "c"], &json!({}));
+        deploy(
+            &world,
+            "StatefulSet",
+            "db",
+            &["b", "a", "a", "c"],
+            &pinned(),
+        );
+        cause(&world);
+        world.reach("a", NodeStep::Rebooting).await;
+        assert!(exists(&world, "db-2"), "{index}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_nodes_at_once_do_not_evict_both_local_replicas() {
+    let mut world = rolling(&["a", "b"], &json!({"concurrency": 2}));
+    deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
+    settle(&mut world).await;
+    assert_eq!(count(&world, "/jobs/"), 2);
+    assert_ne!(count(&world, "/pods/db-"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_their_pdb_can_never_spare_restart_in_place_once_its_other_pods_are_ready() {
+    for (nodes, desired, expected) in [
+        // Rook sets `maxUnavailable: 0` while a monitor is out of quorum.
+        (&["b", "a", "c"][..], 3, 3),
+        (&["b", "a", "a"], 2, 3),
+        (&["b", "a"], 2, 2),
+    ] {
+        let mut world = rolling(&["a", "b", "c"], &json!({}));
+        deploy(&world, "StatefulSet", "mon", nodes, &pinned());
+        set_pod_ready(&world, "mon-0", false);
+        set_budget(
+            &world,
+            "mon",
+            Pdb::of(expected).requiring(desired).healthy(expected - 1),
+        );
+        settle(&mut world).await;
+        assert_eq!(reason(&world, "a"), "DrainBlocked", "{nodes:?}");
+
+        set_pod_ready(&world, "mon-0", true);
+        set_budget(
+            &world,
+            "mon",
+            Pdb::of(expected).requiring(desired).healthy(expected),
+        );
+        world.reach("a", NodeStep::Rebooting).await;
+        assert_eq!(count(&world, "/pods/mon-"), nodes.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_strict_pdb_does_not_wait_for_a_broken_pod_on_the_same_node() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a", "a", "b"], &pinned());
+    set_pod_ready(&world, "db-0", false);
+    set_budget(&world, "db", Pdb::of(3).requiring(3).healthy(2));
+    world.reach("a", NodeStep::Rebooting).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_ready_pod_waits_briefly_for_one_that_was_starting_before_the_drain() {
+    let mut world = second_node_is_next();
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
+    world.patch(&pod_path("web-0"), json!({"status": {"phase": "Pending"}}));
+    run_for(&mut world, 80).await;
+    assert!(exists(&world, "web-1"));
+    run_for(&mut world, 60).await;
+    assert!(!exists(&world, "web-1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_only_queued_for_a_pdb_is_not_cordoned_after_a_failure() {
+    let mut world = rolling(&["a", "b", "c"], &json!({"concurrency": 2}));
+    deploy(&world, "StatefulSet", "db", &["a", "b", "c"], &pinned());
+    set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    run_for(&mut world, 40).await;
+    world.end_jobs("Failed");
+    run_for(&mut world, 40).await;
+    assert_eq!(count(&world, "/jobs/"), 1);
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_stays_if_the_status_has_missed_the_claim() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    settle(&mut world).await;
+    world.patch(
+        NODE_OP,
+        json!({"status": {"nodeStatuses": {"a": {"claimTime": null}}}}),
+    );
+    run_for(&mut world, 20).await;
+    assert!(exists(&world, "web-1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_leave_together_if_only_one_node_can_mount_the_volume_that_they_share() {
+    for (kind, mode, attached, stays) in [
+        ("ReplicaSet", "ReadWriteOnce", "data", false),
+        ("ReplicaSet", "ReadWriteOnce", "other", true),
+        ("ReplicaSet", "ReadWriteMany", "data", true),
+        ("StatefulSet", "ReadWriteOnce", "data", true),
+    ] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        attach(&world, attached);
+        let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
+        deploy(
+            &world,
+            kind,
+            "web",
+            &["a", "a"],
+            &json!({"spec": {"volumes": [claim]}}),
+        );
+        let volume = json!({"metadata": {"name": "data"},
+            "spec": {"accessModes": [mode], "claimRef": {"namespace": "shop", "name": "data"}}});
+        world.put("/api/v1/persistentvolumes/data", volume);
+        settle(&mut world).await;
+        assert_eq!(exists(&world, "web-1"), stays, "{kind}, {mode}, {attached}");
+    }
+}

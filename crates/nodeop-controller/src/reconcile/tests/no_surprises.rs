@@ -1,0 +1,82 @@
+//! G11: nothing runs that the user has not asked for.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_or_deletion_of_the_upgrade_holds_without_its_controller() {
+    for change in [
+        json!({"spec": {"paused": true}}),
+        json!({"spec": {"paused": true, "image": 5}}),
+        json!({"metadata": {"deletionTimestamp": at(0), "finalizers": ["example.com/hold"]}}),
+    ] {
+        let mut world = upgrade(json!({}), &["a", "b"]);
+        world.reach("a", NodeStep::Running).await;
+        world.patch(UPGRADE, change.clone());
+        world.end_jobs("Complete");
+        world.reconcile_after(60).await;
+        assert_eq!(
+            world.entry("a").reason,
+            Some(NodeReason::Paused),
+            "{change}"
+        );
+        assert_eq!(world.paths("-reboot"), [""; 0]);
+        assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string());
+
+        let mut world = upgrade(json!({}), &["a", "b"]);
+        world.reach("a", NodeStep::Verifying).await;
+        world.patch(UPGRADE, change.clone());
+        verify(&mut world, "a", 0, "").await;
+        world.reconcile_after(60).await;
+        assert_eq!(world.claim_and_cordon("b"), (false, false), "{change}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_op_of_an_upgrade_never_starts_without_its_owner() {
+    let mut world = upgrade(json!({}), &["a"]);
+    world.patch(NODE_OP, json!({"metadata": {"ownerReferences": null}}));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.paths("/pods/"), [""; 0]);
+    assert_progressing(&world, Reason::UpgradeGone, "delete this NodeOp");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_operation_runs_again_only_for_another_request() {
+    for (command, runs) in [("true", false), ("other", true)] {
+        let spec = json!({"command": ["true"], "includeNewNodes": true});
+        let mut world = World::new(&spec, &["a"]);
+        world.reach("a", NodeStep::Running).await;
+        world.end_jobs("Complete");
+        world.reconcile().await.unwrap();
+        let finished = world.status().completion_time;
+        create_again(&mut world, |it| it["spec"]["command"] = json!([command]));
+        world.reconcile_after(60).await;
+        world.reconcile().await.unwrap();
+        assert_eq!(world.paths("/jobs/").len(), usize::from(runs), "{command}");
+        if !runs {
+            assert_eq!(world.status().phase, Some(Phase::Completed));
+            assert_eq!(world.status().completion_time, finished);
+            assert_progressing(&world, Reason::Restored, "restored");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_of_the_end_is_written_again_and_does_not_stop_a_copy() {
+    let mut world = World::new(&plain(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reconcile().await.unwrap();
+    let record = |world: &World| world.get(NODE_OP)["metadata"]["annotations"].take();
+    let written = record(&world);
+    assert!(written[ANNOTATION_FINISHED].is_string());
+    world.patch(NODE_OP, json!({"metadata": {"annotations": null}}));
+    world.reconcile().await.unwrap();
+    assert_eq!(record(&world), written);
+
+    let of_original = written.to_string().replace("rollout", "original");
+    let of_original: Value = serde_json::from_str(&of_original).unwrap();
+    create_again(&mut world, |it| it["metadata"]["annotations"] = of_original);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.paths("/jobs/").len(), 1);
+}

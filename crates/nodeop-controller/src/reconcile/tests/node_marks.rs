@@ -1,0 +1,120 @@
+//! The annotations that an upgrade leaves on a node where it has not succeeded.
+
+use api_types::next_boot::{Installation, NextBoot};
+use k8s_openapi::api::core::v1::Node;
+
+use super::*;
+use crate::cluster::marks;
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {
+    for (step, expected) in [
+        (NodeStep::Running, Installation::Interrupted),
+        (NodeStep::AwaitingReboot, Installation::Finished),
+    ] {
+        let mut world = upgrade(json!({}), &["a", "b"]);
+        world.reach("a", NodeStep::Running).await;
+        world.patch(NODE_OP, json!({"spec": {"paused": true}}));
+        world.reach("a", step).await;
+        let deleted = json!({"metadata": {"deletionTimestamp": world.now()}});
+        world.patch(NODE_OP, deleted);
+        for _ in 0..3 {
+            world.reconcile().await.unwrap();
+            if world.claim_and_cordon("a") == (false, false) {
+                break;
+            }
+        }
+        let next_boot = NextBoot::of(&parse(&world.get(&node_path("a")))).unwrap();
+        assert_eq!(
+            (&*next_boot.image, next_boot.installation),
+            ("os:v2", expected)
+        );
+        assert!(mark(&world, "b", ANNOTATION_NEXT_BOOT).is_null());
+        let requests = world.server.requests();
+        assert_eq!(
+            requests
+                .iter()
+                .filter(|call| call.body["reason"] == "NextBoot")
+                .count(),
+            1
+        );
+
+        world.sweep_for(100).await;
+        assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string());
+        world.boot("a", "boot-2");
+        world.sweep_for(15).await;
+        assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_null());
+        assert_eq!(mark(&world, "a", ANNOTATION_UNVERIFIED), "shop/rollout");
+    }
+}
+
+/// Returns a cluster whose node `a` is marked as unverified, and has this claim.
+fn marked(claim: Option<&str>) -> (World, NodeOp, Node) {
+    let world = upgrade(json!({}), &["a"]);
+    let annotations = json!({ANNOTATION_UNVERIFIED: "shop/rollout", ANNOTATION_CLAIMED_BY: claim});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    let objects = (
+        parse(&world.get(NODE_OP)),
+        parse(&world.get(&node_path("a"))),
+    );
+    (world, objects.0, objects.1)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_boot_is_marked_only_on_a_claimed_node_that_has_not_rebooted() {
+    let ours = Some("shop/rollout@uid-1");
+    for (claim, step, boot, expected) in [
+        (ours, "Rebooting", "boot-1", true),
+        (None, "Rebooting", "boot-1", false),
+        (ours, "Rebooting", "boot-0", false),
+        (ours, "Verifying", "boot-1", false),
+    ] {
+        let (world, node_op, node) = marked(claim);
+        let entry =
+            json!({"phase": "Running", "step": step, "bootID": boot, "nodeUID": node.uid()});
+        marks::set(world.context(), &node_op, "a", &parse(&entry))
+            .await
+            .unwrap();
+        let is_marked = mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string();
+        assert_eq!(is_marked, expected, "{claim:?} {entry}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_upgrade_heeds_and_removes_the_mark_of_an_unverified_node() {
+    for is_upgrade in [true, false] {
+        let (world, mut node_op, node) = marked(None);
+        if !is_upgrade {
+            node_op.metadata.labels = None;
+        }
+        let needs_verification = async || {
+            marks::needs_verification(world.context(), &node_op, "a")
+                .await
+                .unwrap()
+        };
+        assert_eq!(needs_verification().await, is_upgrade);
+        let entry = NodeStatus::default();
+        marks::clear(world.context(), &node_op, &node, &entry)
+            .await
+            .unwrap();
+        assert_eq!(
+            mark(&world, "a", ANNOTATION_UNVERIFIED).is_null(),
+            is_upgrade
+        );
+        assert!(!needs_verification().await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recheck_removes_a_mark_that_the_cache_does_not_show_yet() {
+    let (world, node_op, mut cached) = marked(None);
+    cached.metadata.annotations = None;
+    let entry = parse(&json!({"phase": "Running", "recheck": "AfterFailure"}));
+    marks::clear(world.context(), &node_op, &cached, &entry)
+        .await
+        .unwrap();
+    assert!(mark(&world, "a", ANNOTATION_UNVERIFIED).is_null());
+}

@@ -1,0 +1,168 @@
+//! What the preview of a paused operation says.
+
+use super::*;
+
+/// Returns the blockers or warnings of the preview, each as `REASON: MESSAGE`.
+fn previewed(world: &World, list: &str) -> Vec<String> {
+    let status = &world.get(NODE_OP)["status"];
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    status["preview"][list]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|found| format!("{}: {}", text(&found["reason"]), text(&found["message"])))
+        .collect()
+}
+
+fn assert_previewed(world: &World, list: &str, expected: &[(&str, &str)]) {
+    let found = previewed(world, list);
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+    for (line, (reason, text)) in found.iter().zip(expected) {
+        assert!(line.starts_with(reason) && line.contains(text), "{line}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_and_the_status_say_that_the_cluster_is_a_node_short() {
+    let mut world = rolling(
+        &["a", "b", "c"],
+        &json!({"paused": true, "excludeNodes": ["c"]}),
+    );
+    world.set_ready("c", false);
+    world.reconcile().await.unwrap();
+    assert_previewed(&world, "blockers", &[]);
+    assert_previewed(&world, "warnings", &[("OtherNodesNotReady", ": c")]);
+
+    world.patch(NODE_OP, json!({"spec": {"paused": false}}));
+    world.reach("a", NodeStep::Running).await;
+    let warning = warning(&world, "a", "OtherNodesNotReady").unwrap();
+    assert!(warning.contains(": c"), "{warning}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_names_workloads_that_will_have_no_ready_pod_but_not_as_blockers() {
+    let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+    deploy(&world, "StatefulSet", "db", &["a"], &pinned());
+    deploy(&world, "StatefulSet", "queue", &["a", "x"], &empty_dir());
+    deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.status().preview.unwrap().blocker_count, 0);
+    let down = ("WorkloadsNotReady", "reboots: StatefulSet shop/db.");
+    let moving = ("WorkloadsNotReady", "node: ReplicaSet shop/web.");
+    assert_previewed(
+        &world,
+        "warnings",
+        &[moving, down, ("PodsKept", "shop/queue-0")],
+    );
+    assert!(exists(&world, "web-0"));
+
+    let no_drain = json!({"drainOptions": {"enabled": false}});
+    let changed = json!({"metadata": {"generation": 2}, "spec": no_drain});
+    world.patch(NODE_OP, changed);
+    world.reconcile().await.unwrap();
+    let down = "reboots: ReplicaSet shop/web, StatefulSet shop/db.";
+    assert_previewed(&world, "warnings", &[("WorkloadsNotReady", down)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_names_each_such_workload_even_if_only_its_template_binds_it() {
+    let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+    let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
+    let apps: Vec<String> = (0..12).map(|index| format!("camera{index}")).collect();
+    for app in &apps {
+        deploy(&world, "ReplicaSet", app, &["a"], &json!({}));
+        world.patch(&owner_path("ReplicaSet", app), bound.clone());
+    }
+    world.reconcile().await.unwrap();
+    let warnings = previewed(&world, "warnings").concat();
+    for app in &apps {
+        assert!(warnings.contains(&format!("shop/{app}")), "{warnings}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
+    for (changes, list, expected) in [
+        (
+            json!({}),
+            "blockers",
+            ("DrainBlocked", "until more of its Pods are Ready"),
+        ),
+        (
+            owned_by_custom_resource(),
+            "warnings",
+            ("Draining", "InstanceManager a"),
+        ),
+    ] {
+        let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+        deploy(&world, "StatefulSet", "db", &["a", "x", "y"], &pinned());
+        set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+        world.patch(&budget_path("db"), changes);
+        world.reconcile().await.unwrap();
+        assert_previewed(&world, list, &[expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_names_a_missing_permission_to_evict_and_a_full_disk() {
+    let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+    deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+    world.reject("/eviction", 403);
+    let conditions = ["Ready", "DiskPressure"].map(|name| json!({"type": name, "status": "True"}));
+    let full = json!({"status": {"conditions": conditions}});
+    world.patch(&node_path("b"), full);
+    world.reconcile().await.unwrap();
+    let expected = [
+        ("PodNotStarting", "DiskPressure"),
+        ("RequestRejected", "evict"),
+    ];
+    assert_previewed(&world, "blockers", &expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_counts_single_replicas_and_names_a_node_that_an_administrator_has_cordoned() {
+    let mut world = rolling(&["a", "b", "c"], &json!({"paused": true}));
+    for index in 0..6 {
+        let app = format!("app{index}");
+        deploy(&world, "ReplicaSet", &app, &["a"], &json!({}));
+    }
+    deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
+    cordon_by_hand(&world, "c");
+    world.reconcile().await.unwrap();
+    let expected = [
+        ("OtherNodesNotReady", "An administrator has cordoned"),
+        ("WorkloadsNotReady", "6 workloads have one replica"),
+    ];
+    assert_previewed(&world, "warnings", &expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_warns_of_a_pdb_that_an_operator_lifts_and_says_when_it_does_not() {
+    let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+    deploy_managed(&world, "engine", "a");
+    world.reconcile().await.unwrap();
+    assert_previewed(&world, "blockers", &[]);
+    let warnings = previewed(&world, "warnings").concat();
+    assert!(warnings.contains("single instance"), "{warnings}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
+    for reboots in [true, false] {
+        let spec = json!({"command": ["true"], "paused": true, "rebootOnSuccess": reboots});
+        let mut world = World::new(&spec, &["a"]);
+        let mark = json!({"image": "os:v2", "bootID": "boot-1", "upgrade": "shop/to-v2",
+            "installation": "Finished"});
+        let annotations = json!({ANNOTATION_NEXT_BOOT: mark.to_string()});
+        world.patch(
+            &node_path("a"),
+            json!({"metadata": {"annotations": annotations}}),
+        );
+        world.reconcile().await.unwrap();
+        let warnings = world.status().preview.unwrap().warnings;
+        let is_named = warnings
+            .iter()
+            .any(|it| it.message.contains("boots os:v2 next"));
+        assert_eq!(is_named, reboots, "{warnings:?}");
+    }
+}
