@@ -12,7 +12,6 @@ use output::{Generated, printed_by};
 #[cfg(test)]
 mod alerts;
 mod chart;
-mod messages;
 mod output;
 mod reference;
 mod values;
@@ -115,10 +114,6 @@ fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
     let (installed, described): (Vec<Value>, Vec<Value>) = printed_by(workspace, "crds")?;
     let mut files = crd_files(&installed)?;
     files.push(chart::readme(workspace)?);
-    files.push(Generated {
-        path: format!("{REFERENCE}/messages.md"),
-        content: messages::page(workspace)?,
-    });
     for crd in described {
         let name = crd["spec"]["names"]["singular"]
             .as_str()

@@ -84,7 +84,6 @@ const OTHER_PAGES: &[&str] = &[
     "docs/guarantees.md",
     "docs/migrate.md",
     "docs/system-upgrade-controller.md",
-    "docs/reference/messages.md",
     "docs/reference/nodeop.md",
     "docs/reference/nodeopupgrade.md",
     "docs/reference/osartifact.md",
