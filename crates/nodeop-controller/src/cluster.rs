@@ -4,6 +4,7 @@
 //! May use `health`, `state` and `objects`.
 
 pub(crate) mod admission;
+pub(crate) mod capacity;
 pub(crate) mod claims;
 pub(crate) mod cleanup;
 pub(crate) mod context;

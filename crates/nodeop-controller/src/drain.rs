@@ -1,26 +1,24 @@
-//! Drains a node: lists its Pods, selects those that must leave, and evicts them. Each reconcile of
-//! the node repeats this until no such Pod is left.
+//! Drains a node. Each reconcile repeats these stages until no Pod has to leave:
 //!
-//! The rules are those of `kubectl drain`, with these differences:
-//!
-//! - On a node that reboots, a Pod may restart in place if it cannot run elsewhere (`staying`).
-//! - A Pod that its controller creates on the node again is not evicted a second time.
-//! - The last Ready Pod of a workload waits for a replacement (`last_ready`).
-//! - Critical Pods go last.
+//! 1. `read` gets the node's Pods, and the `facts` about their PDBs, volumes and replicas.
+//! 2. `rules` gives each Pod its rule. **Start there** to learn what happens to a Pod.
+//! 3. `choose` groups the Pods by the action of their rule, and `plan` holds the result.
+//! 4. `evict` sends the evictions, those of critical Pods last.
 //!
 //! May use `cluster` and what it uses.
 
 pub(crate) mod budgets;
 mod choose;
 mod evict;
+mod facts;
 mod last_ready;
-pub(crate) mod placement;
+mod losses;
 mod plan;
 mod pod;
 mod read;
-mod staying;
+mod rules;
 
-pub(crate) use choose::{other_nodes_not_ready, takes_pods};
+pub(crate) use choose::KeptPods;
 pub(crate) use plan::{DrainPlan, plan};
 pub(crate) use read::has_unused_volumes;
 

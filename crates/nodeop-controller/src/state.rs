@@ -7,6 +7,7 @@ pub(crate) mod blocker;
 pub(crate) mod entry;
 pub(crate) mod image;
 pub(crate) mod observed;
+pub(crate) mod placement;
 pub(crate) mod reason;
 pub(crate) mod requeue;
 pub(crate) mod stall;

@@ -13,6 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
 
+use crate::cluster::capacity;
 use crate::cluster::claims::Owner;
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::BudgetCache;
@@ -101,6 +102,14 @@ impl ReconcileContext<'_> {
                 .nodes
                 .get(node)
                 .is_some_and(|node| lists_node(excluded, node))
+    }
+
+    /// Reports whether an operation is draining the node, or is about to.
+    pub(crate) fn is_losing_pods(&self, node: &str) -> bool {
+        capacity::is_losing_pods(
+            self.recorded_entry(node),
+            self.nodes.get(node).map(AsRef::as_ref),
+        )
     }
 
     /// Returns the timeouts of a node in this step.

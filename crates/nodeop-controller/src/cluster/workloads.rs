@@ -109,6 +109,14 @@ pub(crate) enum Desired {
 }
 
 impl Desired {
+    pub(crate) fn may_have_several_replicas(&self) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Pods(replicas, _) => *replicas > 1,
+            Self::Unknown => true,
+        }
+    }
+
     /// Returns how many of `count` Pods are still asked for.
     pub(crate) fn of(&self, count: u32) -> u32 {
         match self {

@@ -176,9 +176,10 @@ pub(crate) fn denies(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
     allowed_now(budget) == 0 && !is_exempt
 }
 
-/// Reports whether the Pod is not Ready, and these PDBs deny its eviction all the same. Only a
+/// Reports whether the Pod is not Ready, and its PDBs deny its eviction all the same. Only a
 /// repair of the workload would end that, unless an operator manages the PDB.
-pub(crate) fn hold_broken_pod(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> bool {
+pub(crate) fn hold_broken_pod(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    let of_pod = covering(budgets, pod);
     let is_plain = |budget: &&PodDisruptionBudget| {
         custom_resource(budget, pod).is_none() && untrusted::unreadable_reason(*budget).is_none()
     };
@@ -199,6 +200,11 @@ fn is_ready(pod: &Pod) -> bool {
         .iter()
         .flat_map(|status| status.conditions.iter().flatten())
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// Reports whether a PDB that requires Pods covers the Pod.
+pub(crate) fn is_protected(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    covering(budgets, pod).into_iter().any(requires_pods)
 }
 
 /// Reports whether a PDB of a custom resource covers the Pod. Its operator decides when it may go.

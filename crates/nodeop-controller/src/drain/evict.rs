@@ -1,8 +1,6 @@
 //! Evicts the Pods of a plan, and explains why those that remain have not gone.
 
-use std::collections::BTreeMap;
-
-use api_types::nodeop::{DrainOptions, NodeStatus};
+use api_types::nodeop::DrainOptions;
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
@@ -13,15 +11,14 @@ use operator_runtime::names::truncate;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
-use super::choose::counted;
+use super::budgets;
 use super::plan::DrainPlan;
-use super::pod::RemainingPod;
-use super::{budgets, last_ready};
+use super::pod::{RemainingPod, counted};
+use super::rules::Rule;
 use crate::cluster::context::Context;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
-use crate::state::workloads::Workload;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -61,35 +58,32 @@ impl Drain {
 impl DrainPlan {
     /// Tries one eviction as a dry run. Returns `None` if there is no Pod to evict.
     pub(crate) async fn dry_run(&self, context: &Context) -> Option<Result<()>> {
-        let mut eviction = eviction(self.choice.evict.first()?, &self.options);
+        let mut eviction = eviction(&self.choice.evict.first()?.0, &self.options);
         eviction.delete_options.get_or_insert_default().dry_run = Some(vec!["All".to_owned()]);
         Some(context.requests.evict(&eviction).await)
     }
 
     /// Evicts the Pods that have to leave, and returns those that are still there.
-    pub(crate) async fn evict(
-        self,
-        pass: &ReconcileContext<'_>,
-        node: &str,
-        entry: &NodeStatus,
-    ) -> Result<Drain> {
+    pub(crate) async fn evict(self, pass: &ReconcileContext<'_>, node: &str) -> Result<Drain> {
         let context = pass.context;
         let choice = &self.choice;
-        let last_ready = last_ready::find(pass, node, entry, &self.replicated).await?;
         // Other nodes may be waiting for the memory of this plan.
         let deadline = Instant::now() + context.requests.timeout / 2;
-        let (critical, others): (Vec<&Pod>, Vec<&Pod>) =
-            choice.evict.iter().partition(|pod| is_critical(pod));
+        let (critical, others): (Vec<_>, Vec<_>) =
+            choice.evict.iter().partition(|(pod, _)| is_critical(pod));
         let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
-        let one = |pod| self.evict_one(context, node, pod, &last_ready, deadline);
+        let one = |pod| self.evict_one(context, node, pod, deadline);
         left.extend(run_evictions(others.into_iter().map(one).collect()).await);
         // A Pod that may not go does not count: its PDB may be waiting for a critical Pod's volume.
-        if left.iter().all(|left| left.is_blocked) {
+        if left.iter().all(|left| left.is_blocked)
+            && choice.last_ready.iter().all(|(pod, _)| is_critical(pod))
+        {
             left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
         } else {
             let why = "it is critical, so it is evicted last";
-            left.extend(critical.iter().map(|pod| RemainingPod::new(pod, why)));
+            left.extend(critical.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
         }
+        left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
         Ok(Drain { left })
     }
 
@@ -97,16 +91,9 @@ impl DrainPlan {
         &self,
         context: &Context,
         node: &str,
-        pod: &Pod,
-        last_ready: &BTreeMap<Workload, String>,
+        (pod, rule): &(Pod, Rule),
         deadline: Instant,
     ) -> RemainingPod {
-        if let Some(workload) = Workload::of(pod)
-            && last_ready.get(&workload) == pod.metadata.name.as_ref()
-        {
-            let why = format!("the last Ready Pod of {workload}, until a replacement is Ready");
-            return RemainingPod::new(pod, why);
-        }
         if context.eviction_throttles.is_throttled(node) {
             return RemainingPod::blocked(pod, THROTTLED);
         }
@@ -117,7 +104,9 @@ impl DrainPlan {
         context.metrics.evicted(result.as_ref().err());
         let Err(error) = result else {
             let pod_namespace = pod.namespace();
-            tracing::info!(pod_namespace, pod = name(pod), "evicted a pod");
+            let why = rule.why();
+            let rule = <&str>::from(rule);
+            tracing::info!(pod_namespace, pod = name(pod), rule, why, "evicted a pod");
             return RemainingPod::new(pod, "terminating");
         };
         if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {

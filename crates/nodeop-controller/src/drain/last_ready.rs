@@ -1,131 +1,200 @@
-//! Finds the Pods that a drain leaves until later, because their workloads would otherwise have no
-//! Ready Pod. This protects workloads with several replicas that have no PodDisruptionBudget.
+//! Finds the Pods for the rule `LastReady`, which protects workloads that have several replicas but
+//! no PodDisruptionBudget (PDB). All conditions of that rule are in this file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::nodeop::{NodeStatus, NodeStep};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use api_types::nodeop::{DrainOptions, NodeOpSpec, NodeStatus};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::choose::takes_pods;
-use crate::cluster::claims::claimed_by;
+use super::facts::{Constraints, Mobility, Target};
+use super::pod::claims;
+use super::{budgets, read};
+use crate::cluster::capacity::takes_pods;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::workloads::{self, Scope};
-use crate::state::observed::{is_cordoned, is_schedulable};
-use crate::state::stall::is_stalled;
+use crate::state::observed::is_schedulable;
+use crate::state::stall;
 use crate::state::workloads::{Record, Workload, is_available, node_of};
 
-/// Returns the name of the Pod on `node` that has to stay, for each of these workloads that has
-/// one.
-///
-/// Of its Ready Pods, a workload relies on one whose node is not disrupted, and otherwise on the
-/// newest. All drains come to the same choice, so two of them never rely on each other's Pod.
+/// Returns the workloads that had several Ready Pods before the drain.
+pub(super) fn replicated(
+    spec: &NodeOpSpec,
+    target: &Target<'_>,
+    record: &Record,
+) -> BTreeSet<Workload> {
+    let timeout = replacement_timeout(spec, target.options);
+    if target
+        .since
+        .is_none_or(|since| target.now.duration_since(since) >= timeout)
+    {
+        return BTreeSet::new();
+    }
+    record
+        .ready
+        .iter()
+        .filter(|(workload, ready)| **ready > 1 || record.starting.contains(workload))
+        .map(|(workload, _)| workload.clone())
+        .collect()
+}
+
+/// Returns for how long a drain waits for replacements at most: one timeout until they exist, and
+/// another one until they show that the image is bad. It leaves time to evict the last Pods.
+fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
+    let timeout = spec.rollout.workload_timeout().saturating_mul(2);
+    let seconds = match options.timeout_seconds {
+        0 => timeout,
+        drain => timeout.min(drain / 2),
+    };
+    SignedDuration::from_secs(seconds.into())
+}
+
+/// Returns the name of the Pod that has to wait, for each `replicated` workload that has one.
 pub(super) async fn find(
     pass: &ReconcileContext<'_>,
-    node: &str,
     entry: &NodeStatus,
-    candidates: &BTreeSet<Workload>,
+    target: &Target<'_>,
+    pods: &[Pod],
+    constraints: &Constraints,
+    replicated: BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, String>> {
-    let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
-    let mut best = BTreeMap::new();
-    let mut unscheduled = BTreeSet::new();
-    let mut starting = BTreeSet::new();
-    let mut suspects = BTreeSet::new();
-    for namespace in namespaces {
-        let compare = |workload: Workload, pod: &Pod| {
-            if !candidates.contains(&workload) || pod.metadata.deletion_timestamp.is_some() {
-                return;
-            }
-            let Some(host) = node_of(pod) else {
-                unscheduled.insert(workload);
-                return;
-            };
-            if !is_available(pod) {
-                if pass.node_op.spec.reboot_on_success && pass.has_completed(host) {
-                    suspects.insert(workload.clone());
-                }
-                starting.insert(workload);
-                return;
-            }
-            let is_safe = host != node && !is_node_losing_pods(pass, host);
-            let created = pod.creation_timestamp();
-            let rank = (is_safe, created, pod.name_any(), host == node);
-            if best.get(&workload).is_none_or(|known| rank > *known) {
-                best.insert(workload, rank);
+    let mut candidates = &replicated & &unprotected(pods, constraints, target);
+    let is_candidate = |pod: &Pod| Workload::of(pod).is_some_and(|it| candidates.contains(&it));
+    if pods
+        .iter()
+        .any(|pod| is_candidate(pod) && claims(pod).next().is_some())
+    {
+        // No replacement can start elsewhere while the last Pod holds the volume that they share.
+        let sharing = read::sharing_exclusive_volume(pass, target.node, pods, &candidates).await?;
+        candidates = &candidates - &sharing;
+    }
+
+    let is_stalled = stall::is_still_stalled(entry, &pass.nodes, pass.now);
+    let is_node_expected = target
+        .other_nodes()
+        .any(|node| takes_pods(node, pass.now) && !is_schedulable(node));
+    let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
+    let has_timed_out = target
+        .since
+        .is_some_and(|since| pass.now.duration_since(since) >= timeout);
+    let record = pass
+        .nodes
+        .get(target.node)
+        .map(|node| Record::of(node))
+        .unwrap_or_default();
+
+    let mut last = BTreeMap::new();
+    for (workload, replicas) in read_replicas(pass, target.node, &candidates).await? {
+        let Some(survivor) = replicas.survivor.filter(|survivor| survivor.is_here) else {
+            continue;
+        };
+        let is_worth_waiting = match replicas.replacement {
+            // A Pod that was not Ready before the drain may never be.
+            _ if is_stalled && record.starting.contains(&workload) => false,
+            // The image may be bad, and this Pod the only one that still works.
+            Replacement::OnUpgradedNode => true,
+            // No other node has room, and none is coming back. Only this node's uncordon helps.
+            Replacement::Unscheduled if is_stalled && !is_node_expected => false,
+            Replacement::Absent | Replacement::Unscheduled | Replacement::Starting => {
+                !has_timed_out
             }
         };
-        workloads::visit_pods(pass.context, Scope::Namespace(namespace), compare).await?;
-    }
-    // A replacement that the scheduler cannot place while no other node is away needs this one.
-    if is_stalled(entry, pass.now) && !is_another_node_expected(pass, node) {
-        best.retain(|workload, _| !unscheduled.contains(workload) || starting.contains(workload));
-    }
-    // A Pod that was not Ready before the drain may never be.
-    if is_stalled(entry, pass.now)
-        && let Some(node) = pass.nodes.get(node)
-    {
-        let record = Record::of(node);
-        best.retain(|workload, _| !record.starting.contains(workload));
-    }
-    // After the timeout, only a replacement that may yet fail the node is worth waiting for.
-    let timeout = i64::from(pass.node_op.spec.rollout.workload_timeout());
-    if let Some(claimed) = &entry.claim_time
-        && pass.now.duration_since(claimed.0).as_secs() >= timeout
-    {
-        best.retain(|workload, _| suspects.contains(workload));
-    }
-    let mut last = BTreeMap::new();
-    for (workload, (_, _, pod, is_here)) in best {
         // A workload that was scaled down to one replica starts no replacement.
-        if is_here && workloads::desired(pass.context, &workload).await?.of(2) == 2 {
-            last.insert(workload, pod);
+        if is_worth_waiting
+            && workloads::desired(pass.context, &workload)
+                .await?
+                .may_have_several_replicas()
+        {
+            last.insert(workload, survivor.name);
         }
     }
     Ok(last)
 }
 
-fn is_another_node_expected(pass: &ReconcileContext<'_>, except: &str) -> bool {
-    pass.nodes
-        .iter()
-        .any(|(name, node)| name != except && takes_pods(node, pass.now) && !is_schedulable(node))
-}
-
-/// Reports whether an operation is draining the node, or is about to.
-pub(super) fn is_node_losing_pods(pass: &ReconcileContext<'_>, node: &str) -> bool {
-    is_losing_pods(
-        pass.recorded_entry(node),
-        pass.nodes.get(node).map(AsRef::as_ref),
-    )
-}
-
-/// The status of this operation shows a drain before the cache of Nodes does.
-fn is_losing_pods(entry: Option<&NodeStatus>, node: Option<&Node>) -> bool {
-    let is_own = entry.is_some_and(|entry| match entry.step {
-        Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),
-        step => step.is_some_and(NodeStep::is_out_of_service),
+/// Returns the workloads whose Ready Pods can move, and that no PDB protects on this node.
+fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> BTreeSet<Workload> {
+    let workloads_where = |matches: &dyn Fn(&Pod) -> bool| -> BTreeSet<Workload> {
+        pods.iter()
+            .filter(|pod| is_available(pod) && target.is_candidate(pod))
+            .filter(|pod| target.forbidding_option(pod).is_none() && matches(pod))
+            .filter_map(Workload::of)
+            .collect()
+    };
+    let movable = workloads_where(&|pod| {
+        budgets::covering(&constraints.budgets, pod).is_empty()
+            && constraints.mobility(pod, target) == Mobility::Movable
     });
-    is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())
+    // A database may have a PDB only for its primary, which cannot hand over until the replica
+    // beside it has moved. That replica must not wait in turn.
+    let protected = workloads_where(&|pod| budgets::is_protected(&constraints.budgets, pod));
+    &movable - &protected
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+/// The Pods of one workload in the whole cluster.
+#[derive(Default)]
+struct Replicas {
+    /// The Ready Pod on which the workload relies during drains.
+    survivor: Option<ReadyPod>,
+    /// Of its unready Pods, the one that is the best reason to wait.
+    replacement: Replacement,
+}
 
-    use super::*;
-    use crate::testing::parse;
+/// A workload relies on its greatest Pod: one whose node is not being drained, and otherwise the
+/// newest. All drains come to the same choice, so two of them never rely on each other's Pod.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReadyPod {
+    is_safe_from_drains: bool,
+    created: Option<Time>,
+    name: String,
+    is_here: bool,
+}
 
-    #[test]
-    fn the_status_shows_a_disruption_from_the_drain_until_the_soak() {
-        for (step, expected) in [
-            ("Preflight", false),
-            ("Draining", true),
-            ("Running", true),
-            ("Verifying", true),
-            ("Soaking", false),
-        ] {
-            let entry = parse(&json!({"phase": "Running", "step": step}));
-            assert_eq!(is_losing_pods(Some(&entry), None), expected, "{step}");
-        }
+/// The state of an unready Pod. A later variant is a better reason to wait.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Replacement {
+    #[default]
+    Absent,
+    Unscheduled,
+    Starting,
+    OnUpgradedNode,
+}
+
+async fn read_replicas(
+    pass: &ReconcileContext<'_>,
+    node: &str,
+    candidates: &BTreeSet<Workload>,
+) -> Result<BTreeMap<Workload, Replicas>> {
+    let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
+    let mut all: BTreeMap<Workload, Replicas> = BTreeMap::new();
+    for namespace in namespaces {
+        let count = |workload: Workload, pod: &Pod| {
+            if !candidates.contains(&workload) || pod.metadata.deletion_timestamp.is_some() {
+                return;
+            }
+            let replicas = all.entry(workload).or_default();
+            let replacement = match node_of(pod) {
+                Some(host) if is_available(pod) => {
+                    let ready = ReadyPod {
+                        is_safe_from_drains: host != node && !pass.is_losing_pods(host),
+                        created: pod.creation_timestamp(),
+                        name: pod.name_any(),
+                        is_here: host == node,
+                    };
+                    replicas.survivor = replicas.survivor.take().max(Some(ready));
+                    return;
+                }
+                Some(host) if pass.node_op.spec.reboot_on_success && pass.has_completed(host) => {
+                    Replacement::OnUpgradedNode
+                }
+                Some(_) => Replacement::Starting,
+                None => Replacement::Unscheduled,
+            };
+            replicas.replacement = replicas.replacement.max(replacement);
+        };
+        workloads::visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
     }
+    Ok(all)
 }

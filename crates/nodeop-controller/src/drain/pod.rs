@@ -1,67 +1,20 @@
-//! What a drain can do with one Pod, and what that depends on. Pure.
-
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+//! What a drain needs to know about a single Pod, and how its messages name Pods. Pure.
 
 use api_types::nodeop::DrainOptions;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Pod, Volume};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use crate::state::observed::{OwnerId, name};
-use crate::state::workloads::Workload;
+use crate::state::observed::{controller, name, phase};
+use crate::state::text::first_few;
 
-/// What a drain depends on, besides the Pods.
-pub(crate) struct Rules<'a> {
-    /// The options of the operation.
-    pub options: &'a DrainOptions,
-    /// True if the node reboots after the drain.
-    pub reboots: bool,
-    /// All Nodes.
-    pub nodes: &'a BTreeMap<String, Arc<Node>>,
-    /// Name of the node that is drained.
-    pub node: String,
-    /// The node affinity of each volume, by namespace and name of its claim.
-    pub volumes: HashMap<(String, String), NodeSelector>,
-    /// The PodDisruptionBudgets that select a Pod of the node.
-    pub budgets: Vec<PodDisruptionBudget>,
-    /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
-    pub bound: BTreeSet<Workload>,
-    /// Workloads with a pinned Pod here that have Pods elsewhere, and whose Pods are all Ready and
-    /// safe from other drains.
-    pub served_elsewhere: BTreeSet<Workload>,
-    /// The claims of the volumes that are attached to the node, by namespace and name, if an
-    /// operator may be waiting for them to be detached.
-    pub awaited_volumes: BTreeSet<(String, String)>,
-    /// True if an administrator has cordoned the node, so that no evicted Pod can return.
-    pub stays_cordoned: bool,
-    /// All NodeOps and their Jobs, whose Pods work on the node.
-    pub own_controllers: BTreeSet<OwnerId>,
-    /// Namespace of this controller.
-    pub own_namespace: &'a str,
-    /// When the drain of the node started.
-    pub since: Option<Timestamp>,
-    /// The current time.
-    pub now: Timestamp,
-}
-
-impl Rules<'_> {
-    pub(super) fn other_nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes
-            .iter()
-            .filter(|(name, _)| **name != self.node)
-            .map(|(_, node)| node.as_ref())
-    }
-
-    /// Reports whether the Pod was created after the drain had started.
-    pub(super) fn is_new(&self, pod: &Pod) -> bool {
-        let created = pod.metadata.creation_timestamp.as_ref();
-        self.since
-            .zip(created)
-            .is_some_and(|(since, created)| created.0 > since)
-    }
-}
+/// Time from the end of a Pod's grace period after which it should be gone.
+const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
+/// How long after its eviction a Pod whose containers have exited delays a reboot. Only the reboot
+/// frees volumes that cannot be unmounted.
+const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
+/// Annotation of a mirror Pod, which is the API server's copy of a static Pod.
+pub(super) const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,40 +44,93 @@ impl RemainingPod {
     }
 }
 
-/// What a drain does with one Pod.
-pub(super) enum PodAction {
-    Ignore,
-    Evict,
-    AwaitEnd(RemainingPod),
-    Keep(RemainingPod),
-    Hold(RemainingPod),
-    Forbid(RemainingPod),
+/// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
+pub(super) fn counted(left: &[RemainingPod]) -> String {
+    let mut left: Vec<&RemainingPod> = left.iter().collect();
+    left.sort_by_key(|left| (!left.is_blocked, &left.pod));
+    let pods = if left.len() == 1 { "Pod" } else { "Pods" };
+    let names = first_few(&left, ", ", |left| format!("{} ({})", left.pod, left.why));
+    format!("{} {pods}: {names}", left.len())
 }
 
-/// What follows from one Pod alone.
-pub(super) enum Fate {
-    Decided(PodAction),
-    /// It cannot run elsewhere during the reboot. Its action depends on its PDBs and their other
-    /// Pods.
-    Stays(Cause),
+pub(super) fn is_daemon(pod: &Pod) -> bool {
+    controller(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet")
 }
 
-/// Why a Pod cannot run on another node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// It fits no other node. If it is evicted, its replacement starts after the uncordon.
-    Pinned,
-    /// It is not to be evicted for this reason, and no option would let it move.
-    Immovable(&'static str),
-    /// It fits another node, but this option forbids its eviction.
-    Option(&'static str),
+pub(super) fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
+    pod.spec
+        .iter()
+        .flat_map(|spec| spec.volumes.iter().flatten())
 }
 
-impl Cause {
-    pub(super) fn describe(self) -> &'static str {
-        match self {
-            Self::Pinned => "it fits no other node",
-            Self::Immovable(why) | Self::Option(why) => why,
-        }
+/// Returns namespace and name of the volume claims of a Pod.
+pub(super) fn claims(pod: &Pod) -> impl Iterator<Item = (String, String)> {
+    let namespace = pod.namespace().unwrap_or_default();
+    volumes(pod).filter_map(move |volume| {
+        let claim = volume.persistent_volume_claim.as_ref()?;
+        Some((namespace.clone(), claim.claim_name.clone()))
+    })
+}
+
+/// Reports whether the Pod is in a terminal phase. None of its containers runs, so it may stay.
+pub(super) fn is_terminal(pod: &Pod) -> bool {
+    matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
+}
+
+/// Reports whether the Pod was deleted minutes ago, and still exists although nothing of it runs.
+pub(super) fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
+    let grace = SignedDuration::from_secs(grace_seconds(pod));
+    all_containers_exited(pod)
+        && overdue(pod, now).is_some_and(|overdue| overdue.saturating_add(grace) >= MAX_AFTER_END)
+}
+
+/// Reports whether a terminating Pod should be gone by now.
+pub(super) fn is_late(pod: &Pod, now: Timestamp) -> bool {
+    overdue(pod, now).is_some_and(|overdue| overdue > MAX_TERMINATION_DELAY)
+}
+
+/// Returns the time since the end of a terminating Pod's grace period.
+fn overdue(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
+    Some(now.duration_since(pod.metadata.deletion_timestamp.as_ref()?.0))
+}
+
+fn grace_seconds(pod: &Pod) -> i64 {
+    pod.metadata
+        .deletion_grace_period_seconds
+        .unwrap_or_default()
+}
+
+/// Reports whether all containers of the Pod have terminated.
+fn all_containers_exited(pod: &Pod) -> bool {
+    let containers = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.container_statuses.as_ref());
+    containers.is_some_and(|containers| {
+        containers
+            .iter()
+            .map(|container| container.state.as_ref())
+            .all(|state| state.is_some_and(|state| state.terminated.is_some()))
+    })
+}
+
+/// Returns what a terminating Pod is waiting for.
+pub(super) fn explain_termination(pod: &Pod, options: &DrainOptions, now: Timestamp) -> String {
+    let is_late = is_late(pod, now);
+    let grace = grace_seconds(pod);
+    let timeout = i64::from(options.timeout_seconds);
+    let finalizers = pod.finalizers().join(", ");
+    if is_late && finalizers.is_empty() {
+        "it should have terminated: once nothing of it runs on the node, delete the Pod with \
+         --force"
+            .to_owned()
+    } else if is_late {
+        format!("it should have terminated, but still has finalizers: {finalizers}")
+    } else if timeout > 0 && grace >= timeout {
+        format!(
+            "it may take {grace} s to end, so set spec.drainOptions.timeoutSeconds to a higher value"
+        )
+    } else {
+        "terminating".to_owned()
     }
 }

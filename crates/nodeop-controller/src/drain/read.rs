@@ -1,55 +1,206 @@
 //! Reads what a drain depends on: the Pods of a node, and their PDBs, volumes and owners.
+//!
+//! Each kind of object is read only if some Pod of the node depends on it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 
-use api_types::nodeop::DrainOptions;
+use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::TryStreamExt as _;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::untrusted;
 
 use super::budgets;
-use super::choose::{ANNOTATION_MIRROR, claims, fate_of, is_terminal, volumes};
-use super::last_ready::is_node_losing_pods;
-use super::pod::{Cause, Fate, PodAction, Rules};
+use super::facts::{ClaimName, Constraints, Facts, Mobility, Target};
+use super::losses::Loss;
+use super::pod::{ANNOTATION_MIRROR, claims, is_terminal, volumes};
+use super::rules::Rule;
 use crate::cluster::claims::cordoned_by;
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::{Reservation, Size};
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::workloads::{self, Desired, Scope};
 use crate::state::observed::{OwnerId, is_cordoned, name, phase};
-use crate::state::workloads::{ReadyCounts, Workload, is_available, node_of};
+use crate::state::workloads::{ReadyCounts, Record, Workload, is_available, node_of};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
 const MAX_OWNERS_READ: usize = 16;
 
-/// Returns the workloads whose Pod template names the node. Only the owner shows that, so it is
-/// read for the Pods that have appeared since the cordon, and for those that would block a reboot.
-pub(super) async fn bound_workloads(
-    context: &Context,
-    pods: &[Pod],
-    rules: &Rules<'_>,
-) -> Result<BTreeSet<Workload>> {
-    let blocks = |pod: &Pod| {
-        budgets::permanent_blocker(&budgets::covering(&rules.budgets, pod), pod).is_some()
-    };
-    let candidates: BTreeSet<Workload> = pods
+/// Returns what the caches say about the drain of a node.
+pub(super) fn target<'a>(
+    pass: &'a ReconcileContext<'_>,
+    node: &'a Node,
+    entry: Option<&NodeStatus>,
+    options: &'a DrainOptions,
+) -> Target<'a> {
+    Target {
+        node: name(node),
+        nodes: &pass.nodes,
+        options,
+        reboots: pass.node_op.spec.reboot_on_success,
+        stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
+        own_controllers: own_controllers(pass.context),
+        own_namespace: &pass.context.requests.lease_namespace,
+        // A crash or a lost response can keep the time of the claim from the status.
+        since: entry.map(|entry| entry.claim_time.as_ref().map_or(pass.now, |time| time.0)),
+        now: pass.now,
+    }
+}
+
+/// Returns the Pods of the node, their PDBs, and the reservation of their memory.
+pub(super) async fn pods_and_budgets(
+    pass: &ReconcileContext<'_>,
+    target: &Target<'_>,
+) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
+    let mut reservation = reserve(pass.context, Size::Small).await?;
+    let mut read = read_within(pass, target, &mut reservation).await;
+    if reservation.is_exceeded() {
+        drop(reservation);
+        reservation = reserve(pass.context, Size::Large).await?;
+        read = read_within(pass, target, &mut reservation).await;
+    }
+    read.map(|(pods, budgets)| (pods, budgets, reservation))
+}
+
+async fn read_within(
+    pass: &ReconcileContext<'_>,
+    target: &Target<'_>,
+    reservation: &mut Reservation,
+) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
+    let pods = pods(pass.context, target.node, reservation).await?;
+    let disrupted: Vec<&Pod> = pods
         .iter()
-        .filter(|pod| matches!(fate_of(pod, rules), Fate::Decided(PodAction::Evict)))
-        .filter(|pod| rules.is_new(pod) || (rules.reboots && blocks(pod)))
+        .filter(|pod| target.is_candidate(pod))
+        .filter(|pod| {
+            target.reboots
+                || (target.forbidding_option(pod).is_none() && !target.has_passed_cordon(pod))
+        })
+        .collect();
+    let budgets = budgets_of(pass, &disrupted, reservation).await?;
+    Ok((pods, budgets))
+}
+
+/// Reads the volumes and owners that may keep a Pod on the node. `replicated` are the workloads
+/// whose last Ready Pod may have to wait.
+pub(super) async fn constraints(
+    pass: &ReconcileContext<'_>,
+    target: &Target<'_>,
+    pods: &[Pod],
+    budgets: Vec<PodDisruptionBudget>,
+    replicated: &BTreeSet<Workload>,
+) -> Result<Constraints> {
+    let may_leave: Vec<&Pod> = pods
+        .iter()
+        .filter(|pod| target.is_candidate(pod) && !target.has_passed_cordon(pod))
+        .filter(|pod| !(target.reboots && budgets::hold_broken_pod(&budgets, pod)))
+        .collect();
+    let does_mobility_matter = |pod: &Pod| {
+        let has_budget = !budgets::covering(&budgets, pod).is_empty();
+        if target.reboots {
+            has_budget || target.forbidding_option(pod).is_none()
+        } else {
+            !has_budget && Workload::of(pod).is_some_and(|it| replicated.contains(&it))
+        }
+    };
+    let mut volumes = HashMap::new();
+    if may_leave.iter().any(|pod| {
+        claims(pod).next().is_some()
+            && does_mobility_matter(pod)
+            && target.fits_elsewhere(pod, &volumes)
+    }) {
+        volumes.extend(
+            volumes_of_cluster(pass)
+                .await?
+                .iter()
+                .filter_map(node_affinity),
+        );
+    }
+
+    // Only its owner shows that a Pod bypasses the scheduler. That is worth a request if the Pod
+    // has appeared since the cordon, or if its PDB would otherwise fail the node.
+    let blocks =
+        |pod: &Pod| budgets::permanent_blocker(&budgets::covering(&budgets, pod), pod).is_some();
+    let possibly_bound = may_leave
+        .into_iter()
+        .filter(|pod| target.is_new(pod) || (target.reboots && blocks(pod)))
+        .filter(|pod| target.forbidding_option(pod).is_none())
+        .filter(|pod| !target.reboots || target.fits_elsewhere(pod, &volumes))
         .filter_map(Workload::of)
         .collect();
+    let bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
+
+    let mut constraints = Constraints {
+        budgets,
+        volumes,
+        bound,
+    };
+    let staying = staying(pods, &constraints, target);
+    discount_finished_pods(pass.context, &staying, &mut constraints.budgets).await?;
+    Ok(constraints)
+}
+
+/// Reads what the rules for pinned Pods depend on, and returns all facts.
+pub(super) async fn facts<'a>(
+    pass: &ReconcileContext<'_>,
+    target: &'a Target<'a>,
+    pods: &[Pod],
+    constraints: &'a Constraints,
+    record: &Record,
+    last_ready: BTreeMap<Workload, String>,
+) -> Result<Facts<'a>> {
+    let budgets = &constraints.budgets;
+    let staying = staying(pods, constraints, target);
+    let pinned: Vec<&Pod> = if target.is_only_node() {
+        Vec::new()
+    } else {
+        staying
+            .iter()
+            .copied()
+            .filter(|pod| target.forbidding_option(pod).is_none())
+            .filter(|pod| constraints.mobility(pod, target) == Mobility::Pinned)
+            .collect()
+    };
+    Ok(Facts {
+        target,
+        constraints,
+        losses: budgets
+            .iter()
+            .map(|budget| Loss::of(budget, pods, &staying))
+            .collect(),
+        served_elsewhere: served_elsewhere(pass, target.node, &pinned, budgets, &record.ready)
+            .await?,
+        awaited_volumes: awaited_volumes(pass, target.node, pods, &pinned, budgets).await?,
+        last_ready,
+    })
+}
+
+/// Returns the Pods that cannot run until the node is back.
+pub(super) fn staying<'a>(
+    pods: &'a [Pod],
+    constraints: &Constraints,
+    target: &Target<'_>,
+) -> Vec<&'a Pod> {
+    pods.iter()
+        .filter(|pod| constraints.goes_down_with_node(pod, target))
+        .collect()
+}
+
+/// Returns those of the workloads whose Pod template names the node.
+async fn bound_workloads(
+    context: &Context,
+    node: &str,
+    candidates: BTreeSet<Workload>,
+) -> Result<BTreeSet<Workload>> {
     let mut bound = BTreeSet::new();
     for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
         if let Desired::Pods(_, spec) = workloads::desired(context, &workload).await?
-            && spec.node_name.as_ref() == Some(&rules.node)
+            && spec.node_name.as_deref() == Some(node)
         {
             bound.insert(workload);
         }
@@ -57,27 +208,20 @@ pub(super) async fn bound_workloads(
     Ok(bound)
 }
 
-fn is_pinned(pod: &Pod, rules: &Rules<'_>) -> bool {
-    rules.nodes.len() > 1 && matches!(fate_of(pod, rules), Fate::Stays(Cause::Pinned))
-}
-
-/// Returns [`Rules::served_elsewhere`]. `recorded` saves the requests about single replicas.
+/// Returns [`Facts::served_elsewhere`]. `recorded` saves the requests about single replicas.
 ///
 /// All Pods have to be Ready, because an ordered StatefulSet creates none while one is not.
-pub(super) async fn served_elsewhere(
+async fn served_elsewhere(
     pass: &ReconcileContext<'_>,
-    pods: &[Pod],
-    rules: &Rules<'_>,
+    node: &str,
+    pinned: &[&Pod],
+    budgets: &[PodDisruptionBudget],
     recorded: &ReadyCounts,
 ) -> Result<BTreeSet<Workload>> {
-    let mut healthy: BTreeSet<Workload> = pods
+    let mut healthy: BTreeSet<Workload> = pinned
         .iter()
-        .filter(|pod| is_pinned(pod, rules) && is_available(pod))
-        .filter(|pod| {
-            !budgets::covering(&rules.budgets, pod)
-                .into_iter()
-                .any(budgets::requires_pods)
-        })
+        .copied()
+        .filter(|pod| is_available(pod) && !budgets::is_protected(budgets, pod))
         .filter_map(Workload::of)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
@@ -86,14 +230,14 @@ pub(super) async fn served_elsewhere(
     for namespace in &namespaces {
         let examine = |workload: Workload, pod: &Pod| {
             let host = node_of(pod).unwrap_or_default();
-            let is_fine = if host == rules.node {
+            let is_fine = if host == node {
                 is_available(pod) || pod.metadata.deletion_timestamp.is_some()
             } else {
-                is_available(pod) && !is_node_losing_pods(pass, host)
+                is_available(pod) && !pass.is_losing_pods(host)
             };
             if !is_fine {
                 healthy.remove(&workload);
-            } else if host != rules.node && healthy.contains(&workload) {
+            } else if host != node && healthy.contains(&workload) {
                 elsewhere.insert(workload);
             }
         };
@@ -102,35 +246,31 @@ pub(super) async fn served_elsewhere(
     Ok(&healthy & &elsewhere)
 }
 
-/// Returns [`Rules::awaited_volumes`]. Longhorn, for example, lifts the PDB of its Pod only when no
+/// Returns [`Facts::awaited_volumes`]. Longhorn, for example, lifts the PDB of its Pod only when no
 /// volume is attached to the node.
-pub(super) async fn awaited_volumes(
+async fn awaited_volumes(
     pass: &ReconcileContext<'_>,
+    node: &str,
     pods: &[Pod],
-    rules: &Rules<'_>,
-) -> Result<BTreeSet<(String, String)>> {
-    let is_managed = |pod: &Pod| budgets::is_managed(&rules.budgets, pod);
-    let may_hold_volume =
-        |pod: &Pod| claims(pod).next().is_some() && !is_managed(pod) && is_pinned(pod, rules);
-    if pods.iter().any(is_managed) && pods.iter().any(may_hold_volume) {
-        attached_claims(pass, &rules.node).await
+    pinned: &[&Pod],
+    budgets: &[PodDisruptionBudget],
+) -> Result<BTreeSet<ClaimName>> {
+    let is_managed = |pod: &Pod| budgets::is_managed(budgets, pod);
+    let may_hold_volume = |pod: &&Pod| claims(pod).next().is_some() && !is_managed(pod);
+    if pods.iter().any(is_managed) && pinned.iter().any(may_hold_volume) {
+        attached_claims(pass, node).await
     } else {
         Ok(BTreeSet::new())
     }
 }
 
 /// Subtracts the finished Pods from what the PDBs of staying Pods expect. They never become Ready.
-pub(super) async fn discount_finished_pods(
+async fn discount_finished_pods(
     context: &Context,
-    pods: &[Pod],
-    rules: &mut Rules<'_>,
+    staying: &[&Pod],
+    budgets: &mut [PodDisruptionBudget],
 ) -> Result<()> {
-    let staying: Vec<&Pod> = pods
-        .iter()
-        .filter(|pod| matches!(fate_of(pod, rules), Fate::Stays(_)))
-        .collect();
-    let mut doubtful: Vec<&mut PodDisruptionBudget> = rules
-        .budgets
+    let mut doubtful: Vec<&mut PodDisruptionBudget> = budgets
         .iter_mut()
         .filter(|budget| budgets::may_expect_finished_pods(budget))
         .filter(|budget| staying.iter().any(|pod| budgets::selects(budget, pod)))
@@ -153,47 +293,10 @@ pub(super) async fn discount_finished_pods(
 }
 
 /// Waits for memory with the deadline of a request, because its holders wait for their requests.
-pub(super) async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
+async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
     let reservation = async { Ok(context.drain_memory.reserve(size).await) };
     let action = "list pods after the drains of other nodes";
     context.requests.read(action, reservation).await
-}
-
-/// Returns the Pods of a node, and the rules with the PDBs that those depend on.
-pub(super) async fn read_pods<'a>(
-    pass: &'a ReconcileContext<'_>,
-    node: &Node,
-    since: Option<Timestamp>,
-    options: &'a DrainOptions,
-    reservation: &mut Reservation,
-) -> Result<(Vec<Pod>, Rules<'a>)> {
-    let context = pass.context;
-    let mut rules = Rules {
-        options,
-        reboots: pass.node_op.spec.reboot_on_success,
-        nodes: &pass.nodes,
-        node: node.name_any(),
-        volumes: HashMap::new(),
-        budgets: Vec::new(),
-        bound: BTreeSet::new(),
-        served_elsewhere: BTreeSet::new(),
-        awaited_volumes: BTreeSet::new(),
-        stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
-        own_controllers: own_controllers(context),
-        own_namespace: &context.requests.lease_namespace,
-        since,
-        now: pass.now,
-    };
-    let pods = pods(context, name(node), reservation).await?;
-    let depends_on_budgets = |pod: &&Pod| {
-        matches!(
-            fate_of(pod, &rules),
-            Fate::Decided(PodAction::Evict) | Fate::Stays(_)
-        )
-    };
-    let dependent: Vec<&Pod> = pods.iter().filter(depends_on_budgets).collect();
-    rules.budgets = budgets_of(pass, &dependent, reservation).await?;
-    Ok((pods, rules))
 }
 
 /// Returns the PDBs that select one of the Pods.
@@ -259,7 +362,7 @@ fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
     owners
 }
 
-pub(super) async fn volumes_of_cluster<'a>(
+async fn volumes_of_cluster<'a>(
     pass: &'a ReconcileContext<'_>,
 ) -> Result<&'a Vec<PersistentVolume>> {
     let all = ListParams::default();
@@ -269,7 +372,7 @@ pub(super) async fn volumes_of_cluster<'a>(
 }
 
 /// Returns namespace and name of the claim that is bound to a volume.
-fn claim_of(volume: &PersistentVolume) -> Option<(String, String)> {
+fn claim_of(volume: &PersistentVolume) -> Option<ClaimName> {
     let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
     claim.namespace.clone().zip(claim.name.clone())
 }
@@ -281,7 +384,7 @@ pub(super) async fn sharing_exclusive_volume(
     pass: &ReconcileContext<'_>,
     node: &str,
     pods: &[Pod],
-    candidates: &ReadyCounts,
+    candidates: &BTreeSet<Workload>,
 ) -> Result<BTreeSet<Workload>> {
     let exclusive: BTreeSet<_> = volumes_of_cluster(pass)
         .await?
@@ -295,11 +398,11 @@ pub(super) async fn sharing_exclusive_volume(
         })
         .filter_map(claim_of)
         .collect();
-    let users_of = |wanted: &BTreeSet<(String, String)>| -> BTreeSet<Workload> {
+    let users_of = |wanted: &BTreeSet<ClaimName>| -> BTreeSet<Workload> {
         pods.iter()
             .filter(|pod| claims(pod).any(|claim| wanted.contains(&claim)))
             .filter_map(Workload::of)
-            .filter(|workload| workload.shares_claims() && candidates.contains_key(workload))
+            .filter(|workload| workload.shares_claims() && candidates.contains(workload))
             .collect()
     };
     if users_of(&exclusive).is_empty() {
@@ -309,7 +412,7 @@ pub(super) async fn sharing_exclusive_volume(
     Ok(users_of(&(&exclusive & &attached)))
 }
 
-pub(super) fn node_affinity(volume: &PersistentVolume) -> Option<((String, String), NodeSelector)> {
+fn node_affinity(volume: &PersistentVolume) -> Option<(ClaimName, NodeSelector)> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
     claim_of(volume).zip(affinity.required.clone())
 }
@@ -355,11 +458,11 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 /// select.
 pub(super) async fn remove_pods_with_sibling_outside(
     context: &Context,
-    pods: &mut Vec<Pod>,
+    pods: &mut Vec<(Pod, Rule)>,
     budgets: &[PodDisruptionBudget],
 ) -> kube::Result<()> {
     let mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)> = Vec::new();
-    for pod in pods.iter() {
+    for (pod, _) in pods.iter() {
         if let [budget] = budgets::covering(budgets, pod)[..]
             && let Some(owner) = OwnerId::named_by(&pod.metadata)
         {
@@ -383,15 +486,12 @@ pub(super) async fn remove_pods_with_sibling_outside(
             removed.extend(siblings.map(|(pod, ..)| (pod.namespace(), pod.name_any())));
         }
     }
-    pods.retain(|pod| !removed.contains(&(pod.namespace(), pod.name_any())));
+    pods.retain(|(pod, _)| !removed.contains(&(pod.namespace(), pod.name_any())));
     Ok(())
 }
 
 /// Returns namespace and name of the claims whose volumes are attached to the node.
-async fn attached_claims(
-    pass: &ReconcileContext<'_>,
-    node: &str,
-) -> Result<BTreeSet<(String, String)>> {
+async fn attached_claims(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<ClaimName>> {
     let attachments = pass
         .context
         .list::<VolumeAttachment>(&ListParams::default())

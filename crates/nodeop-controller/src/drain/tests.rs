@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::nodeop::{DrainOptions, NodeReason};
@@ -9,55 +9,97 @@ use serde_json::{Value, json};
 
 use super::choose::*;
 use super::evict::*;
+use super::facts::*;
+use super::losses::Loss;
 use super::pod::*;
 use super::read::*;
 use crate::state::observed::OwnerId;
 use crate::state::reason::WaitReason;
+use crate::state::workloads::Workload;
 use crate::testing::{as_read, at, node, parse};
 
-fn options() -> DrainOptions {
+pub(super) fn options() -> DrainOptions {
     DrainOptions {
         enabled: true,
         ..DrainOptions::default()
     }
 }
 
-fn nodes(names: &[&str]) -> BTreeMap<String, Arc<Node>> {
+pub(super) fn nodes(names: &[&str]) -> BTreeMap<String, Arc<Node>> {
     names
         .iter()
         .map(|name| ((*name).to_owned(), node(name, &json!({}))))
         .collect()
 }
 
-/// Returns the rules for node `a`, whose drain started a minute ago.
-fn rules<'a>(
-    options: &'a DrainOptions,
-    nodes: &'a BTreeMap<String, Arc<Node>>,
-    reboots: bool,
-) -> Rules<'a> {
-    Rules {
-        options,
-        reboots,
-        nodes,
-        node: "a".to_owned(),
-        volumes: HashMap::new(),
-        budgets: Vec::new(),
-        bound: BTreeSet::new(),
-        served_elsewhere: BTreeSet::new(),
-        awaited_volumes: BTreeSet::new(),
-        stays_cordoned: false,
-        own_controllers: [("NodeOp", "n"), ("Job", "our-job")]
-            .into_iter()
-            .filter_map(|(kind, uid)| OwnerId::named_by(&pod(&owner("v", kind, uid)).metadata))
-            .collect(),
-        own_namespace: "kairos-operator",
-        since: Some(at(0)),
-        now: at(60),
+/// The drain of node `a`, which started a minute ago, and the facts that a test may change.
+pub(super) struct Setting<'a> {
+    pub target: Target<'a>,
+    pub constraints: Constraints,
+    pub served_elsewhere: BTreeSet<Workload>,
+    pub awaited_volumes: BTreeSet<ClaimName>,
+    pub last_ready: BTreeMap<Workload, String>,
+}
+
+impl<'a> Setting<'a> {
+    pub(super) fn with_reboot(
+        options: &'a DrainOptions,
+        nodes: &'a BTreeMap<String, Arc<Node>>,
+    ) -> Self {
+        let mut setting = Self::without_reboot(options, nodes);
+        setting.target.reboots = true;
+        setting
+    }
+
+    fn without_reboot(options: &'a DrainOptions, nodes: &'a BTreeMap<String, Arc<Node>>) -> Self {
+        let target = Target {
+            node: "a",
+            nodes,
+            options,
+            reboots: false,
+            stays_cordoned: false,
+            own_controllers: [("NodeOp", "n"), ("Job", "our-job")]
+                .into_iter()
+                .filter_map(|(kind, uid)| OwnerId::named_by(&pod(&owner("v", kind, uid)).metadata))
+                .collect(),
+            own_namespace: "kairos-operator",
+            since: Some(at(0)),
+            now: at(60),
+        };
+        Self {
+            target,
+            constraints: Constraints::default(),
+            served_elsewhere: BTreeSet::new(),
+            awaited_volumes: BTreeSet::new(),
+            last_ready: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn facts(&self, pods: &[Pod]) -> Facts<'_> {
+        let staying = staying(pods, &self.constraints, &self.target);
+        Facts {
+            target: &self.target,
+            constraints: &self.constraints,
+            losses: self
+                .constraints
+                .budgets
+                .iter()
+                .map(|budget| Loss::of(budget, pods, &staying))
+                .collect(),
+            served_elsewhere: self.served_elsewhere.clone(),
+            awaited_volumes: self.awaited_volumes.clone(),
+            last_ready: self.last_ready.clone(),
+        }
+    }
+
+    fn choose(&self, pods: Vec<Pod>) -> PodChoice {
+        let facts = self.facts(&pods);
+        choose(pods, &facts)
     }
 }
 
 /// Returns a running Pod of a ReplicaSet, with these changes.
-fn pod(changes: &Value) -> Pod {
+pub(super) fn pod(changes: &Value) -> Pod {
     let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "r",
         "controller": true}]);
     let mut pod = json!({"metadata": {"name": "web", "namespace": "shop", "ownerReferences": owner},
@@ -66,19 +108,23 @@ fn pod(changes: &Value) -> Pod {
     as_read(&pod)
 }
 
-fn owner(version: &str, kind: &str, uid: &str) -> Value {
+pub(super) fn owner(version: &str, kind: &str, uid: &str) -> Value {
     let owner =
         json!([{"apiVersion": version, "kind": kind, "name": "o", "uid": uid, "controller": true}]);
     json!({"metadata": {"ownerReferences": owner}})
 }
 
 /// Returns what happens to a Pod.
-fn fate(pod: &Pod, rules: &Rules<'_>) -> String {
-    let choice = choose(vec![pod.clone()], rules);
+fn fate(pod: &Pod, setting: &Setting<'_>) -> String {
+    let choice = setting.choose(vec![pod.clone()]);
     let why = |left: &[RemainingPod]| left.first().map(|left| left.why.clone());
     let fates = [
         why(&choice.ending).map(|why| format!("ends: {why}")),
-        why(&choice.kept).map(|why| format!("stays: {why}")),
+        choice
+            .kept
+            .0
+            .first()
+            .map(|(left, _)| format!("stays: {}", left.why)),
         why(&choice.forbidden).map(|why| format!("forbidden: {why}")),
         choice.evict.first().map(|_| "is evicted".to_owned()),
     ];
@@ -126,13 +172,13 @@ fn a_drain_follows_the_options_of_kubectl() {
     ] {
         let pod = pod(changes);
         assert_eq!(
-            fate(&pod, &rules(options, &nodes, false)),
+            fate(&pod, &Setting::without_reboot(options, &nodes)),
             expected,
             "{changes}"
         );
         let before_reboot = expected.replace("forbidden", "stays");
         assert_eq!(
-            fate(&pod, &rules(options, &nodes, true)),
+            fate(&pod, &Setting::with_reboot(options, &nodes)),
             before_reboot,
             "{changes}"
         );
@@ -143,7 +189,7 @@ fn a_drain_follows_the_options_of_kubectl() {
 fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
-    let rules = rules(&options, &nodes, false);
+    let setting = Setting::without_reboot(&options, &nodes);
     for changes in [
         json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}}}),
         json!({"status": {"phase": "Succeeded"}}),
@@ -152,18 +198,18 @@ fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
         json!({"metadata": {"namespace": "kairos-operator",
             "labels": {"app.kubernetes.io/name": "nodeop-controller"}}}),
     ] {
-        assert_eq!(fate(&pod(&changes), &rules), "", "{changes}");
+        assert_eq!(fate(&pod(&changes), &setting), "", "{changes}");
     }
     let mut in_other_namespace = owner("batch/v1", "Job", "our-job");
     in_other_namespace["metadata"]["namespace"] = json!("tenant");
     let of_no_node_op = owner("operator.kairos.io/v1alpha1", "NodeOp", "forged");
     for forged in [in_other_namespace, of_no_node_op] {
-        assert_eq!(fate(&pod(&forged), &rules), "is evicted", "{forged}");
+        assert_eq!(fate(&pod(&forged), &setting), "is evicted", "{forged}");
     }
     let foreign = json!({"metadata": {"labels": {"app.kubernetes.io/name": "nodeop-controller"}}});
-    assert_eq!(fate(&pod(&foreign), &rules), "is evicted");
+    assert_eq!(fate(&pod(&foreign), &setting), "is evicted");
     assert_eq!(
-        fate(&pod(&owner("batch/v1", "Job", "j")), &rules),
+        fate(&pod(&owner("batch/v1", "Job", "j")), &setting),
         "is evicted"
     );
 }
@@ -172,13 +218,13 @@ fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
 fn a_pod_that_comes_back_despite_the_cordon_is_not_evicted_again() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
-    let rules = rules(&options, &nodes, false);
+    let setting = Setting::without_reboot(&options, &nodes);
     let created = |second| {
         json!({"metadata": {"creationTimestamp": at(second)},
         "spec": {"tolerations": [{"operator": "Exists"}]}})
     };
-    assert_eq!(fate(&pod(&created(-1)), &rules), "is evicted");
-    assert_eq!(fate(&pod(&created(1)), &rules), "");
+    assert_eq!(fate(&pod(&created(-1)), &setting), "is evicted");
+    assert_eq!(fate(&pod(&created(1)), &setting), "");
 }
 
 #[test]
@@ -215,12 +261,12 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
         (&drained, &json!({}), "is evicted"),
     ] {
         assert_eq!(
-            fate(&pod(changes), &rules(&options, nodes, true)),
+            fate(&pod(changes), &Setting::with_reboot(&options, nodes)),
             expected,
             "{changes}"
         );
         assert_eq!(
-            fate(&pod(changes), &rules(&options, nodes, false)),
+            fate(&pod(changes), &Setting::without_reboot(&options, nodes)),
             "is evicted"
         );
     }
@@ -230,14 +276,17 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
 fn a_pod_with_a_local_volume_stays_until_the_reboot() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
-    let mut rules = rules(&options, &nodes, true);
+    let mut setting = Setting::with_reboot(&options, &nodes);
     let affinity = json!({"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name",
         "operator": "In", "values": ["a"]}]}]});
     let claim = ("shop".to_owned(), "data".to_owned());
-    rules.volumes.insert(claim, parse(&affinity));
+    setting.constraints.volumes.insert(claim, parse(&affinity));
     let volume = json!({"spec": {"volumes": [{"name": "d",
         "persistentVolumeClaim": {"claimName": "data"}}]}});
-    assert_eq!(fate(&pod(&volume), &rules), "stays: it fits no other node");
+    assert_eq!(
+        fate(&pod(&volume), &setting),
+        "stays: it fits no other node"
+    );
 }
 
 #[test]
@@ -250,13 +299,13 @@ fn a_pod_that_does_not_end_is_explained() {
         fake_apiserver::merge(&mut metadata, &changes);
         pod(&metadata)
     };
-    let fate = |pod: &Pod, reboots| self::fate(pod, &rules(&options, &nodes, reboots));
-    assert_eq!(fate(&ending(30, json!({})), false), "ends: terminating");
-    let late = fate(&ending(-1, json!({})), false);
+    let setting = Setting::without_reboot(&options, &nodes);
+    assert_eq!(fate(&ending(30, json!({})), &setting), "ends: terminating");
+    let late = fate(&ending(-1, json!({})), &setting);
     assert!(late.contains("delete the Pod with --force"), "{late}");
     let blocked = fate(
         &ending(-1, json!({"metadata": {"finalizers": ["x.io/wait"]}})),
-        false,
+        &setting,
     );
     assert!(blocked.ends_with("finalizers: x.io/wait"), "{blocked}");
     let slow = fate(
@@ -264,7 +313,7 @@ fn a_pod_that_does_not_end_is_explained() {
             30,
             json!({"metadata": {"deletionGracePeriodSeconds": 3600}}),
         ),
-        false,
+        &setting,
     );
     assert!(
         slow.contains("set spec.drainOptions.timeoutSeconds to a higher value"),
@@ -275,19 +324,19 @@ fn a_pod_that_does_not_end_is_explained() {
         "state": {"terminated": {"exitCode": 0}}}]);
     let stuck = ending(-121, json!({"status": {"containerStatuses": containers}}));
     assert_eq!(
-        fate(&stuck, true),
+        fate(&stuck, &Setting::with_reboot(&options, &nodes)),
         "stays: its containers have exited, but it stays in Terminating"
     );
-    assert!(fate(&stuck, false).starts_with("ends: "));
+    assert!(fate(&stuck, &setting).starts_with("ends: "));
 }
 
 #[test]
 fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
-    let rules = rules(&options, &nodes, false);
+    let setting = Setting::without_reboot(&options, &nodes);
     let bare = |name: &str| pod(&json!({"metadata": {"name": name, "ownerReferences": null}}));
-    let choice = choose(vec![bare("4"), bare("3"), bare("2"), bare("1")], &rules);
+    let choice = setting.choose(vec![bare("4"), bare("3"), bare("2"), bare("1")]);
     let (reason, message) = permanent_blocker(&choice, &[]).unwrap();
     let why = "(without a controller, spec.drainOptions.force is false)";
     assert_eq!(reason, NodeReason::DrainForbidden);
@@ -299,7 +348,7 @@ fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
         )
     );
     assert_eq!(
-        permanent_blocker(&choose(vec![pod(&json!({}))], &rules), &[]),
+        permanent_blocker(&setting.choose(vec![pod(&json!({}))]), &[]),
         None
     );
 }

@@ -17,7 +17,7 @@ use crate::cluster::claims::{self, claimed_by};
 use crate::cluster::owning_upgrade::{self, Hold};
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::cluster::{admission, other_operations};
-use crate::drain::{self, DrainPlan};
+use crate::drain::{self, DrainPlan, KeptPods};
 use crate::node::control_plane;
 use crate::state::entry::role;
 use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
@@ -43,8 +43,8 @@ pub(crate) enum Check {
     Passed {
         /// The Node as it was just read.
         node: Box<Node>,
-        /// Names the Pods that will restart in place.
-        kept_pods: Option<String>,
+        /// The Pods that will restart in place.
+        kept_pods: KeptPods,
     },
     /// The action must not be taken.
     Failed(Unmet),
@@ -93,14 +93,12 @@ pub(crate) async fn check(
         Check::Passed { node, .. } => node,
         failed @ Check::Failed(_) => return Ok(failed),
     };
-    // The node is claimed, even if a crash or a lost response has kept that from the status.
-    let since = entry.claim_time.as_ref().map_or(pass.now, |time| time.0);
-    let kept_pods = match drain::plan(pass, &node, Some(since)).await? {
+    let kept_pods = match drain::plan(pass, &node, Some(entry)).await? {
         Some(plan) if !plan.is_done() => {
             return Ok(Check::Failed(Unmet::NotDrained(Box::new(plan))));
         }
-        Some(plan) => plan.kept_pods(),
-        None => None,
+        Some(plan) => plan.kept_pods().clone(),
+        None => KeptPods::default(),
     };
     // The reboot Pod is created directly, so its rejection is seen and harms nothing.
     if action == Action::Command
@@ -170,7 +168,7 @@ async fn check_cluster(
     }
     Ok(Check::Passed {
         node: Box::new(node),
-        kept_pods: None,
+        kept_pods: KeptPods::default(),
     })
 }
 

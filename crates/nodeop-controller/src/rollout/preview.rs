@@ -14,6 +14,7 @@ use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 
 use crate::cluster::admission;
+use crate::cluster::capacity::other_nodes_not_ready;
 use crate::cluster::claims::cordoned_by;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::workloads::{self, Desired};
@@ -184,7 +185,7 @@ fn warnings_of_cluster(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
     let spec = &pass.node_op.spec;
     let mut found = Vec::new();
     if spec.disrupts()
-        && let Some(message) = drain::other_nodes_not_ready(&pass.nodes, None)
+        && let Some(message) = other_nodes_not_ready(&pass.nodes, None)
     {
         found.push(blocker(NodeReason::OtherNodesNotReady.into(), message));
     }
@@ -310,7 +311,7 @@ async fn of_pods<'a>(
                         .extend(result.as_ref().err().and_then(missing_permission));
                 }
                 let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
-                let kept = plan.kept_pods();
+                let kept = plan.kept_pods().message();
                 found
                     .warnings
                     .extend(kept.map(|kept| on_node(NodeReason::PodsKept, kept)));

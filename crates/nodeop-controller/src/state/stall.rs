@@ -24,9 +24,8 @@ pub(crate) fn observe(
     nodes: &BTreeMap<String, Arc<Node>>,
     now: Timestamp,
 ) {
-    let signed = |count| i64::try_from(count).unwrap_or(i64::MAX);
-    let pods = signed(pods);
-    let schedulable_nodes = signed(nodes.values().filter(|node| is_schedulable(node)).count());
+    let pods = i64::try_from(pods).unwrap_or(i64::MAX);
+    let schedulable_nodes = count_schedulable(nodes);
     entry.stall.take_if(|it| {
         it.pods != pods || it.schedulable_nodes != schedulable_nodes || it.since.0 > now
     });
@@ -43,4 +42,19 @@ pub(crate) fn is_stalled(entry: &NodeStatus, now: Timestamp) -> bool {
         .stall
         .as_ref()
         .is_some_and(|stall| now.duration_since(stall.since.0) >= PATIENCE)
+}
+
+/// Like [`is_stalled`], but also notices a node that has come or gone since the last [`observe`].
+pub(crate) fn is_still_stalled(
+    entry: &NodeStatus,
+    nodes: &BTreeMap<String, Arc<Node>>,
+    now: Timestamp,
+) -> bool {
+    let observed = entry.stall.as_ref().map(|stall| stall.schedulable_nodes);
+    is_stalled(entry, now) && observed == Some(count_schedulable(nodes))
+}
+
+fn count_schedulable(nodes: &BTreeMap<String, Arc<Node>>) -> i64 {
+    let count = nodes.values().filter(|node| is_schedulable(node)).count();
+    i64::try_from(count).unwrap_or(i64::MAX)
 }

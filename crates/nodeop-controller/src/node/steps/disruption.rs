@@ -11,6 +11,7 @@ use operator_runtime::api::Result;
 
 use super::pods::node_not_ready;
 use super::{soak, workloads};
+use crate::cluster::capacity::other_nodes_not_ready;
 use crate::cluster::claims::{self, Cordon, Ending, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
@@ -72,14 +73,16 @@ pub(super) async fn satisfy_preconditions(
         let unmet = match preconditions::check(pass, name, entry, action).await? {
             Check::Passed { node, kept_pods } => {
                 if action == Action::Reboot
-                    && kept_pods.is_some()
+                    && kept_pods.message().is_some()
                     && let Some(record) = workloads::with_late_starters(pass, &node).await?
                 {
                     write_claim(pass, &node, entry, Some(&record)).await?;
                     continue;
                 }
                 entry.claim_time.get_or_insert(Time(pass.now));
-                set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref());
+                if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
+                    kept_pods.log();
+                }
                 return Ok(None);
             }
             Check::Failed(unmet) => unmet,
@@ -184,7 +187,7 @@ async fn write_claim(
     };
     if claims::claim(pass.context, node, &pass.owner, scheduling, record).await? {
         entry.claim_time.get_or_insert(Time(pass.now));
-        let others = drain::other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
+        let others = other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
         set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
     }
     Ok(())
@@ -278,7 +281,7 @@ async fn evict(
     );
     // A list that follows another write waits up to 100 ms for the API server's cache, and an
     // eviction may need one. So the Event comes second.
-    let evicted = plan.evict(pass, name, entry).await;
+    let evicted = plan.evict(pass, name).await;
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }

@@ -12,14 +12,14 @@ use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
 use super::soak;
+use crate::cluster::capacity::takes_pods;
 use crate::cluster::claims::{self, Cordon, Ending};
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::{cleanup, marks};
-use crate::drain::placement::has_substitute;
-use crate::drain::takes_pods;
 use crate::node::recheck;
 use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, is_in_progress, set_warning};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
+use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
 use crate::state::unreadable::explain_unreadable;

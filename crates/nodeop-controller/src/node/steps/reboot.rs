@@ -162,7 +162,7 @@ async fn create_reboot_pod(
         Check::Failed(_) => return prepare_again,
     };
     // The status has to name these Pods before they restart.
-    if set_warning(entry, NodeReason::PodsKept, kept_pods.as_deref()) {
+    if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
         return prepare_again;
     }
     let (Some(boot), Some(limit)) = (&entry.boot_id, limit(pass, entry)) else {

@@ -14,13 +14,14 @@ use operator_runtime::api::Result;
 
 use super::pods::age;
 use super::verify::verify_output;
+use crate::cluster::capacity::takes_pods;
 use crate::cluster::claims::{self, cordoned_by};
 use crate::cluster::marks;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::workloads::{self, Desired, Scope};
-use crate::drain::{placement, takes_pods};
 use crate::state::entry::{StepOutcome, is_disrupted, is_finished, set_warning};
 use crate::state::observed::{is_schedulable, name, readiness, readiness_since};
+use crate::state::placement;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::first_few;
 use crate::state::timeouts::{min_ready, restart_workloads};

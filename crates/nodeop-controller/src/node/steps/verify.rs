@@ -8,11 +8,10 @@ use operator_runtime::api::Result;
 
 use super::pods::{self, Created};
 use super::reboot::record_reports;
+use crate::cluster::capacity::takes_pods;
 use crate::cluster::claims::{self, cordoned_by};
 use crate::cluster::cleanup;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::drain::placement::has_substitute;
-use crate::drain::takes_pods;
 use crate::node::recheck::has_left_verified_boot;
 use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::state::entry::{StepOutcome, set_warning, warning};
@@ -20,6 +19,7 @@ use crate::state::observed::{
     Progress, annotation, boot_id, describe_failure, is_lost, is_schedulable, kubelet_version,
     progress, readiness,
 };
+use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
 use crate::state::workloads::Record;

@@ -1,0 +1,80 @@
+//! Which nodes can take the Pods of another node. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_types::nodeop::{NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::cluster::claims::{claimed_by, cordoned_by};
+use crate::state::observed::{is_cordoned, readiness, readiness_since};
+use crate::state::text::first_few;
+
+/// How long a node that is not Ready still counts as a scheduling target. This is the default
+/// `rebootTimeoutSeconds`, after which no node is expected back either.
+const MAX_SHORT_OUTAGE: SignedDuration = SignedDuration::from_mins(30);
+
+/// Reports whether a node accepts Pods now, or will after an operation or a short outage. Otherwise
+/// such a transient state would end the drain, and the Pods would restart regardless of their PDBs.
+pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
+    if claimed_by(node).is_some() {
+        return !is_cordoned(node) || cordoned_by(node).is_some();
+    }
+    let is_recent =
+        readiness_since(node).is_none_or(|since| now.duration_since(since) < MAX_SHORT_OUTAGE);
+    !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
+}
+
+/// Returns the warning that nodes other than `except` are down, although no operation works on
+/// them. It blocks nothing, so that one dead machine does not stop every rollout.
+pub(crate) fn other_nodes_not_ready(
+    nodes: &BTreeMap<String, Arc<Node>>,
+    except: Option<&str>,
+) -> Option<String> {
+    let down: Vec<&String> = nodes
+        .iter()
+        .filter(|(name, _)| Some(name.as_str()) != except)
+        .filter(|(_, node)| readiness(node).is_err() && claimed_by(node).is_none())
+        .map(|(name, _)| name)
+        .collect();
+    let names = first_few(&down, ", ", ToString::to_string);
+    (!down.is_empty()).then(|| {
+        format!(
+            "The cluster is already short of nodes that are not Ready: {names}. To wait for \
+             them, add a health check on Nodes."
+        )
+    })
+}
+
+/// Reports whether an operation is draining the node, or is about to. `entry` is that of this
+/// operation, which shows a drain before the cache of Nodes does.
+pub(crate) fn is_losing_pods(entry: Option<&NodeStatus>, node: Option<&Node>) -> bool {
+    let is_own = entry.is_some_and(|entry| match entry.step {
+        Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),
+        step => step.is_some_and(NodeStep::is_out_of_service),
+    });
+    is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::parse;
+
+    #[test]
+    fn the_status_shows_a_disruption_from_the_drain_until_the_soak() {
+        for (step, expected) in [
+            ("Preflight", false),
+            ("Draining", true),
+            ("Running", true),
+            ("Verifying", true),
+            ("Soaking", false),
+        ] {
+            let entry = parse(&json!({"phase": "Running", "step": step}));
+            assert_eq!(is_losing_pods(Some(&entry), None), expected, "{step}");
+        }
+    }
+}

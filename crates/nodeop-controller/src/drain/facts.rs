@@ -1,0 +1,225 @@
+//! The facts from which the rules of a drain decide. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use api_types::nodeop::DrainOptions;
+use k8s_openapi::api::core::v1::{Node, NodeSelector, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::untrusted;
+
+use super::budgets;
+use super::losses::Loss;
+use super::pod::{ANNOTATION_MIRROR, claims, is_daemon, is_terminal, volumes};
+use crate::cluster::capacity::takes_pods;
+use crate::state::observed::{OwnerId, controller, phase};
+use crate::state::placement;
+use crate::state::workloads::Workload;
+
+/// Label by which a Deployment of this operator selects its Pods.
+const LABEL_APP: &str = "app.kubernetes.io/name";
+
+/// Namespace and name of a PersistentVolumeClaim.
+pub(super) type ClaimName = (String, String);
+
+/// Everything that the rule of a Pod depends on, besides the Pod itself.
+pub(super) struct Facts<'a> {
+    pub target: &'a Target<'a>,
+    pub constraints: &'a Constraints,
+    /// What the reboot costs each PDB of the node.
+    pub losses: Vec<Loss<'a>>,
+    /// The workloads of pinned Pods that are fully Ready, and have replicas on other nodes which
+    /// are not being drained.
+    pub served_elsewhere: BTreeSet<Workload>,
+    /// The attached volumes, if an operator on the node may be waiting for them to be detached.
+    pub awaited_volumes: BTreeSet<ClaimName>,
+    /// For each workload that waits for a replacement, the name of its last Ready Pod.
+    pub last_ready: BTreeMap<Workload, String>,
+}
+
+impl Facts<'_> {
+    /// Returns the PDBs that the API server would apply to an eviction of the Pod.
+    pub(super) fn budgets_of(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
+        budgets::covering(&self.constraints.budgets, pod)
+    }
+
+    /// Returns the PDBs that have to allow the Pod to be down until its node is back.
+    ///
+    /// An operator's PDB always counts. Any other counts if it requires Pods, and another node
+    /// tolerates a replica: with one tainted server and one worker, no second replica ever starts.
+    /// In a cluster of one node, no PDB counts.
+    pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
+        if phase(pod) != Some("Running") || self.target.is_only_node() {
+            return Vec::new();
+        }
+        let has_peers = pod.spec.as_ref().is_none_or(|spec| {
+            self.target
+                .other_nodes()
+                .any(|node| placement::tolerates_taints(node, spec))
+        });
+        self.losses
+            .iter()
+            .filter(|loss| budgets::selects(loss.budget, pod))
+            .filter(|loss| {
+                budgets::custom_resource(loss.budget, pod).is_some()
+                    || (has_peers && budgets::requires_pods(loss.budget))
+            })
+            .collect()
+    }
+}
+
+/// The node that is drained, and what is known about its drain without a request.
+pub(super) struct Target<'a> {
+    /// Name of the node.
+    pub node: &'a str,
+    /// All Nodes.
+    pub nodes: &'a BTreeMap<String, Arc<Node>>,
+    pub options: &'a DrainOptions,
+    /// True if the node reboots after the drain.
+    pub reboots: bool,
+    /// True if an administrator has cordoned the node, so that no evicted Pod can return.
+    pub stays_cordoned: bool,
+    /// All NodeOps and their Jobs, whose Pods work on the node.
+    pub own_controllers: BTreeSet<OwnerId>,
+    /// Namespace of this controller.
+    pub own_namespace: &'a str,
+    /// When the drain started. `None` before the cordon, and in a preview.
+    pub since: Option<Timestamp>,
+    pub now: Timestamp,
+}
+
+impl Target<'_> {
+    pub(super) fn is_only_node(&self) -> bool {
+        self.nodes.len() <= 1
+    }
+
+    pub(super) fn other_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes
+            .iter()
+            .filter(|(name, _)| *name != self.node)
+            .map(|(_, node)| node.as_ref())
+    }
+
+    /// Reports whether the Pod was created after the drain had started.
+    pub(super) fn is_new(&self, pod: &Pod) -> bool {
+        let created = pod.metadata.creation_timestamp.as_ref();
+        self.since
+            .zip(created)
+            .is_some_and(|(since, created)| created.0 > since)
+    }
+
+    /// Reports whether `kubectl drain` would ignore the Pod.
+    pub(super) fn is_exempt(&self, pod: &Pod) -> bool {
+        pod.annotations().contains_key(ANNOTATION_MIRROR)
+            || is_terminal(pod)
+            || (is_daemon(pod) && self.options.ignore_daemon_sets)
+    }
+
+    /// Reports whether the Pod belongs to a NodeOp, or runs this controller.
+    pub(super) fn is_own(&self, pod: &Pod) -> bool {
+        let owner = OwnerId::named_by(&pod.metadata);
+        let of_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
+        let is_controller = pod
+            .labels()
+            .get(LABEL_APP)
+            .is_some_and(|app| app == env!("CARGO_PKG_NAME"))
+            && pod.namespace().as_deref() == Some(self.own_namespace);
+        of_operation || is_controller
+    }
+
+    /// Reports whether the drain has to choose between evicting and keeping the Pod.
+    pub(super) fn is_candidate(&self, pod: &Pod) -> bool {
+        untrusted::unreadable_reason(pod).is_none()
+            && !self.is_exempt(pod)
+            && !self.is_own(pod)
+            && pod.metadata.deletion_timestamp.is_none()
+    }
+
+    /// Reports whether the scheduler has put the Pod on the node in spite of the cordon.
+    pub(super) fn has_passed_cordon(&self, pod: &Pod) -> bool {
+        self.is_new(pod) && controller(&pod.metadata).is_some() && placement::tolerates_cordon(pod)
+    }
+
+    /// Names the option that forbids the eviction of the Pod, if one does.
+    pub(super) fn forbidding_option(&self, pod: &Pod) -> Option<&'static str> {
+        let has_data = volumes(pod).any(|volume| volume.empty_dir.is_some());
+        if is_daemon(pod) {
+            Some("of a DaemonSet, spec.drainOptions.ignoreDaemonSets is false")
+        } else if controller(&pod.metadata).is_none() && !self.options.force {
+            Some("without a controller, spec.drainOptions.force is false")
+        } else if has_data && !self.options.delete_empty_dir_data {
+            Some("with emptyDir data, spec.drainOptions.deleteEmptyDirData is false")
+        } else {
+            None
+        }
+    }
+
+    /// Reports whether another node admits the Pod, now or soon. `affinities` has the node affinity
+    /// of each volume.
+    pub(super) fn fits_elsewhere(
+        &self,
+        pod: &Pod,
+        affinities: &HashMap<ClaimName, NodeSelector>,
+    ) -> bool {
+        let affinities: Vec<NodeSelector> = claims(pod)
+            .filter_map(|claim| affinities.get(&claim))
+            .cloned()
+            .collect();
+        !is_daemon(pod)
+            && self
+                .other_nodes()
+                .any(|node| takes_pods(node, self.now) && placement::admits(node, pod, &affinities))
+    }
+}
+
+/// What keeps Pods on the node, besides their own specs.
+#[derive(Default)]
+pub(super) struct Constraints {
+    /// The PodDisruptionBudgets that select a Pod of the node.
+    pub budgets: Vec<PodDisruptionBudget>,
+    /// The node affinity of each volume.
+    pub volumes: HashMap<ClaimName, NodeSelector>,
+    /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
+    pub bound: BTreeSet<Workload>,
+}
+
+/// Where the replacement of a Pod would run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mobility {
+    /// On another node.
+    Movable,
+    /// On this node, after the uncordon.
+    Pinned,
+    /// On this node at once, in spite of the cordon.
+    Returns,
+}
+
+impl Constraints {
+    pub(super) fn mobility(&self, pod: &Pod, target: &Target<'_>) -> Mobility {
+        let is_bound = Workload::of(pod).is_some_and(|workload| self.bound.contains(&workload));
+        // Without a reboot, each bound Pod is evicted once, as `kubectl drain` does.
+        if target.has_passed_cordon(pod) || (is_bound && (target.reboots || target.is_new(pod))) {
+            Mobility::Returns
+        } else if target.fits_elsewhere(pod, &self.volumes) {
+            Mobility::Movable
+        } else {
+            Mobility::Pinned
+        }
+    }
+
+    /// Reports whether the Pod's PDBs lose it until the node is back from its reboot. They have
+    /// already lost a broken Pod.
+    pub(super) fn goes_down_with_node(&self, pod: &Pod, target: &Target<'_>) -> bool {
+        if !target.reboots || !target.is_candidate(pod) {
+            return false;
+        }
+        match self.mobility(pod, target) {
+            Mobility::Returns => true,
+            _ if budgets::hold_broken_pod(&self.budgets, pod) => false,
+            Mobility::Pinned => true,
+            Mobility::Movable => target.forbidding_option(pod).is_some(),
+        }
+    }
+}

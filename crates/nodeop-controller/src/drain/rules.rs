@@ -1,0 +1,274 @@
+//! The rules of a drain: which one applies to a Pod, what it does, and why. Pure.
+//!
+//! A Pod is *pinned* if its node selector, affinity, tolerations or volumes allow no other node. A
+//! PodDisruptionBudget (PDB) is *an operator's* if a custom resource owns the PDB or the Pod.
+
+use k8s_openapi::api::core::v1::Pod;
+use operator_runtime::untrusted;
+use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
+
+use super::budgets;
+use super::facts::{Facts, Mobility};
+use super::losses::Loss;
+use super::pod::{claims, explain_termination, is_stuck_terminating};
+use crate::cluster::claims::claimed_by;
+use crate::state::observed::{name, phase};
+use crate::state::workloads::{Record, Workload, is_available};
+
+/// The kinds of Pods in a drain before a reboot. The first rule that matches decides.
+///
+/// Without a reboot, nothing restarts in place: a Pod that an option protects is `Forbidden`, and a
+/// pinned one counts as `Movable`. A test keeps the table in `docs/behavior/nodeop.md` equal to this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter, IntoStaticStr)]
+pub(super) enum Rule {
+    /// A Pod that the controller cannot read.
+    Unreadable,
+    /// A DaemonSet Pod, a static Pod or a finished Pod.
+    Exempt,
+    /// The Pod of the nodeop-controller, or a Pod of a NodeOp.
+    Own,
+    /// Terminating for three minutes, although its containers have exited.
+    StuckTerminating,
+    /// Terminating.
+    Terminating,
+    /// Comes back if evicted, because it tolerates the cordon or its template has a `nodeName`. The
+    /// drain usually learns that from the first eviction.
+    Returns,
+    /// Not Ready, and a PDB that is not an operator's denies its eviction.
+    BrokenAndDenied,
+    /// `drainOptions` forbid its eviction, although it is Ready and not pinned, and its PDB can
+    /// never allow it to restart in place.
+    Forbidden,
+    /// `drainOptions` forbid its eviction: it has no controller and `force` is false, or an
+    /// emptyDir and `deleteEmptyDirData` is false.
+    KeptByOption,
+    /// Not pinned and without a PDB, and the last Ready Pod of a workload that had several.
+    LastReady,
+    /// Not pinned.
+    Movable,
+    /// Pinned, with an operator's PDB, such as a Postgres primary.
+    OperatorDecides,
+    /// Pinned, owned by a custom resource, running but not Ready, and without a PDB, such as that
+    /// primary during its switchover. No other node of its workload is in progress, and no
+    /// administrator has cordoned this one.
+    HandsOver,
+    /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
+    NeverEvictable,
+    /// Pinned, with an attached volume, beside a Pod with an operator's PDB.
+    FreesVolume,
+    /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
+    /// Pods, or replicas on other nodes that are all Ready and not being drained.
+    SpareReplica,
+    /// Any other Pod, such as a single replica on a local volume, or a Pod in a single-node
+    /// cluster.
+    Pinned,
+}
+
+/// What a drain does with a Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Ignore,
+    /// Waits until the Pod is gone.
+    AwaitEnd,
+    /// Keeps the Pod, whatever its PDBs say.
+    LeaveToReboot,
+    /// Keeps the Pod. If it is Ready, the drain waits until its PDBs allow it to go down.
+    RestartInPlace,
+    /// Fails the node if it is not cordoned yet, and otherwise blocks the drain.
+    FailNode,
+    /// Waits until a replacement is Ready. The Pod is `Movable` from then on.
+    AwaitReplacement,
+    /// Requests the eviction until the Pod's PDB allows it.
+    Evict,
+}
+
+impl Rule {
+    /// Returns the rule of a Pod.
+    pub(super) fn of(pod: &Pod, facts: &Facts<'_>) -> Self {
+        let mobility = facts.constraints.mobility(pod, facts.target);
+        Self::iter()
+            .find(|rule| rule.matches(pod, mobility, facts))
+            .unwrap_or(Self::Pinned)
+    }
+
+    /// Reports whether this rule applies to a Pod that no earlier rule has matched.
+    fn matches(self, pod: &Pod, mobility: Mobility, facts: &Facts<'_>) -> bool {
+        let target = facts.target;
+        let budgets = &facts.constraints.budgets;
+        let can_move = mobility == Mobility::Movable || !target.reboots;
+        match self {
+            Self::Unreadable => untrusted::unreadable_reason(pod).is_some(),
+            Self::Exempt => target.is_exempt(pod),
+            Self::Own => target.is_own(pod),
+            Self::StuckTerminating => target.reboots && is_stuck_terminating(pod, target.now),
+            Self::Terminating => pod.metadata.deletion_timestamp.is_some(),
+            Self::Returns => mobility == Mobility::Returns,
+            Self::BrokenAndDenied => target.reboots && budgets::hold_broken_pod(budgets, pod),
+            Self::Forbidden => {
+                target.forbidding_option(pod).is_some()
+                    && can_move
+                    && (!target.reboots || never_allowed_loss(pod, facts).is_some())
+            }
+            Self::KeptByOption => target.forbidding_option(pod).is_some(),
+            Self::LastReady => can_move && is_last_ready(pod, facts),
+            Self::Movable => can_move,
+            Self::OperatorDecides => !target.is_only_node() && budgets::is_managed(budgets, pod),
+            Self::HandsOver => hands_over(pod, facts),
+            Self::NeverEvictable => !can_ever_be_evicted(pod, facts),
+            Self::FreesVolume => claims(pod).any(|claim| facts.awaited_volumes.contains(&claim)),
+            Self::SpareReplica => is_spare_replica(pod, facts),
+            Self::Pinned => true,
+        }
+    }
+
+    pub(super) fn action(self) -> Action {
+        match self {
+            Self::Exempt | Self::Own => Action::Ignore,
+            Self::Unreadable | Self::Terminating => Action::AwaitEnd,
+            Self::StuckTerminating | Self::BrokenAndDenied => Action::LeaveToReboot,
+            Self::Returns | Self::KeptByOption | Self::NeverEvictable | Self::Pinned => {
+                Action::RestartInPlace
+            }
+            Self::Forbidden => Action::FailNode,
+            Self::LastReady => Action::AwaitReplacement,
+            Self::Movable
+            | Self::OperatorDecides
+            | Self::HandsOver
+            | Self::FreesVolume
+            | Self::SpareReplica => Action::Evict,
+        }
+    }
+
+    /// Returns why the rule has its action.
+    pub(super) fn why(self) -> &'static str {
+        match self {
+            Self::Unreadable => "Nothing shows that a reboot is safe for it.",
+            Self::Exempt => "`kubectl drain` ignores it too.",
+            Self::Own => "The drain would evict the Pod that performs it.",
+            Self::StuckTerminating => "Only the reboot frees a volume that cannot be unmounted.",
+            Self::Terminating => "It needs its grace period to shut down.",
+            Self::Returns => "The drain would never finish.",
+            Self::BrokenAndDenied => "It serves nothing, and the reboot may be its repair.",
+            Self::Forbidden => "Changing the option would move it without an outage.",
+            Self::KeptByOption => "An eviction would lose the Pod or its data.",
+            Self::LastReady => "The workload would have an outage.",
+            Self::Movable => "Its replacement starts on another node.",
+            Self::OperatorDecides => "The operator lifts its PDB when another node has taken over.",
+            Self::HandsOver => {
+                "It has to shut down before the reboot, and its PDB may close again."
+            }
+            Self::NeverEvictable => "The API server would deny its eviction forever.",
+            Self::FreesVolume => {
+                "Storage such as Longhorn keeps its PDB closed until the volume is detached."
+            }
+            Self::SpareReplica => "A Pod that dies with its node gets requests for another minute.",
+            Self::Pinned => {
+                "It serves until the reboot, and the drain or the command may depend on it."
+            }
+        }
+    }
+
+    /// Returns what the status says about a Pod that this rule leaves on the node. `None` if the
+    /// rule ignores or evicts the Pod.
+    pub(super) fn explain(self, pod: &Pod, facts: &Facts<'_>) -> Option<String> {
+        let target = facts.target;
+        Some(match self {
+            Self::Unreadable => {
+                let reason = untrusted::unreadable_reason(pod)?;
+                format!("it cannot be read because {reason}, so delete the Pod")
+            }
+            Self::StuckTerminating => {
+                "its containers have exited, but it stays in Terminating".to_owned()
+            }
+            Self::Terminating => explain_termination(pod, target.options, target.now),
+            Self::Returns => "it returns to the node if it is evicted".to_owned(),
+            Self::BrokenAndDenied => "it is not Ready, and its PodDisruptionBudget denies its \
+                                      eviction without unhealthyPodEvictionPolicy: AlwaysAllow"
+                .to_owned(),
+            Self::Forbidden if target.reboots => format!(
+                "{}, and {} can never allow it to restart in place",
+                target.forbidding_option(pod)?,
+                budgets::display(never_allowed_loss(pod, facts)?.budget)
+            ),
+            Self::Forbidden | Self::KeptByOption => target.forbidding_option(pod)?.to_owned(),
+            Self::LastReady => {
+                let workload = Workload::of(pod)?;
+                format!("the last Ready Pod of {workload}, until a replacement is Ready")
+            }
+            Self::NeverEvictable | Self::Pinned => "it fits no other node".to_owned(),
+            Self::Exempt
+            | Self::Own
+            | Self::Movable
+            | Self::OperatorDecides
+            | Self::HandsOver
+            | Self::FreesVolume
+            | Self::SpareReplica => return None,
+        })
+    }
+}
+
+/// Returns a PDB that can never allow this Ready Pod to go down with the node.
+fn never_allowed_loss<'a>(pod: &Pod, facts: &'a Facts<'_>) -> Option<&'a Loss<'a>> {
+    if !is_available(pod) {
+        return None;
+    }
+    facts
+        .losses_of(pod)
+        .into_iter()
+        .find(|loss| !loss.may_become_allowed(pod))
+}
+
+fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
+    Workload::of(pod)
+        .and_then(|workload| facts.last_ready.get(&workload))
+        .is_some_and(|last| last == name(pod))
+}
+
+/// CloudNativePG, for example, takes its primary out of all PDBs during a switchover.
+fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
+    let target = facts.target;
+    let looks_like_switchover = budgets::custom_owner(&pod.metadata).is_some()
+        && phase(pod) == Some("Running")
+        && !is_available(pod)
+        && !target.is_new(pod)
+        && facts.budgets_of(pod).is_empty();
+    looks_like_switchover
+        && !target.is_only_node()
+        && !target.stays_cordoned
+        // No PDB would stop this eviction if another instance were down already.
+        && !is_disrupted_elsewhere(pod, facts)
+}
+
+/// Reports whether an operation has claimed another node on which the Pod's workload was Ready.
+fn is_disrupted_elsewhere(pod: &Pod, facts: &Facts<'_>) -> bool {
+    Workload::of(pod).is_some_and(|workload| {
+        facts
+            .target
+            .other_nodes()
+            .filter(|node| claimed_by(node).is_some())
+            .any(|node| Record::of(node).ready.contains_key(&workload))
+    })
+}
+
+fn can_ever_be_evicted(pod: &Pod, facts: &Facts<'_>) -> bool {
+    match (&facts.budgets_of(pod)[..], &facts.losses_of(pod)[..]) {
+        ([], _) => true,
+        ([_], [loss]) => loss.may_become_allowed(pod),
+        // Either the PDB requires no Pod, or no other node can run a replica.
+        ([budget], _) => !budgets::requires_pods(budget),
+        // The API server rejects the eviction of a Pod with several PDBs.
+        _ => false,
+    }
+}
+
+fn is_spare_replica(pod: &Pod, facts: &Facts<'_>) -> bool {
+    // With a PDB, the API server decides when the workload can spare the Pod.
+    let has_budget = !facts.losses_of(pod).is_empty();
+    let is_served_elsewhere = !facts.target.is_new(pod)
+        && Workload::of(pod).is_some_and(|workload| facts.served_elsewhere.contains(&workload));
+    // After an administrator's cordon, the replacement would stay Pending.
+    is_available(pod) && !facts.target.stays_cordoned && (has_budget || is_served_elsewhere)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,290 @@
+//! One test for each rule: a Pod that gets it, and the nearest ones that do not.
+
+use std::sync::Arc;
+
+use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_WORKLOADS};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::drain::tests::{Setting, nodes, options, owner, pod};
+use crate::testing::{Pdb, as_read, at};
+
+/// A difference from a Ready Pod of a ReplicaSet, on one of two nodes, before a reboot.
+#[derive(Clone)]
+enum Given {
+    Pod(Value),
+    Budget(Pdb),
+    OtherNode(Value),
+    OnlyNode,
+    NoReboot,
+    CordonedByHand,
+    TemplateNamesNode,
+    IsLastReady,
+    ServedElsewhere,
+    VolumeIsAwaited,
+}
+
+fn rule(given: &[Given]) -> Rule {
+    let mut changes = json!({"metadata": {"labels": {"app": "web"}},
+        "spec": {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let mut nodes = nodes(&["a", "b"]);
+    for given in given {
+        match given {
+            Given::Pod(more) => fake_apiserver::merge(&mut changes, more),
+            Given::OtherNode(more) => {
+                let mut other = json!(*nodes["b"]);
+                fake_apiserver::merge(&mut other, more);
+                nodes.insert("b".to_owned(), Arc::new(as_read(&other)));
+            }
+            Given::OnlyNode => drop(nodes.remove("b")),
+            _ => {}
+        }
+    }
+    let pods = [pod(&changes)];
+    let workload = || Workload::of(&pods[0]).unwrap();
+    let options = options();
+    let mut setting = Setting::with_reboot(&options, &nodes);
+    for given in given {
+        match given {
+            Given::Budget(pdb) => setting
+                .constraints
+                .budgets
+                .push(as_read(&pdb.for_app("web"))),
+            Given::NoReboot => setting.target.reboots = false,
+            Given::CordonedByHand => setting.target.stays_cordoned = true,
+            Given::TemplateNamesNode => setting.constraints.bound = [workload()].into(),
+            Given::IsLastReady => setting.last_ready = [(workload(), "web".to_owned())].into(),
+            Given::ServedElsewhere => setting.served_elsewhere = [workload()].into(),
+            Given::VolumeIsAwaited => setting.awaited_volumes = claims(&pods[0]).collect(),
+            Given::Pod(_) | Given::OtherNode(_) | Given::OnlyNode => {}
+        }
+    }
+    Rule::of(&pods[0], &setting.facts(&pods))
+}
+
+fn pinned() -> Given {
+    Given::Pod(json!({"spec": {"nodeSelector": {"disk": "local"}}}))
+}
+
+fn unready() -> Given {
+    Given::Pod(json!({"status": {"conditions": []}}))
+}
+
+fn empty_dir() -> Given {
+    Given::Pod(json!({"spec": {"volumes": [{"name": "d", "emptyDir": {}}]}}))
+}
+
+fn new() -> Given {
+    Given::Pod(json!({"metadata": {"creationTimestamp": at(1)}}))
+}
+
+fn postgres() -> Given {
+    Given::Pod(owner("postgresql.cnpg.io/v1", "Cluster", "c"))
+}
+
+fn deleted_at(second: i64) -> Given {
+    Given::Pod(json!({"metadata": {"deletionTimestamp": at(second)}}))
+}
+
+fn strict_pdb() -> Given {
+    Given::Budget(Pdb::of(1).requiring(1))
+}
+
+fn open_pdb() -> Given {
+    Given::Budget(Pdb::of(3).requiring(2))
+}
+
+#[test]
+fn the_documented_table_has_each_rule_in_order_with_its_action_and_reason() {
+    let page = include_str!("../../../../../docs/behavior/nodeop.md");
+    let documented: Vec<[&str; 3]> = page
+        .lines()
+        .skip_while(|line| !line.starts_with("| rule | Pod |"))
+        .skip(2)
+        .take_while(|line| line.starts_with('|'))
+        .map(|line| {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            [cells[1].trim_matches('`'), cells[3], cells[4]]
+        })
+        .collect();
+    let describe = |action| match action {
+        Action::Ignore => "Ignores it.",
+        Action::AwaitEnd => "Waits until it is gone.",
+        Action::LeaveToReboot => "Leaves it to the reboot.",
+        Action::RestartInPlace => "Lets it restart in place.",
+        Action::FailNode => "Fails the node before its cordon.",
+        Action::AwaitReplacement => "Evicts it when a replacement is Ready.",
+        Action::Evict => "Evicts it.",
+    };
+    let expected: Vec<[&str; 3]> = Rule::iter()
+        .map(|rule| [rule.into(), describe(rule.action()), rule.why()])
+        .collect();
+    assert_eq!(documented, expected);
+}
+
+#[test]
+fn an_unreadable_pod_is_awaited_whatever_it_seems_to_be() {
+    let mut pod = pod(&owner("apps/v1", "DaemonSet", "d"));
+    let mark = (
+        untrusted::ANNOTATION_UNREADABLE.to_owned(),
+        "why".to_owned(),
+    );
+    pod.metadata.annotations = Some([mark].into());
+    let options = options();
+    let nodes = nodes(&["a", "b"]);
+    let setting = Setting::with_reboot(&options, &nodes);
+    assert_eq!(Rule::of(&pod, &setting.facts(&[])), Rule::Unreadable);
+}
+
+#[test]
+fn daemon_set_pods_and_finished_pods_are_exempt() {
+    let daemon = Given::Pod(owner("apps/v1", "DaemonSet", "d"));
+    let finished = Given::Pod(json!({"status": {"phase": "Failed"}}));
+    assert_eq!(rule(&[daemon, strict_pdb()]), Rule::Exempt);
+    assert_eq!(rule(&[finished]), Rule::Exempt);
+}
+
+#[test]
+fn only_the_job_of_a_node_op_is_our_own() {
+    let of_job = |uid| Given::Pod(owner("batch/v1", "Job", uid));
+    assert_eq!(rule(&[of_job("our-job")]), Rule::Own);
+    assert_eq!(rule(&[of_job("other")]), Rule::Movable);
+}
+
+#[test]
+fn a_terminating_pod_is_stuck_after_three_minutes_if_nothing_of_it_runs() {
+    let containers = json!([{"name": "c", "state": {"terminated": {"exitCode": 0}}}]);
+    let exited = || Given::Pod(json!({"status": {"containerStatuses": containers}}));
+    assert_eq!(rule(&[deleted_at(-120), exited()]), Rule::StuckTerminating);
+    assert_eq!(rule(&[deleted_at(-119), exited()]), Rule::Terminating);
+    assert_eq!(rule(&[deleted_at(-120)]), Rule::Terminating);
+    assert_eq!(
+        rule(&[deleted_at(-120), exited(), Given::NoReboot]),
+        Rule::Terminating
+    );
+}
+
+#[test]
+fn a_pod_returns_if_it_has_passed_the_cordon_or_its_template_names_the_node() {
+    let tolerant = || Given::Pod(json!({"spec": {"tolerations": [{"operator": "Exists"}]}}));
+    assert_eq!(rule(&[tolerant(), new()]), Rule::Returns);
+    assert_eq!(rule(&[tolerant()]), Rule::Movable);
+    assert_eq!(rule(&[new()]), Rule::Movable);
+    assert_eq!(rule(&[Given::TemplateNamesNode]), Rule::Returns);
+    assert_eq!(
+        rule(&[Given::TemplateNamesNode, Given::NoReboot]),
+        Rule::Movable
+    );
+}
+
+#[test]
+fn a_broken_pod_stays_only_if_a_plain_pdb_denies_its_eviction() {
+    let closed = || Given::Budget(Pdb::of(3).requiring(2).healthy(1));
+    assert_eq!(rule(&[unready(), closed()]), Rule::BrokenAndDenied);
+    assert_eq!(rule(&[unready(), open_pdb()]), Rule::Movable);
+    assert_eq!(rule(&[unready(), closed(), postgres()]), Rule::Movable);
+    assert_eq!(rule(&[closed()]), Rule::Movable);
+}
+
+#[test]
+fn an_option_forbids_the_drain_if_the_pod_could_move_and_cannot_restart_in_place() {
+    assert_eq!(rule(&[empty_dir(), strict_pdb()]), Rule::Forbidden);
+    assert_eq!(rule(&[empty_dir(), Given::NoReboot]), Rule::Forbidden);
+}
+
+#[test]
+fn otherwise_an_option_keeps_the_pod() {
+    assert_eq!(rule(&[empty_dir()]), Rule::KeptByOption);
+    assert_eq!(rule(&[empty_dir(), open_pdb()]), Rule::KeptByOption);
+    assert_eq!(
+        rule(&[empty_dir(), strict_pdb(), pinned()]),
+        Rule::KeptByOption
+    );
+}
+
+#[test]
+fn the_last_ready_pod_waits_only_if_it_can_move() {
+    assert_eq!(rule(&[Given::IsLastReady]), Rule::LastReady);
+    assert_eq!(rule(&[Given::IsLastReady, pinned()]), Rule::Pinned);
+}
+
+#[test]
+fn a_pod_is_movable_if_it_fits_another_node_or_there_is_no_reboot() {
+    assert_eq!(rule(&[]), Rule::Movable);
+    assert_eq!(rule(&[pinned(), Given::NoReboot]), Rule::Movable);
+}
+
+#[test]
+fn an_operator_decides_about_its_pinned_pod_unless_there_is_no_other_node() {
+    assert_eq!(
+        rule(&[pinned(), postgres(), strict_pdb()]),
+        Rule::OperatorDecides
+    );
+    assert_eq!(
+        rule(&[postgres(), strict_pdb(), Given::OnlyNode]),
+        Rule::NeverEvictable
+    );
+}
+
+#[test]
+fn an_unready_instance_without_a_pdb_hands_over_unless_another_one_is_disrupted() {
+    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
+        ANNOTATION_WORKLOADS: r#"{"ready":{"Cluster shop/o":3}}"#});
+    let claimed = Given::OtherNode(json!({"metadata": {"annotations": annotations}}));
+    for given in [claimed, Given::CordonedByHand, Given::OnlyNode, new()] {
+        assert_eq!(
+            rule(&[pinned(), postgres(), unready(), given]),
+            Rule::Pinned
+        );
+    }
+    assert_eq!(rule(&[pinned(), postgres(), unready()]), Rule::HandsOver);
+    assert_eq!(rule(&[pinned(), unready()]), Rule::Pinned);
+    assert_eq!(rule(&[pinned(), postgres()]), Rule::Pinned);
+}
+
+#[test]
+fn a_pinned_pod_is_never_evictable_if_no_replica_can_open_its_pdbs() {
+    let taint = json!({"key": "control-plane", "effect": "NoSchedule"});
+    let tainted = Given::OtherNode(json!({"spec": {"taints": [taint]}}));
+    assert_eq!(
+        rule(&[pinned(), strict_pdb(), Given::VolumeIsAwaited]),
+        Rule::NeverEvictable
+    );
+    assert_eq!(
+        rule(&[pinned(), open_pdb(), open_pdb()]),
+        Rule::NeverEvictable
+    );
+    assert_eq!(rule(&[open_pdb(), tainted]), Rule::NeverEvictable);
+}
+
+#[test]
+fn a_pinned_pod_frees_an_awaited_volume_even_if_it_is_broken() {
+    assert_eq!(rule(&[pinned(), Given::VolumeIsAwaited]), Rule::FreesVolume);
+    assert_eq!(
+        rule(&[pinned(), unready(), Given::VolumeIsAwaited]),
+        Rule::FreesVolume
+    );
+}
+
+#[test]
+fn a_ready_replica_is_spare_if_it_can_return_after_the_reboot() {
+    assert_eq!(rule(&[pinned(), open_pdb()]), Rule::SpareReplica);
+    assert_eq!(
+        rule(&[pinned(), Given::ServedElsewhere]),
+        Rule::SpareReplica
+    );
+    assert_eq!(
+        rule(&[pinned(), open_pdb(), Given::CordonedByHand]),
+        Rule::Pinned
+    );
+    assert_eq!(rule(&[pinned(), open_pdb(), unready()]), Rule::Pinned);
+}
+
+#[test]
+fn any_other_pinned_pod_restarts_in_place() {
+    let requires_nothing = Given::Budget(Pdb::of(1));
+    assert_eq!(rule(&[pinned()]), Rule::Pinned);
+    assert_eq!(rule(&[pinned(), requires_nothing]), Rule::Pinned);
+    assert_eq!(rule(&[Given::OnlyNode]), Rule::Pinned);
+}
