@@ -149,8 +149,7 @@ impl Selection {
     }
 }
 
-/// Returns the selected nodes in starting order: the control plane first, and in each group first
-/// the nodes that need repair, then by name. The controller's own node is last.
+/// Returns the selected nodes in starting order: by [`Group`], by [`Priority`], and then by name.
 ///
 /// Nodes that have joined later belong to the operation only with `includeNewNodes`, and only until
 /// it loses a node, because a machine that was reset comes back as a new node.
@@ -169,14 +168,52 @@ pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
         .map(|(name, node)| (name, node.as_ref()))
         .filter(|(_, node)| is_selected(node))
         .collect();
-    nodes.sort_by_cached_key(|(name, node)| {
-        let is_own = view.own_node == Some(name.as_str());
-        let is_repair = spec.disrupts() && needs_repair(view.node_op, node);
-        // The drains of the other repairs may need the room that this one brings back.
-        let makes_room = is_repair && has_cordon_of_other(view, node);
-        (!is_control_plane(node), !is_repair, !makes_room, is_own)
-    });
+    nodes.sort_by_cached_key(|(name, node)| (Group::of(node), Priority::of(view, name, node)));
     nodes
+}
+
+/// The groups of nodes, in starting order. A kubelet must not get newer than its API server.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    ControlPlane,
+    Workers,
+}
+
+impl Group {
+    fn of(node: &Node) -> Self {
+        if is_control_plane(node) {
+            Self::ControlPlane
+        } else {
+            Self::Workers
+        }
+    }
+}
+
+/// The starting order within a group.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    /// Its repair brings back capacity, which the drains of other repairs may need.
+    CordonedRepair,
+    /// Pods that other drains evict would fail there.
+    Repair,
+    Normal,
+    /// Its reboot stops this controller, and with it all other nodes.
+    RunsController,
+}
+
+impl Priority {
+    fn of(view: &View<'_>, name: &str, node: &Node) -> Self {
+        let is_repair = view.node_op.spec.disrupts() && needs_repair(view.node_op, node);
+        if is_repair && has_cordon_of_other(view, node) {
+            Self::CordonedRepair
+        } else if is_repair {
+            Self::Repair
+        } else if view.own_node == Some(name) {
+            Self::RunsController
+        } else {
+            Self::Normal
+        }
+    }
 }
 
 /// Returns the start time of an operation that starts now. It is compared with times of the API
