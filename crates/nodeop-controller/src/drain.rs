@@ -5,7 +5,7 @@
 //! 3. `choose` groups the Pods by the action of their rule, and `plan` holds the result.
 //! 4. `evict` sends the evictions, those of critical Pods last.
 //!
-//! May use `cluster` and what it uses.
+//! May use `workloads`, `cluster` and what they use.
 
 pub(crate) mod budgets;
 mod choose;

@@ -16,7 +16,7 @@
 //! state diagram of a node.
 //!
 //! The directories are layers, and each one uses only those before it: `health`, `state`,
-//! `objects`, `cluster`, `drain`, `node`, `rollout`, `teardown`.
+//! `objects`, `cluster`, `workloads`, `drain`, `node`, `rollout`, `teardown`.
 
 #![deny(clippy::disallowed_methods)]
 
@@ -31,6 +31,7 @@ mod reconcile;
 mod rollout;
 mod state;
 mod teardown;
+mod workloads;
 
 #[cfg(test)]
 mod fault_injection;

@@ -14,4 +14,3 @@ pub(crate) mod stall;
 pub(crate) mod text;
 pub(crate) mod timeouts;
 pub(crate) mod unreadable;
-pub(crate) mod workloads;

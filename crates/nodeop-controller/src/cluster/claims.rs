@@ -25,7 +25,6 @@ use crate::state::observed::{
     annotation, boot_id, controller, cordon_managers, is_cordoned, readiness,
 };
 use crate::state::unreadable::Unreadable;
-use crate::state::workloads::Record;
 
 /// Attempts to change a Node that another client changes at the same time.
 const MAX_ATTEMPTS: usize = 5;
@@ -110,17 +109,23 @@ pub(crate) enum Cordon {
     Keep,
 }
 
-/// How an operation ends on a node. This decides what happens to the record of its workloads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// The node works after its reboot, so the record is removed.
-    Rebooted,
-    /// The operation may have broken workloads, so the next one inherits the record.
-    Failed,
-    /// The drain is to be repeated, by this NodeOp or by the one that replaces it.
-    Interrupted,
-    /// Nothing is known about the workloads, so only an inherited record stays.
-    Other,
+/// What a patch does to the annotation that records the workloads of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RecordChange {
+    Keep,
+    Remove,
+    Set(String),
+}
+
+impl RecordChange {
+    fn add_to(self, patch: &mut Value, node: &Node) {
+        let value = match self {
+            Self::Set(value) => Some(value),
+            Self::Remove if annotation(node, ANNOTATION_WORKLOADS).is_some() => None,
+            Self::Remove | Self::Keep => return,
+        };
+        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = json!(value);
+    }
 }
 
 /// Whether a claim also cordons the node.
@@ -142,9 +147,9 @@ enum CordonHolder {
 }
 
 /// What happens to the operation's claim.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 enum Claim {
-    Remove(Ending),
+    Remove(RecordChange),
     Keep,
 }
 
@@ -216,18 +221,8 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
     }
     // An operation that has claimed the node relies on its cordon, whoever has set it.
     let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
-    let record = Record::of(node);
-    let is_new = is_own && !record.inherited;
-    let replacement = match claim {
-        Claim::Remove(Ending::Rebooted) if !is_claimed_by_other => Some(Record::default()),
-        Claim::Remove(Ending::Other) if is_new => Some(Record::default()),
-        Claim::Remove(Ending::Interrupted) if is_new => Some(record.of_interrupted_drain()),
-        Claim::Remove(_) | Claim::Keep => None,
-    };
-    if let Some(replacement) = replacement
-        && annotation(node, ANNOTATION_WORKLOADS).is_some()
-    {
-        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = json!(replacement.to_annotation());
+    if let Claim::Remove(record) = claim {
+        record.add_to(&mut patch, node);
     }
     let cordon = if is_claimed_by_other {
         Cordon::Keep
@@ -299,13 +294,11 @@ pub(crate) async fn claim(
     node: &Node,
     owner: &Owner,
     scheduling: Scheduling,
-    record: Option<&Record>,
+    record: RecordChange,
 ) -> Result<bool> {
     require_readable(node)?;
     let mut patch = claim_patch(node, owner, scheduling);
-    if let Some(record) = record {
-        patch["metadata"]["annotations"][ANNOTATION_WORKLOADS] = json!(record.to_annotation());
-    }
+    record.add_to(&mut patch, node);
     let mut is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
     // A kubelet may post its status every few seconds. If the checks before a claim take longer,
     // repeating them would end in the same conflict every time.
@@ -341,30 +334,27 @@ pub(crate) async fn release(
     name: &str,
     owner: &Owner,
     cordon: Cordon,
+    record: impl Fn(&Node) -> RecordChange,
 ) -> Result<Option<CordonOwner>> {
-    release_after(context, name, owner, cordon, Ending::Other).await
-}
-
-/// Like [`release`], with what the operation knows about the workloads of the node.
-pub(crate) async fn release_after(
-    context: &Context,
-    name: &str,
-    owner: &Owner,
-    cordon: Cordon,
-    ending: Ending,
-) -> Result<Option<CordonOwner>> {
-    update(context, name, owner, Claim::Remove(ending), cordon).await
+    update(
+        context,
+        name,
+        owner,
+        |node| Claim::Remove(record(node)),
+        cordon,
+    )
+    .await
 }
 
 /// Removes the cordon of any operation from a node that `owner` keeps claimed.
 pub(crate) async fn uncordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
-    let updated = update(context, name, owner, Claim::Keep, Cordon::RemoveAny);
+    let updated = update(context, name, owner, |_| Claim::Keep, Cordon::RemoveAny);
     updated.await.map(drop)
 }
 
 /// Removes the annotation about a cordon that an administrator has removed or replaced.
 pub(crate) async fn forget_cordon(context: &Context, name: &str, owner: &Owner) -> Result<()> {
-    let updated = update(context, name, owner, Claim::Keep, Cordon::Keep);
+    let updated = update(context, name, owner, |_| Claim::Keep, Cordon::Keep);
     updated.await.map(drop)
 }
 
@@ -373,7 +363,7 @@ async fn update(
     context: &Context,
     name: &str,
     owner: &Owner,
-    claim: Claim,
+    claim: impl Fn(&Node) -> Claim,
     cordon: Cordon,
 ) -> Result<Option<CordonOwner>> {
     let mut attempts = 1..MAX_ATTEMPTS;
@@ -382,7 +372,7 @@ async fn update(
             return Ok(None);
         };
         require_readable(&node)?;
-        let release = plan_release(&node, owner, claim, cordon);
+        let release = plan_release(&node, owner, claim(&node), cordon);
         let Some(patch) = &release.patch else {
             return Ok(release.cordon);
         };

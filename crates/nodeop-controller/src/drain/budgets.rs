@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 
 use crate::state::observed::phase;
-use crate::state::workloads::runs_to_completion;
+use crate::workloads::pods::runs_to_completion;
 
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. All others
 /// belong to custom resources.

@@ -10,7 +10,8 @@ use super::budgets;
 use super::facts::Facts;
 use super::pod::{RemainingPod, claims, counted, is_late};
 use super::rules::{Action, Rule};
-use crate::state::workloads::{ReadyCounts, Workload, is_available};
+use crate::workloads::pods::is_available;
+use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.
 const KEPT_PODS_SHOWN: usize = 10;

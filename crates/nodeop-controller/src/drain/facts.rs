@@ -16,7 +16,7 @@ use super::pod::{ANNOTATION_MIRROR, claims, is_daemon, is_terminal, volumes};
 use crate::cluster::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller, phase};
 use crate::state::placement;
-use crate::state::workloads::Workload;
+use crate::workloads::workload::Workload;
 
 /// Label by which a Deployment of this operator selects its Pods.
 const LABEL_APP: &str = "app.kubernetes.io/name";

@@ -15,10 +15,12 @@ use super::pod::claims;
 use super::{budgets, read};
 use crate::cluster::capacity::takes_pods;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::workloads::{self, Scope};
 use crate::state::observed::is_schedulable;
 use crate::state::stall;
-use crate::state::workloads::{Record, Workload, is_available, node_of};
+use crate::workloads::pods::{is_available, node_of};
+use crate::workloads::read::{Scope, desired, visit_pods};
+use crate::workloads::record::Record;
+use crate::workloads::workload::Workload;
 
 /// Returns the workloads that had several Ready Pods before the drain.
 pub(super) fn replicated(
@@ -104,7 +106,7 @@ pub(super) async fn find(
         };
         // A workload that was scaled down to one replica starts no replacement.
         if is_worth_waiting
-            && workloads::desired(pass.context, &workload)
+            && desired(pass.context, &workload)
                 .await?
                 .may_have_several_replicas()
         {
@@ -194,7 +196,7 @@ async fn read_replicas(
             };
             replicas.replacement = replicas.replacement.max(replacement);
         };
-        workloads::visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
+        visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
     }
     Ok(all)
 }

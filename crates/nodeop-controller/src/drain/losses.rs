@@ -7,7 +7,7 @@ use operator_runtime::untrusted;
 
 use super::budgets;
 use crate::state::observed::phase;
-use crate::state::workloads::is_available;
+use crate::workloads::pods::is_available;
 
 /// A PDB, with those of its Pods that go down with the node.
 pub(super) struct Loss<'a> {

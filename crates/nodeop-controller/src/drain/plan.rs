@@ -13,7 +13,8 @@ use super::{budgets, last_ready, read};
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::Reservation;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::state::workloads::{ReadyCounts, Record};
+use crate::workloads::record::Record;
+use crate::workloads::workload::ReadyCounts;
 
 /// What a drain of one node would do now.
 #[derive(Debug)]

@@ -25,9 +25,11 @@ use crate::cluster::claims::cordoned_by;
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::{Reservation, Size};
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::workloads::{self, Desired, Scope};
 use crate::state::observed::{OwnerId, is_cordoned, name, phase};
-use crate::state::workloads::{ReadyCounts, Record, Workload, is_available, node_of};
+use crate::workloads::pods::{is_available, node_of};
+use crate::workloads::read::{Desired, Scope, desired, visit_pods};
+use crate::workloads::record::Record;
+use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
 const MAX_OWNERS_READ: usize = 16;
@@ -199,7 +201,7 @@ async fn bound_workloads(
 ) -> Result<BTreeSet<Workload>> {
     let mut bound = BTreeSet::new();
     for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods(_, spec) = workloads::desired(context, &workload).await?
+        if let Desired::Pods(_, spec) = desired(context, &workload).await?
             && spec.node_name.as_deref() == Some(node)
         {
             bound.insert(workload);
@@ -241,7 +243,7 @@ async fn served_elsewhere(
                 elsewhere.insert(workload);
             }
         };
-        workloads::visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
+        visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
     }
     Ok(&healthy & &elsewhere)
 }

@@ -13,7 +13,9 @@ use super::losses::Loss;
 use super::pod::{claims, explain_termination, is_stuck_terminating};
 use crate::cluster::claims::claimed_by;
 use crate::state::observed::{name, phase};
-use crate::state::workloads::{Record, Workload, is_available};
+use crate::workloads::pods::is_available;
+use crate::workloads::record::Record;
+use crate::workloads::workload::Workload;
 
 /// The kinds of Pods in a drain before a reboot. The first rule that matches decides.
 ///

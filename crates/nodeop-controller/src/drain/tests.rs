@@ -15,8 +15,8 @@ use super::pod::*;
 use super::read::*;
 use crate::state::observed::OwnerId;
 use crate::state::reason::WaitReason;
-use crate::state::workloads::Workload;
 use crate::testing::{as_read, at, node, parse};
+use crate::workloads::workload::Workload;
 
 pub(super) fn options() -> DrainOptions {
     DrainOptions {

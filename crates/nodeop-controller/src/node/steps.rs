@@ -10,9 +10,7 @@ mod finish;
 mod pods;
 mod preflight;
 mod reboot;
-mod soak;
 mod verify;
-mod workloads;
 
 use std::sync::Arc;
 
@@ -32,6 +30,7 @@ use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall;
 use crate::state::timeouts::restart_workloads;
 use crate::state::unreadable::explain_unreadable;
+use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
 
@@ -143,7 +142,9 @@ async fn run_step(
             restart_workloads(entry, pass.now);
             Ok(StepOutcome::Next(NodeStep::Verifying))
         }
-        Some(NodeStep::Soaking) => soak::soaking(pass, node, entry).await,
+        Some(NodeStep::Soaking) => {
+            soak::soaking(pass, node, entry, verify::verify_output(pass, node)).await
+        }
     };
     match outcome? {
         success @ StepOutcome::Completed(_) => verify::confirm(pass, node, entry, success).await,

@@ -17,7 +17,6 @@ use crate::cluster::admission;
 use crate::cluster::capacity::other_nodes_not_ready;
 use crate::cluster::claims::cordoned_by;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::workloads::{self, Desired};
 use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
@@ -30,7 +29,9 @@ use crate::state::observed::{
 };
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
-use crate::state::workloads::{ReadyCounts, SETTLE, Workload};
+use crate::state::timeouts::SETTLE;
+use crate::workloads::read::{Desired, desired, ready_in_cluster, ready_on_node};
+use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
 const MAX_WORKLOADS: usize = 2000;
@@ -332,7 +333,7 @@ async fn of_pods<'a>(
                 staying
             }
             None if pass.node_op.spec.reboot_on_success => {
-                workloads::ready_on_node(context, name, SETTLE, pass.now).await?
+                ready_on_node(context, name, SETTLE, pass.now).await?
             }
             None => break,
         };
@@ -359,13 +360,13 @@ async fn without_ready_pod<'a>(
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let (totals, _) = workloads::ready_in_cluster(pass.context, candidates).await?;
+    let (totals, _) = ready_in_cluster(pass.context, candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
     // Only the owner shows that the replacement of an evicted Pod returns to its node.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods(_, spec) = workloads::desired(pass.context, workload).await?
+        if let Desired::Pods(_, spec) = desired(pass.context, workload).await?
             && spec.node_name.as_deref() == Some(node)
         {
             interrupted.insert(workload.clone(), (node, ready));

@@ -15,8 +15,10 @@ use strum::AsRefStr;
 
 use crate::state::entry::{self, MAX_MESSAGE_BYTES, StepOutcome, is_finished};
 use crate::state::reason::{FailureReason, WaitReason};
-use crate::state::workloads::SETTLE;
 
+/// Minimum time for which the Pods on the node must stay Ready: ten seconds, and one that the
+/// status may round off. A container without a readiness probe is Ready until it crashes.
+pub(crate) const SETTLE: SignedDuration = SignedDuration::from_secs(11);
 /// Time that a pull may take as long as it reports no error.
 const PULL_SECONDS: i64 = 2 * 3600;
 /// Time after which no Job is created any more: the first one may have run, and Kubernetes may have

@@ -19,7 +19,7 @@ use operator_runtime::report::Report;
 use operator_runtime::stored::{self, Stored};
 use serde_json::{Value, json};
 
-use crate::cluster::claims::{self, Cordon, Ending, Owner, claimed_by};
+use crate::cluster::claims::{self, Cordon, Owner, claimed_by};
 use crate::cluster::cleanup::{self, is_reboot_pod};
 use crate::cluster::context::{Context, WatchedNodeOp};
 use crate::cluster::marks;
@@ -30,6 +30,7 @@ use crate::objects::label_value;
 use crate::state::entry::{is_disrupted, role};
 use crate::state::observed::{job_result, label, phase, readiness};
 use crate::state::requeue::Outcome;
+use crate::workloads::claim::{self, Ending};
 
 /// Time after its grace period for which a Pod is waited for, such as on a node that is down. With
 /// the grace period of a reboot Pod, this exceeds that Pod's time limit.
@@ -262,7 +263,7 @@ async fn release_nodes(
         } else {
             Ending::Other
         };
-        let release = claims::release_after(context, name, owner, Cordon::RemoveOwn, ending);
+        let release = claim::release(context, name, owner, Cordon::RemoveOwn, ending);
         if let Err(error) = release.await {
             tracing::warn!(node = name, %error, "failed to release a node of a deleted nodeop");
             failure = Some(error);

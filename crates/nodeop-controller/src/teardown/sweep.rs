@@ -24,6 +24,7 @@ use crate::cluster::context::Context;
 use crate::cluster::marks;
 use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
+use crate::workloads::claim::{self, Ending};
 
 /// Interval of the sweep. A sweep that finds nothing sends no request.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -125,7 +126,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
         // Its successor inherits the cordon.
         Some(_) => Cordon::Keep,
     };
-    claims::release(context, node, owner, cordon).await?;
+    claim::release(context, node, owner, cordon, Ending::Other).await?;
     let nodeop = owner.display();
     tracing::debug!(node, nodeop, ?cordon, "swept a node");
     Ok(())

@@ -66,7 +66,7 @@ fn a_claim_leaves_an_existing_cordon_with_its_owner() {
 #[test]
 fn only_the_claim_and_cordon_of_the_operation_are_removed() {
     let release = |node: &Node, cordon| {
-        plan_release(node, &owner(OWN), Claim::Remove(Ending::Other), cordon).patch
+        plan_release(node, &owner(OWN), Claim::Remove(RecordChange::Keep), cordon).patch
     };
     let ours = node(Some(OWN), Some(OWN), true);
     let patch = release(&ours, Cordon::RemoveOwn).unwrap();
@@ -108,7 +108,12 @@ fn a_release_says_which_cordon_remains() {
         (None, Cordon::TakeOver, None, Some(Administrator)),
     ] {
         let node = node(before, Some(OWN), true);
-        let release = plan_release(&node, &owner(OWN), Claim::Remove(Ending::Other), cordon);
+        let release = plan_release(
+            &node,
+            &owner(OWN),
+            Claim::Remove(RecordChange::Keep),
+            cordon,
+        );
         assert_eq!(release.cordon, remaining, "{before:?} {cordon:?}");
         let node = patched(&node, &release.patch.unwrap());
         assert_eq!(cordoned_by(&node), after.map(owner));
@@ -187,7 +192,14 @@ async fn only_a_claim_that_cordons_the_node_is_announced() {
         } else {
             Scheduling::Unchanged
         };
-        let is_claimed = claim(world.context(), &node, &owner(OWN), scheduling, None).await;
+        let is_claimed = claim(
+            world.context(),
+            &node,
+            &owner(OWN),
+            scheduling,
+            RecordChange::Keep,
+        )
+        .await;
         assert!(is_claimed.unwrap());
         assert_eq!(world.claim_and_cordon("a"), (true, was_cordoned || cordon));
         assert_eq!(notes(&world), expected, "{was_cordoned} {cordon}");
@@ -204,7 +216,7 @@ async fn a_node_that_has_changed_since_it_was_read_is_not_claimed() {
         &stale,
         &owner(OWN),
         Scheduling::Cordon,
-        None,
+        RecordChange::Keep,
     )
     .await;
     assert!(!is_claimed.unwrap());
@@ -221,7 +233,10 @@ async fn only_a_release_that_uncordons_the_node_is_announced() {
         (false, Cordon::RemoveOwn, &[]),
     ] {
         let world = world_with(&node(Some(OWN), Some(OWN), was_cordoned));
-        let released = release(world.context(), "a", &owner(OWN), cordon).await;
+        let released = release(world.context(), "a", &owner(OWN), cordon, |_| {
+            RecordChange::Keep
+        })
+        .await;
         released.unwrap();
         assert_eq!(notes(&world), expected, "{was_cordoned} {cordon:?}");
     }
@@ -261,7 +276,10 @@ async fn a_release_is_repeated_only_if_the_node_has_changed_and_not_forever() {
     for (code, attempts) in [(409, MAX_ATTEMPTS), (404, MAX_ATTEMPTS), (403, 1)] {
         let world = world_with(&node(Some(OWN), Some(OWN), true));
         world.reject("PATCH /api/v1/nodes/a", code);
-        let released = release(world.context(), "a", &owner(OWN), Cordon::RemoveOwn).await;
+        let released = release(world.context(), "a", &owner(OWN), Cordon::RemoveOwn, |_| {
+            RecordChange::Keep
+        })
+        .await;
         released.unwrap_err();
         let requests = world.server.requests();
         assert_eq!(
@@ -296,7 +314,14 @@ async fn a_claim_survives_a_heartbeat_but_no_change_that_its_checks_have_not_see
         let world = world_with(&patched(&checked, &change));
         checked.metadata.resource_version = Some("0".to_owned());
         let owner = owner(OWN);
-        let result = claim(world.context(), &checked, &owner, Scheduling::Cordon, None).await;
+        let result = claim(
+            world.context(),
+            &checked,
+            &owner,
+            Scheduling::Cordon,
+            RecordChange::Keep,
+        )
+        .await;
         assert_eq!(result.unwrap(), expected, "{change}");
         let stored: Node = as_read(&world.get(&node_path("a")));
         assert_eq!(claimed_by(&stored) == Some(owner), expected, "{change}");

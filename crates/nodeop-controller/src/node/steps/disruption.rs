@@ -10,9 +10,8 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::pods::node_not_ready;
-use super::{soak, workloads};
 use crate::cluster::capacity::other_nodes_not_ready;
-use crate::cluster::claims::{self, Cordon, Ending, Scheduling, claimed_by};
+use crate::cluster::claims::{self, Cordon, RecordChange, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::cluster::{admission, marks};
@@ -23,8 +22,10 @@ use crate::node::preconditions::{self, Action, Check, Unmet};
 use crate::state::entry::{StepOutcome, role, set_warning};
 use crate::state::observed::is_cordoned;
 use crate::state::reason::{FailureReason, WaitReason};
-use crate::state::workloads::Record;
 use crate::state::{stall, timeouts};
+use crate::workloads::claim::{self, Ending};
+use crate::workloads::record::Record;
+use crate::workloads::{budget_lock, soak};
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
 const MAX_CHECKS: usize = 3;
@@ -74,9 +75,9 @@ pub(super) async fn satisfy_preconditions(
             Check::Passed { node, kept_pods } => {
                 if action == Action::Reboot
                     && kept_pods.message().is_some()
-                    && let Some(record) = workloads::with_late_starters(pass, &node).await?
+                    && let Some(record) = claim::with_late_starters(pass, &node).await?
                 {
-                    write_claim(pass, &node, entry, Some(&record)).await?;
+                    write_claim(pass, &node, entry, claim::replace_with(&record)).await?;
                     continue;
                 }
                 entry.claim_time.get_or_insert(Time(pass.now));
@@ -171,14 +172,16 @@ async fn claim(
     if action == Action::Command && claimed_by(node).is_none() {
         return claim_first(pass, node, entry).await;
     }
-    write_claim(pass, node, entry, None).await.map(|()| None)
+    write_claim(pass, node, entry, RecordChange::Keep)
+        .await
+        .map(|()| None)
 }
 
 async fn write_claim(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-    record: Option<&Record>,
+    record: RecordChange,
 ) -> Result<()> {
     let scheduling = if pass.node_op.spec.cordons() {
         Scheduling::Cordon
@@ -223,7 +226,7 @@ async fn claim_first(
     }
     let mut record = Record::default();
     if let Some(plan) = drain::plan(pass, node, None).await? {
-        if let Some(wait) = workloads::cached_budget_wait(pass, node, &plan.all_budgets()) {
+        if let Some(wait) = budget_lock::cached_budget_wait(pass, node, &plan.all_budgets()) {
             return Ok(Some(wait));
         }
         record.budgets.clone_from(plan.staying_budgets());
@@ -237,12 +240,12 @@ async fn claim_first(
     if let Some(why) = admission::dry_run(pass, &name).await? {
         return Ok(Some(StepOutcome::Wait(WaitReason::PodRejected, why)));
     }
-    let record = workloads::record(pass, node, record).await?;
+    let record = claim::record(pass, node, record).await?;
     let _budget_claims = if record.budgets.is_empty() {
         None
     } else {
         let guard = context.budget_claims.lock().await;
-        if let Some(wait) = workloads::live_budget_wait(pass, node, &record.budgets).await? {
+        if let Some(wait) = budget_lock::live_budget_wait(pass, node, &record.budgets).await? {
             return Ok(Some(wait));
         }
         Some(guard)
@@ -254,7 +257,7 @@ async fn claim_first(
             .await
             .map(Some);
     }
-    write_claim(pass, node, entry, Some(&record)).await?;
+    write_claim(pass, node, entry, claim::replace_with(&record)).await?;
     Ok(None)
 }
 
@@ -309,7 +312,7 @@ pub(super) async fn give_up_slot(
 ) -> Result<StepOutcome> {
     if pass.node_op.spec.disrupts() {
         let cordon = Cordon::RemoveOwn;
-        claims::release_after(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
+        claim::release(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
     }
     entry.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);
@@ -332,7 +335,14 @@ pub(super) async fn restore_cordon(
         && claimed_by(&node).as_ref() == Some(&pass.owner)
         && !is_cordoned(&node)
     {
-        claims::claim(pass.context, &node, &pass.owner, Scheduling::Cordon, None).await?;
+        claims::claim(
+            pass.context,
+            &node,
+            &pass.owner,
+            Scheduling::Cordon,
+            RecordChange::Keep,
+        )
+        .await?;
     }
     Ok(())
 }

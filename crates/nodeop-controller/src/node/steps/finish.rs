@@ -11,9 +11,8 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
-use super::soak;
 use crate::cluster::capacity::takes_pods;
-use crate::cluster::claims::{self, Cordon, Ending};
+use crate::cluster::claims::Cordon;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::cluster::{cleanup, marks};
 use crate::node::recheck;
@@ -23,7 +22,9 @@ use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
 use crate::state::unreadable::explain_unreadable;
-use crate::state::workloads::Record;
+use crate::workloads::claim::{self, Ending};
+use crate::workloads::record::Record;
+use crate::workloads::soak;
 
 /// Maximum size of the next step that a command names, in bytes.
 const MAX_NEXT_STEP_BYTES: usize = 680;
@@ -84,7 +85,7 @@ pub(super) async fn finish(
     // A node that has never had a slot has no claim, so only an earlier cordon matters there.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
         let ending = ending(spec, entry, &outcome);
-        let release = claims::release_after(pass.context, name, &pass.owner, cordon, ending);
+        let release = claim::release(pass.context, name, &pass.owner, cordon, ending);
         entry.cordon = match release.await {
             // The sweep removes the claim once the Node is readable and the operation has finished.
             Err(error)
@@ -131,7 +132,14 @@ pub(crate) async fn uncordon_last_nodes(
         .filter(|name| !has_substitute(&pass.nodes, name, is_available))
         .collect();
     for (name, entry) in entries.iter_mut().filter(|(name, _)| needed.contains(name)) {
-        entry.cordon = claims::release(pass.context, name, &pass.owner, Cordon::RemoveOwn).await?;
+        entry.cordon = claim::release(
+            pass.context,
+            name,
+            &pass.owner,
+            Cordon::RemoveOwn,
+            Ending::Other,
+        )
+        .await?;
         if entry.cordon.is_none() {
             let message = "The node was uncordoned after its failure, because no other node is \
                            left for its Pods.";

@@ -22,7 +22,7 @@ use crate::state::observed::{
 use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
-use crate::state::workloads::Record;
+use crate::workloads::record::Record;
 
 /// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
 const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";

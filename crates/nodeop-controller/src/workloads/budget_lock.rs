@@ -1,94 +1,33 @@
-//! Records the workloads of a node before its claim, and keeps nodes apart that share a PDB.
+//! Keeps nodes apart whose Pods cannot move and share a PodDisruptionBudget (PDB). A PDB is busy
+//! while the record of a claimed node names it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use api_types::names::LABEL_OPERATION;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 
+use super::record::Record;
 use crate::cluster::claims::claimed_by;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::workloads;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
-use crate::state::timeouts::min_ready;
-use crate::state::workloads::Record;
-
-/// Completes the record for the claim of a node, which has what the plan of its drain says.
-pub(super) async fn record(
-    pass: &ReconcileContext<'_>,
-    node: &Node,
-    mut record: Record,
-) -> Result<Record> {
-    let spec = &pass.node_op.spec;
-    if spec.rollout.workload_timeout() == 0 {
-        return Ok(record.bounded());
-    }
-    if spec.reboot_on_success || spec.drains() {
-        record.ready =
-            workloads::ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
-        record = record.bounded();
-        let replicated = record
-            .ready
-            .keys()
-            .filter(|workload| !workload.is_daemon_set())
-            .cloned()
-            .collect();
-        let (totals, unready) = workloads::ready_in_cluster(pass.context, replicated).await?;
-        record.ready.extend(totals);
-        record.starting = unready;
-        for other in claimed(&pass.nodes) {
-            record.align_with(&Record::of(other));
-        }
-    }
-    record.inherit(Record::of(node));
-    Ok(record.bounded())
-}
-
-/// Returns the record of a claimed node with the workloads that have become Ready on it since, if
-/// there are any. A Pod that was starting at the claim and restarts in place has to come back too.
-pub(super) async fn with_late_starters(
-    pass: &ReconcileContext<'_>,
-    node: &Node,
-) -> Result<Option<Record>> {
-    let spec = &pass.node_op.spec;
-    let before = Record::of(node);
-    // In a full record, they would displace others.
-    if spec.rollout.workload_timeout() == 0 || before.omitted.is_some() {
-        return Ok(None);
-    }
-    let mut ready =
-        workloads::ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
-    ready.extend(before.ready.clone());
-    let after = Record {
-        ready,
-        ..before.clone()
-    }
-    .bounded();
-    Ok((after != before && after.omitted.is_none()).then_some(after))
-}
-
-fn claimed(nodes: &BTreeMap<String, Arc<Node>>) -> impl Iterator<Item = &Node> {
-    nodes
-        .values()
-        .map(AsRef::as_ref)
-        .filter(|node| claimed_by(node).is_some())
-}
 
 /// Returns the wait for a node in the cache that has made one of these PDBs busy.
-pub(super) fn cached_budget_wait(
+pub(crate) fn cached_budget_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
     budgets: &BTreeSet<String>,
 ) -> Option<StepOutcome> {
-    claimed(&pass.nodes).find_map(|other| budget_wait(node, other, budgets))
+    pass.nodes
+        .values()
+        .find_map(|other| budget_wait(node, other, budgets))
 }
 
 /// Does the same with the Nodes as the API server has them.
-pub(super) async fn live_budget_wait(
+pub(crate) async fn live_budget_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
     budgets: &BTreeSet<String>,

@@ -12,33 +12,32 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
 
-use super::pods::age;
-use super::verify::verify_output;
+use super::pods::{Runs, is_available, is_crash_looping, node_of, readiness_changed_at};
+use super::read::{Desired, Scope, desired, visit_pods};
+use super::record::Record;
+use super::workload::{ReadyCounts, Workload};
 use crate::cluster::capacity::takes_pods;
 use crate::cluster::claims::{self, cordoned_by};
 use crate::cluster::marks;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::workloads::{self, Desired, Scope};
 use crate::state::entry::{StepOutcome, is_disrupted, is_finished, set_warning};
 use crate::state::observed::{is_schedulable, name, readiness, readiness_since};
 use crate::state::placement;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::first_few;
+use crate::state::timeouts::SETTLE;
 use crate::state::timeouts::{min_ready, restart_workloads};
-use crate::state::workloads::{
-    ReadyCounts, Record, Runs, SETTLE, Workload, is_available, is_crash_looping, node_of,
-    readiness_changed_at,
-};
 
 /// Time between two checks of workloads that are back. A restart in between is noticed too.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
 /// Uncordons the node, and waits until it and its workloads have been Ready for `minReadySeconds`
 /// without interruption.
-pub(super) async fn soaking(
+pub(crate) async fn soaking(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
+    verify_output: String,
 ) -> Result<StepOutcome> {
     let spec = &pass.node_op.spec;
     let is_first = entry.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
@@ -69,7 +68,7 @@ pub(super) async fn soaking(
     if awaits_check || pass.now.duration_since(soak.since.0) < min_ready(spec) {
         return Ok(StepOutcome::InProgress);
     }
-    Ok(StepOutcome::Completed(verify_output(pass, node)))
+    Ok(StepOutcome::Completed(verify_output))
 }
 
 /// Starts the soak again if the node has not been Ready all along. Its Pods are not to blame.
@@ -191,7 +190,7 @@ fn has_settled(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
 /// Returns the failure of a node whose drain has waited in vain for a replacement on a node that
 /// has completed. To go on would take the last working Pods of that workload. `remaining` are the
 /// workloads that the drain still has to evict.
-pub(super) async fn check_replacements(
+pub(crate) async fn check_replacements(
     pass: &ReconcileContext<'_>,
     node: &str,
     entry: &NodeStatus,
@@ -246,7 +245,7 @@ async fn mark_hosts(pass: &ReconcileContext<'_>, missing: &[Missing]) -> Result<
 }
 
 /// Removes those marks when a node succeeds in an attempt without a failure, as in a retry.
-pub(super) async fn clear_suspicions(pass: &ReconcileContext<'_>) -> Result<()> {
+pub(crate) async fn clear_suspicions(pass: &ReconcileContext<'_>) -> Result<()> {
     let has_failure = pass
         .node_op
         .status
@@ -454,7 +453,7 @@ impl Search<'_> {
                     self.count(pod, tally, &mut found.runs);
                 }
             };
-            workloads::visit_pods(self.pass.context, scope, count).await?;
+            visit_pods(self.pass.context, scope, count).await?;
             for (workload, pods) in tallies {
                 let expected = recorded.get(&workload).copied().unwrap_or_default();
                 let candidate = Missing {
@@ -494,7 +493,14 @@ impl Search<'_> {
             tally.completed_hosts.insert(host.to_owned());
         }
         // In a crash loop, or if the node's clock is wrong, the age of the Pod says more.
-        tally.note_change(age(self.pass, pod));
+        tally.note_change(
+            pod.metadata
+                .creation_timestamp
+                .as_ref()
+                .map_or(SignedDuration::ZERO, |created| {
+                    self.pass.now.duration_since(created.0)
+                }),
+        );
         if let Some(changed) = readiness_changed_at(pod)
             && changed <= self.pass.now
             && !is_crash_looping(pod)
@@ -518,7 +524,7 @@ impl Search<'_> {
         if !matters || missing.pods.ready >= missing.expected {
             return Ok(None);
         }
-        missing.expected = match workloads::desired(self.pass.context, &missing.workload).await? {
+        missing.expected = match desired(self.pass.context, &missing.workload).await? {
             Desired::Pods(_, spec)
                 if missing.workload.is_daemon_set()
                     && !placement::admits_spec(self.node, &spec, &[]) =>

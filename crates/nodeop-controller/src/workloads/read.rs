@@ -11,11 +11,10 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
+use super::pods::{is_available, may_be_between_crashes, may_be_starting};
+use super::workload::{ReadyCounts, Workload};
 use crate::cluster::context::Context;
 use crate::state::observed::phase;
-use crate::state::workloads::{
-    ReadyCounts, Workload, is_available, may_be_between_crashes, may_be_starting,
-};
 
 /// Maximum number of workloads that are counted on one node. No record has room for so many, so it
 /// notices that it is incomplete.

@@ -1,0 +1,158 @@
+//! What the status of a workload's Pod says. Pure.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use operator_runtime::names::short_hash;
+
+use crate::state::observed::phase;
+use crate::state::timeouts::SETTLE;
+
+/// A run after which a container is not in a crash loop. The kubelet resets its back-off then.
+const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
+/// Maximum number of Pods whose restarts are noticed, which is the default limit of a node.
+const MAX_RUNS: usize = 110;
+
+fn ready_condition(pod: &Pod) -> Option<&PodCondition> {
+    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|found| found.type_ == "Ready")
+}
+
+/// Returns when the Pod last became Ready or unready, by the clock of its node.
+pub(crate) fn readiness_changed_at(pod: &Pod) -> Option<Timestamp> {
+    Some(ready_condition(pod)?.last_transition_time.as_ref()?.0)
+}
+
+/// Reports whether the Pod is Ready and is not being deleted.
+pub(crate) fn is_available(pod: &Pod) -> bool {
+    phase(pod) == Some("Running")
+        && pod.metadata.deletion_timestamp.is_none()
+        && ready_condition(pod).is_some_and(|ready| ready.status == "True")
+}
+
+/// Reports whether an unready Pod has yet to start its containers, or is in their first run.
+pub(crate) fn may_be_starting(pod: &Pod) -> bool {
+    phase(pod) == Some("Pending") || containers(pod).map(|it| it.restart_count).max() == Some(0)
+}
+
+/// Reports whether the Pod ends when its containers have succeeded.
+pub(crate) fn runs_to_completion(pod: &Pod) -> bool {
+    let policy = pod
+        .spec
+        .as_ref()
+        .and_then(|it| it.restart_policy.as_deref());
+    policy.is_some_and(|policy| policy != "Always")
+}
+
+/// Returns the node to which the Pod is bound.
+pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref()
+}
+
+/// The current runs of some Pods, short enough for the status: one word for each Pod, which starts
+/// with a hash of its UID.
+#[derive(Debug, Default)]
+pub(crate) struct Runs(BTreeSet<String>);
+
+impl Runs {
+    pub(crate) fn from_status(text: &str) -> Self {
+        Self(text.split_whitespace().map(str::to_owned).collect())
+    }
+
+    pub(crate) fn into_status(self) -> String {
+        Vec::from_iter(self.0).join(" ")
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, pod: &Pod) {
+        if self.0.len() < MAX_RUNS {
+            self.0.insert(run_id(pod));
+        }
+    }
+
+    /// Reports whether this is one of the Pods, and has since restarted or stopped being Ready. A
+    /// Pod that has replaced another one has not.
+    pub(crate) fn is_interrupted(&self, pod: &Pod) -> bool {
+        let id = pod_id(pod);
+        self.0.iter().any(|run| run.starts_with(&id)) && !self.0.contains(&run_id(pod))
+    }
+}
+
+fn pod_id(pod: &Pod) -> String {
+    format!("{:.5}", short_hash(&[&pod.uid().unwrap_or_default()]))
+}
+
+/// The node's clock may be wrong, so its times are only compared with their own earlier values.
+fn run_id(pod: &Pod) -> String {
+    let since = readiness_changed_at(pod)
+        .map(|time| time.to_string())
+        .unwrap_or_default();
+    let run = short_hash(&[&since, &restarts(pod).to_string()]);
+    format!("{}{run:.4}", pod_id(pod))
+}
+
+/// Reports whether the Pod has not yet been Ready for as long as the `soak` will require, and the
+/// previous run of a container was short. If the node's clock is wrong, the Pod counts as stable.
+///
+/// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
+/// anew whenever the node does.
+pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Timestamp) -> bool {
+    let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
+    since.is_some_and(|since| now.duration_since(since.0).abs() < soak.clamp(SETTLE, STABLE_RUN))
+        && containers(pod)
+            .filter(|container| container.restart_count > 0)
+            .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
+}
+
+/// Reports whether a container has restarted several times, most recently after a short run.
+pub(crate) fn is_crash_looping(pod: &Pod) -> bool {
+    containers(pod)
+        .filter(|container| container.restart_count > 2)
+        .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
+}
+
+/// Returns how long the previous run of a container lasted, if the kubelet still knows.
+fn previous_run(container: &ContainerStatus) -> Option<SignedDuration> {
+    let run = container.last_state.as_ref()?.terminated.as_ref()?;
+    let (start, end) = (run.started_at.as_ref()?, run.finished_at.as_ref()?);
+    Some(end.0.duration_since(start.0))
+}
+
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten())
+}
+
+fn restarts(pod: &Pod) -> i64 {
+    containers(pod)
+        .map(|container| i64::from(container.restart_count))
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{at, parse};
+
+    #[test]
+    fn a_pod_that_is_being_deleted_or_has_ended_is_not_available_though_it_is_still_ready() {
+        for (metadata, phase, expected) in [
+            (json!({}), "Running", true),
+            (json!({"deletionTimestamp": at(0)}), "Running", false),
+            (json!({}), "Failed", false),
+        ] {
+            let conditions = json!([{"type": "Ready", "status": "True"}]);
+            let pod = json!({"metadata": metadata,
+                "status": {"phase": phase, "conditions": conditions}});
+            assert_eq!(is_available(&parse(&pod)), expected, "{pod}");
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! What ran on a node before its disruption. Pure.
+//!
+//! The [`Record`] is an annotation of the Node, not a part of the status: it is written by the
+//! patch that claims the node, other operations read it, it outlives a failed operation, and the
+//! records of thousands of nodes would not fit into one object.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+
+use api_types::names::ANNOTATION_WORKLOADS;
+use k8s_openapi::api::core::v1::Node;
+use serde::{Deserialize, Serialize};
+
+use super::workload::{ReadyCounts, Workload};
+use crate::state::observed::annotation;
+
+/// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
+/// is enough for the default maximum of 110 Pods per node.
+const MAX_NAMES_BYTES: usize = 8 << 10;
+
+/// What an operation has found on a node before it claimed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Record {
+    /// The workloads that had a Ready Pod on the node, with their Ready Pods in the whole cluster.
+    /// For a DaemonSet, only the node counts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ready: ReadyCounts,
+    /// Those that had only one Ready Pod, and another one that may have been about to start.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub starting: BTreeSet<Workload>,
+    /// The number of further workloads for which `ready` has no room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub omitted: Option<NonZeroUsize>,
+    /// The PDBs of Pods that cannot run until the node is back, as `namespace/name`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub budgets: BTreeSet<String>,
+    /// True if the drain evicts Pods that fit no other node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub evicts_pinned: bool,
+    /// True if `ready` includes what an earlier operation had found before it failed on the node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inherited: bool,
+    /// True if this is what is left of the record of a drain that is to be repeated.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
+}
+
+impl Record {
+    /// Returns the record of a node. It is empty if the annotation is missing or malformed.
+    pub(crate) fn of(node: &Node) -> Self {
+        annotation(node, ANNOTATION_WORKLOADS)
+            .and_then(|json| serde_json::from_str::<Self>(json).ok())
+            .unwrap_or_default()
+            .bounded()
+    }
+
+    /// Returns the value of the annotation. `None` if there is nothing to record.
+    pub(crate) fn to_annotation(&self) -> Option<String> {
+        let is_empty = self.ready.is_empty() && self.budgets.is_empty();
+        serde_json::to_string(self).ok().filter(|_| !is_empty)
+    }
+
+    /// Returns what the next drain has to know of an interrupted one: which workloads had several
+    /// Ready Pods. The replacements of those that it has evicted may still be starting.
+    pub(crate) fn of_interrupted_drain(mut self) -> Self {
+        self.ready
+            .retain(|workload, ready| !workload.is_daemon_set() && *ready > 1);
+        Self {
+            ready: self.ready,
+            interrupted: true,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the workloads of a failed operation or an interrupted drain. What those have taken down
+    /// is not Ready now, and would otherwise count as broken all along.
+    pub(crate) fn inherit(&mut self, earlier: Self) {
+        self.evicts_pinned |= earlier.evicts_pinned;
+        self.budgets.extend(earlier.budgets);
+        self.inherited = !earlier.ready.is_empty() && !earlier.interrupted;
+        for (workload, count) in earlier.ready {
+            let known = self.ready.entry(workload).or_default();
+            *known = count.max(*known);
+        }
+    }
+
+    /// Raises the counts to those that another node has recorded, because its Pods are missing
+    /// only as long as it is in progress.
+    pub(crate) fn align_with(&mut self, other: &Self) {
+        for (workload, count) in &mut self.ready {
+            *count = other
+                .ready
+                .get(workload)
+                .map_or(0, |count| *count)
+                .max(*count);
+        }
+    }
+
+    /// Drops what does not fit. DaemonSets come first, because the node itself depends on them.
+    /// Anyone can forge an owner, so short names precede long ones.
+    pub(crate) fn bounded(self) -> Self {
+        let bytes = |workload: &Workload| workload.to_string().len();
+        let total = self
+            .ready
+            .len()
+            .saturating_add(self.omitted.map_or(0, NonZeroUsize::get));
+        let mut ready = Vec::from_iter(self.ready);
+        ready.sort_by_cached_key(|(workload, _)| (!workload.is_daemon_set(), bytes(workload)));
+        let ready: ReadyCounts = first_that_fit(ready, |(workload, _)| bytes(workload)).collect();
+        Self {
+            omitted: NonZeroUsize::new(total - ready.len()),
+            starting: self
+                .starting
+                .into_iter()
+                .filter(|it| ready.get(it) == Some(&1))
+                .collect(),
+            ready,
+            budgets: first_that_fit(self.budgets, String::len).collect(),
+            ..self
+        }
+    }
+}
+
+fn first_that_fit<T>(
+    items: impl IntoIterator<Item = T>,
+    bytes: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
+    let mut total = 0;
+    items.into_iter().take_while(move |item| {
+        total += bytes(item);
+        total <= MAX_NAMES_BYTES
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::parse;
+
+    fn workload(text: &str) -> Workload {
+        text.to_owned().try_into().unwrap()
+    }
+
+    fn node_with(annotation: &str) -> Node {
+        parse(&json!({"metadata": {"annotations": {ANNOTATION_WORKLOADS: annotation}}}))
+    }
+
+    #[test]
+    fn a_name_that_would_change_a_request_is_no_workload() {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "../secrets/a",
+            "uid": "u", "controller": true});
+        let pod = json!({"metadata": {"namespace": "shop", "ownerReferences": [owner]},
+            "spec": {}});
+        assert_eq!(Workload::of(&parse(&pod)), None);
+        let forged = node_with(r#"{"ready": {"ReplicaSet shop/../secrets/a": 1}}"#);
+        assert_eq!(Record::of(&forged), Record::default());
+    }
+
+    #[test]
+    fn a_record_is_bounded_and_keeps_its_daemon_sets() {
+        let daemon_set = workload("DaemonSet zoo/agent");
+        let ready = (0..5000)
+            .map(|index| workload(&format!("ReplicaSet shop/web-{index}")))
+            .chain([daemon_set.clone()])
+            .map(|workload| (workload, 1))
+            .collect();
+        let record = Record {
+            ready,
+            budgets: (0..5000).map(|index| format!("shop/{index}")).collect(),
+            ..Record::default()
+        };
+        let record = record.bounded();
+        let annotation = record.to_annotation().unwrap();
+        assert!(annotation.len() < 24 << 10, "{}", annotation.len());
+        assert!(record.ready.contains_key(&daemon_set));
+        assert_eq!(Record::of(&node_with(&annotation)), record);
+    }
+
+    #[test]
+    fn a_record_expects_the_pods_that_another_node_in_progress_has_evicted() {
+        let record = |counts: &[(&str, u32)]| Record {
+            ready: counts
+                .iter()
+                .map(|(name, n)| (workload(name), *n))
+                .collect(),
+            ..Record::default()
+        };
+        let mut own = record(&[("ReplicaSet a/web", 1), ("ReplicaSet a/api", 3)]);
+        own.align_with(&record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/db", 2)]));
+        let expected = record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/api", 3)]);
+        assert_eq!(own, expected);
+    }
+
+    #[test]
+    fn only_replicated_workloads_outlive_an_interrupted_drain_and_none_counts_as_inherited() {
+        let ready = [
+            ("ReplicaSet a/web", 2),
+            ("ReplicaSet a/db", 1),
+            ("DaemonSet a/agent", 2),
+        ];
+        let found = Record {
+            ready: ready.map(|(name, n)| (workload(name), n)).into(),
+            ..Record::default()
+        };
+        for (earlier, workloads, inherited) in [
+            (found.clone().of_interrupted_drain(), 1, false),
+            (found, 3, true),
+            (Record::default(), 0, false),
+        ] {
+            let mut record = Record::default();
+            record.inherit(earlier);
+            assert_eq!(
+                (record.ready.len(), record.inherited),
+                (workloads, inherited)
+            );
+        }
+    }
+}

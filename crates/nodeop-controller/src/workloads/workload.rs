@@ -1,0 +1,102 @@
+//! Which workload a Pod belongs to. Pure.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use operator_runtime::names::is_object_name;
+use serde::{Deserialize, Serialize};
+
+use super::pods::runs_to_completion;
+use crate::state::observed::controller;
+
+/// Maximum length of the kind and the name of an object in Kubernetes.
+const MAX_KIND_LENGTH: usize = 63;
+const MAX_NAME_LENGTH: usize = 253;
+/// Label of a Deployment's Pods, whose value ends the name of their ReplicaSet.
+/// <https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#pod-template-hash-label>
+const LABEL_TEMPLATE_HASH: &str = "pod-template-hash";
+
+/// The controller of Pods that are meant to keep running, as `Kind namespace/name`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Workload {
+    pub namespace: String,
+    pub kind: String,
+    pub name: String,
+}
+
+impl Workload {
+    /// Returns the workload of a Pod. A Pod that runs to completion, a static Pod and a Pod without
+    /// a controller have none.
+    pub(crate) fn of(pod: &Pod) -> Option<Self> {
+        let owner = controller(&pod.metadata).filter(|owner| owner.kind != "Node")?;
+        if pod.spec.is_none() || runs_to_completion(pod) {
+            return None;
+        }
+        let namespace = pod.metadata.namespace.as_ref()?;
+        // A rollout replaces the ReplicaSet, so its Deployment is what has to come back.
+        if owner.kind == "ReplicaSet"
+            && let Some((deployment, hash)) = owner.name.rsplit_once('-')
+            && pod
+                .labels()
+                .get(LABEL_TEMPLATE_HASH)
+                .is_some_and(|label| label == hash)
+        {
+            return Self::new("Deployment", namespace, deployment);
+        }
+        Self::new(&owner.kind, namespace, &owner.name)
+    }
+
+    /// Anyone can write an owner reference, and these names become part of a request.
+    fn new(kind: &str, namespace: &str, name: &str) -> Option<Self> {
+        let is_valid = |text: &str, max| text.len() <= max && is_object_name(text);
+        let is_valid = is_valid(kind, MAX_KIND_LENGTH)
+            && is_valid(namespace, MAX_NAME_LENGTH)
+            && is_valid(name, MAX_NAME_LENGTH);
+        is_valid.then(|| Self {
+            namespace: namespace.to_owned(),
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        })
+    }
+
+    /// Reports whether all its Pods name the same volume claims.
+    pub(crate) fn shares_claims(&self) -> bool {
+        matches!(self.kind.as_str(), "Deployment" | "ReplicaSet")
+    }
+
+    /// Reports whether only its Pod on the disrupted node matters.
+    pub(crate) fn is_daemon_set(&self) -> bool {
+        self.kind == "DaemonSet"
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}/{}", self.kind, self.namespace, self.name)
+    }
+}
+
+impl From<Workload> for String {
+    fn from(workload: Workload) -> Self {
+        workload.to_string()
+    }
+}
+
+impl TryFrom<String> for Workload {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let parse = || {
+            let (kind, full_name) = text.split_once(' ')?;
+            let (namespace, name) = full_name.split_once('/')?;
+            Self::new(kind, namespace, name)
+        };
+        parse().ok_or("expected KIND NAMESPACE/NAME")
+    }
+}
+
+/// A number of Ready Pods for each workload.
+pub(crate) type ReadyCounts = BTreeMap<Workload, u32>;
