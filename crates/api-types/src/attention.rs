@@ -30,7 +30,6 @@ impl Reason {
             | Self::NodeOpControllerMissing
             | Self::NodeFailed
             | Self::Stopped
-            | Self::TooManyFailures
             | Self::NodeOpDeleted
             | Self::RecoveryFailed
             | Self::AfterLastNodeFailed => Attention::Now,

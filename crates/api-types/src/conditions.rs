@@ -83,7 +83,7 @@ pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, Node
         }
         let specific = match Reason::of(condition) {
             Some(Reason::Running) => common_wait(nodes),
-            Some(Reason::NodeFailed | Reason::Stopped | Reason::TooManyFailures) => {
+            Some(Reason::NodeFailed | Reason::Stopped) => {
                 main_failure(nodes).and_then(|(_, node)| node.cause())
             }
             _ => None,

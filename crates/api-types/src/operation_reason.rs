@@ -69,12 +69,10 @@ pub enum Reason {
 
     /// At least one node failed.
     NodeFailed,
-    /// A node failed, and `spec.stopOnFailure` kept the others from starting.
+    /// A node failed, and `spec.stopOnFailure` or `spec.maxFailures` kept the others from starting.
     Stopped,
     /// An edit of the NodeOpUpgrade replaces the operation by a new one.
     Replaced,
-    /// More nodes failed than `spec.maxFailures` allows, or a control-plane node failed.
-    TooManyFailures,
 
     /// Another upgrade, which takes precedence, has a different image for the same nodes.
     OtherUpgrade,

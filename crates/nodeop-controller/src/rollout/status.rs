@@ -550,7 +550,7 @@ fn why_stopped(selection: &Selection) -> (Reason, String) {
         Some(Stop::BeforeFirstNode(why)) => {
             (Reason::BeforeFirstNodeFailed, format!(", because {why}"))
         }
-        Some(Stop::TooManyFailures) => (Reason::TooManyFailures, " (maxFailures)".to_owned()),
+        Some(Stop::TooManyFailures) => (Reason::Stopped, " (maxFailures)".to_owned()),
         Some(Stop::ControlPlane(node)) => (
             Reason::Stopped,
             format!(

@@ -169,11 +169,7 @@ fn a_failed_operation_says_what_failed_what_did_not_start_and_how_to_continue() 
     let again = "To retry, run `kubectl kairos retry rollout -n shop`.";
     for (stop, reason, why) in [
         (Some(Stop::Failure), "Stopped", " (stopOnFailure)"),
-        (
-            Some(Stop::TooManyFailures),
-            "TooManyFailures",
-            " (maxFailures)",
-        ),
+        (Some(Stop::TooManyFailures), "Stopped", " (maxFailures)"),
         (server, "Stopped", old),
     ] {
         let mut choice = left(&["b"]);
