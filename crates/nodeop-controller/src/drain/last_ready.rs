@@ -38,7 +38,7 @@ pub(super) fn replicated(
     record
         .ready
         .iter()
-        .filter(|(workload, ready)| **ready > 1 || record.starting.contains(workload))
+        .filter(|(_, ready)| **ready > 1)
         .map(|(workload, _)| workload.clone())
         .collect()
 }
@@ -82,11 +82,6 @@ pub(super) async fn find(
     let has_timed_out = target
         .since
         .is_some_and(|since| pass.now.duration_since(since) >= timeout);
-    let record = pass
-        .nodes
-        .get(target.node)
-        .map(|node| Record::of(node))
-        .unwrap_or_default();
 
     let mut last = BTreeMap::new();
     for (workload, replicas) in read_replicas(pass, target.node, &candidates).await? {
@@ -94,8 +89,6 @@ pub(super) async fn find(
             continue;
         };
         let is_worth_waiting = match replicas.replacement {
-            // A Pod that was not Ready before the drain may never be.
-            _ if is_stalled && record.starting.contains(&workload) => false,
             // The image may be bad, and this Pod the only one that still works.
             Replacement::OnUpgradedNode => true,
             // No other node has room, and none is coming back. Only this node's uncordon helps.

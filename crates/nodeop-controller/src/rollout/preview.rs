@@ -360,7 +360,7 @@ async fn without_ready_pod<'a>(
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let (totals, _) = ready_in_cluster(pass.context, candidates).await?;
+    let totals = ready_in_cluster(pass.context, candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }

@@ -34,37 +34,14 @@ pub(crate) async fn record(
             .filter(|workload| !workload.is_daemon_set())
             .cloned()
             .collect();
-        let (totals, unready) = ready_in_cluster(pass.context, replicated).await?;
+        let totals = ready_in_cluster(pass.context, replicated).await?;
         record.ready.extend(totals);
-        record.starting = unready;
         for other in claimed(&pass.nodes) {
             record.align_with(&Record::of(other));
         }
     }
     record.inherit(Record::of(node));
     Ok(record.bounded())
-}
-
-/// Returns the record of a claimed node with the workloads that have become Ready on it since, if
-/// there are any. A Pod that was starting at the claim and restarts in place has to come back too.
-pub(crate) async fn with_late_starters(
-    pass: &ReconcileContext<'_>,
-    node: &Node,
-) -> Result<Option<Record>> {
-    let spec = &pass.node_op.spec;
-    let before = Record::of(node);
-    // In a full record, they would displace others.
-    if spec.rollout.workload_timeout() == 0 || before.omitted.is_some() {
-        return Ok(None);
-    }
-    let mut ready = ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
-    ready.extend(before.ready.clone());
-    let after = Record {
-        ready,
-        ..before.clone()
-    }
-    .bounded();
-    Ok((after != before && after.omitted.is_none()).then_some(after))
 }
 
 fn claimed(nodes: &BTreeMap<String, Arc<Node>>) -> impl Iterator<Item = &Node> {

@@ -32,11 +32,6 @@ pub(crate) fn is_available(pod: &Pod) -> bool {
         && ready_condition(pod).is_some_and(|ready| ready.status == "True")
 }
 
-/// Reports whether an unready Pod has yet to start its containers, or is in their first run.
-pub(crate) fn may_be_starting(pod: &Pod) -> bool {
-    phase(pod) == Some("Pending") || containers(pod).map(|it| it.restart_count).max() == Some(0)
-}
-
 /// Reports whether the Pod ends when its containers have succeeded.
 pub(crate) fn runs_to_completion(pod: &Pod) -> bool {
     let policy = pod

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
-use super::pods::{is_available, may_be_between_crashes, may_be_starting};
+use super::pods::{is_available, may_be_between_crashes};
 use super::workload::{ReadyCounts, Workload};
 use crate::cluster::context::Context;
 use crate::state::observed::phase;
@@ -69,17 +69,15 @@ pub(crate) async fn ready_on_node(
 }
 
 /// Counts the Ready Pods of these workloads in the whole cluster, with one list per namespace.
-/// Also returns the workloads that have a Pod which may be about to be Ready.
 pub(crate) async fn ready_in_cluster(
     context: &Context,
     workloads: Vec<Workload>,
-) -> Result<(ReadyCounts, BTreeSet<Workload>)> {
+) -> Result<ReadyCounts> {
     let namespaces: BTreeSet<String> = workloads
         .iter()
         .map(|workload| workload.namespace.clone())
         .collect();
     let mut counts: ReadyCounts = workloads.into_iter().map(|one| (one, 0)).collect();
-    let mut unready = BTreeSet::new();
     for namespace in &namespaces {
         let count = |workload: Workload, pod: &Pod| {
             let Some(count) = counts.get_mut(&workload) else {
@@ -87,13 +85,11 @@ pub(crate) async fn ready_in_cluster(
             };
             if is_available(pod) {
                 *count += 1;
-            } else if may_be_starting(pod) {
-                unready.insert(workload);
             }
         };
         visit_pods(context, Scope::Namespace(namespace), count).await?;
     }
-    Ok((counts, unready))
+    Ok(counts)
 }
 
 /// What the owner of a workload's Pods asks for now.

@@ -26,9 +26,6 @@ pub(crate) struct Record {
     /// For a DaemonSet, only the node counts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ready: ReadyCounts,
-    /// Those that had only one Ready Pod, and another one that may have been about to start.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub starting: BTreeSet<Workload>,
     /// The number of further workloads for which `ready` has no room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
@@ -110,11 +107,6 @@ impl Record {
         let ready: ReadyCounts = first_that_fit(ready, |(workload, _)| bytes(workload)).collect();
         Self {
             omitted: NonZeroUsize::new(total - ready.len()),
-            starting: self
-                .starting
-                .into_iter()
-                .filter(|it| ready.get(it) == Some(&1))
-                .collect(),
             ready,
             budgets: first_that_fit(self.budgets, String::len).collect(),
             ..self

@@ -72,14 +72,7 @@ pub(super) async fn satisfy_preconditions(
 ) -> Result<Option<StepOutcome>> {
     for _ in 0..MAX_CHECKS {
         let unmet = match preconditions::check(pass, name, entry, action).await? {
-            Check::Passed { node, kept_pods } => {
-                if action == Action::Reboot
-                    && kept_pods.message().is_some()
-                    && let Some(record) = claim::with_late_starters(pass, &node).await?
-                {
-                    write_claim(pass, &node, entry, claim::replace_with(&record)).await?;
-                    continue;
-                }
+            Check::Passed { kept_pods, .. } => {
                 entry.claim_time.get_or_insert(Time(pass.now));
                 if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
                     kept_pods.log();

@@ -594,14 +594,15 @@ async fn a_strict_pdb_does_not_wait_for_a_broken_pod_on_the_same_node() {
     world.reach("a", NodeStep::Rebooting).await;
 }
 
+/// Only the leader of Flux's source-controller is Ready (fluxcd/source-controller#272).
 #[tokio::test(start_paused = true)]
-async fn the_only_ready_pod_waits_briefly_for_one_that_was_starting_before_the_drain() {
+async fn a_leader_with_an_unready_standby_is_evicted_at_once() {
     let mut world = second_node_is_next();
-    deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
-    world.patch(&pod_path("web-0"), json!({"status": {"phase": "Pending"}}));
-    run_for(&mut world, 80).await;
-    assert!(exists(&world, "web-1"));
-    run_for(&mut world, 60).await;
+    let first_run =
+        json!({"status": {"containerStatuses": [container("manager", &json!({"running": {}}))]}});
+    deploy(&world, "ReplicaSet", "web", &["a", "b"], &first_run);
+    set_pod_ready(&world, "web-0", false);
+    settle(&mut world).await;
     assert!(!exists(&world, "web-1"));
 }
 
