@@ -106,6 +106,13 @@ pub const ANNOTATION_NEXT_BOOT: &str = "operator.kairos.io/next-boot";
 /// after its command had started. The next upgrade verifies the node even if it runs its image.
 pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
 
+/// Annotation on a Node that identifies the system with which an upgrade has failed there. The node
+/// needs repair while it runs that system.
+pub const ANNOTATION_FAILED_SYSTEM: &str = "operator.kairos.io/failed-system";
+
+/// Label with the system that a node has booted, such as `active` or `passive`.
+pub const LABEL_BOOT_STATE: &str = "kairos.io/boot-state";
+
 /// Label on a ClusterRole, set by users: with [`VALUE_TRUE`], the nodeop-controller gets its
 /// rules, to read the objects of health checks.
 pub const LABEL_HEALTH_CHECKS: &str = "operator.kairos.io/health-checks";

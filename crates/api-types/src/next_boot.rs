@@ -1,4 +1,4 @@
-//! The mark on a Node to which an upgrade has written its image without rebooting it.
+//! The mark on a Node whose next reboot may start an image that an upgrade has not verified.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ const MAX_BYTES: usize = 1024;
 pub struct NextBoot {
     /// The image that the node boots next.
     pub image: String,
-    /// The boot in which the image was written. The mark says nothing about any other boot.
+    /// The boot in which the mark was set. The mark says nothing about any other boot.
     #[serde(rename = "bootID")]
     pub boot_id: String,
     /// The upgrade that wrote the image, as `namespace/name`. It may no longer exist.
@@ -32,6 +32,8 @@ pub enum Installation {
     Finished,
     /// The command has failed or was stopped, perhaps after it had activated the image.
     Interrupted,
+    /// The node has tried the image, and has fallen back. Its boot loader may try the image again.
+    FellBack,
 }
 
 impl NextBoot {
@@ -60,6 +62,14 @@ impl fmt::Display for NextBoot {
         let verb = match self.installation {
             Installation::Finished => "boots",
             Installation::Interrupted => "may boot",
+            Installation::FellBack => {
+                return write!(
+                    formatter,
+                    "has fallen back from {} in upgrade {}, and may boot that image again. Do not \
+                     reboot it, except by an upgrade to a working image",
+                    self.image, self.upgrade
+                );
+            }
         };
         write!(
             formatter,

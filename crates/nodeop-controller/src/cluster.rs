@@ -16,3 +16,4 @@ pub(crate) mod other_operations;
 pub(crate) mod owning_upgrade;
 pub(crate) mod pod_events;
 pub(crate) mod reconcile_context;
+pub(crate) mod repair;

@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 
 use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
 use crate::render::summary::abbreviate_names;
-use crate::state::inventory::{is_ready, kairos_version, other_boot_state};
+use crate::state::inventory::{is_cordoned, is_ready, kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
 use crate::state::operation::age;
 
@@ -64,8 +64,7 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
             .as_ref()
             .and_then(|status| status.node_info.as_ref());
         let kubernetes = info.map(|info| one_line(&info.kubelet_version));
-        let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
-        let status = match (is_ready(node), is_cordoned) {
+        let status = match (is_ready(node), is_cordoned(node)) {
             (true, false) => "Ready".to_owned(),
             (true, true) => Severity::Warning.paint("Ready,SchedulingDisabled"),
             (false, false) => Severity::Error.paint("NotReady"),
@@ -88,7 +87,7 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
     )
 }
 
-/// Returns a warning for each node to which an upgrade has written its image without rebooting it.
+/// Returns a warning for each node whose next reboot may start an unverified image.
 pub(crate) fn next_boots(nodes: &[Node]) -> Vec<String> {
     nodes
         .iter()

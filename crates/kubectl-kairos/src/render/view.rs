@@ -2,6 +2,7 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, VALUE_TRUE};
+use api_types::next_boot::NextBoot;
 use api_types::nodeop::{NodePhase, NodeStatus};
 use api_types::nodeopupgrade::UpgradePhase;
 use console::truncate_str;
@@ -14,7 +15,9 @@ use operator_runtime::conditions;
 use crate::output::text::{Severity, Wrap, duration, plural, table, wrapped_table};
 use crate::render::preview;
 use crate::state::artifact::Artifact;
-use crate::state::inventory::{Inventory, has_control_plane_label, is_ready, kairos_version};
+use crate::state::inventory::{
+    Inventory, has_control_plane_label, is_cordoned, is_ready, kairos_version,
+};
 use crate::state::object::Object;
 use crate::state::operation::{Operation, age, is_queued, node_message, node_state, node_warnings};
 
@@ -196,8 +199,25 @@ impl Row<'_> {
                 why_not_started(operation, self.node),
             ],
         });
+        if self.progress() == Progress::Queued
+            && let Some(warning) = self.node.and_then(left_by_earlier_attempt)
+            && let Some(message) = cells.last_mut()
+        {
+            *message = Severity::Warning.paint(&warning);
+        }
         cells
     }
+}
+
+/// Returns the warning about a node that must not be rebooted, with its cordon.
+fn left_by_earlier_attempt(node: &Node) -> Option<String> {
+    let mark = NextBoot::of(node)?;
+    let cordon = if is_cordoned(node) {
+        " It is cordoned."
+    } else {
+        ""
+    };
+    Some(format!("The node {mark}.{cordon}"))
 }
 
 fn render_operation(
@@ -500,6 +520,31 @@ mod tests {
                 &json!({}),
             ),
         )
+    }
+
+    #[test]
+    fn a_node_that_fell_back_keeps_its_warning_and_its_cordon_in_a_later_attempt() {
+        let mark = NextBoot {
+            image: "os:v2".to_owned(),
+            boot_id: "boot-3".to_owned(),
+            upgrade: "team/kairos".to_owned(),
+            installation: api_types::next_boot::Installation::FellBack,
+        };
+        let annotations = json!({api_types::names::ANNOTATION_NEXT_BOOT: mark.to_annotation()});
+        let node = json!({"metadata": {"name": "a", "annotations": annotations},
+            "spec": {"unschedulable": true}, "status": {"nodeInfo": {"bootID": "boot-3"}}});
+        let nodes = [("a".to_owned(), serde_json::from_value(node).unwrap())];
+        let inventory = Inventory::new(nodes.into(), &json!({}));
+        let operation = operation("Failed", &[("a".to_owned(), NodeStatus::default())]);
+        let text = plain(&render_operation(
+            &operation,
+            &inventory,
+            Viewport::Pipe,
+            at(0),
+        ));
+        for part in ["fallen back from os:v2", "Do not reboot", "cordoned"] {
+            assert!(text.contains(part), "{text}");
+        }
     }
 
     fn running(total: usize) -> (Operation, Inventory) {

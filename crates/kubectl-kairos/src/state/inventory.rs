@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::names::LABEL_BOOT_STATE;
 use api_types::nodeop::lists_node;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -100,7 +101,7 @@ pub(crate) fn kairos_version(node: &Node) -> Option<&str> {
 
 /// Returns the system that the node runs, such as `passive`, unless that is its active one.
 pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
-    let state = node.labels().get("kairos.io/boot-state")?;
+    let state = node.labels().get(LABEL_BOOT_STATE)?;
     (state != "active").then_some(state)
 }
 
@@ -108,6 +109,10 @@ pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
 pub(crate) fn has_control_plane_label(node: &Node) -> bool {
     let labels = node.labels();
     labels.contains_key("node-role.kubernetes.io/control-plane")
+}
+
+pub(crate) fn is_cordoned(node: &Node) -> bool {
+    node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
 }
 
 /// Reports whether the Ready condition of the node is True.

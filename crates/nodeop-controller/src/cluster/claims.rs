@@ -7,7 +7,8 @@
 use std::fmt;
 
 use api_types::names::{
-    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_WORKLOADS, LABEL_OPERATION,
+    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM, ANNOTATION_WORKLOADS,
+    LABEL_OPERATION,
 };
 use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
@@ -243,6 +244,13 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
         (CordonHolder::None, _) => {
             if annotation(node, ANNOTATION_CORDONED_BY).is_some() {
                 patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
+                // An administrator has removed the cordon of a failure, and so ended the repair.
+                if !is_own
+                    && !is_cordoned(node)
+                    && annotation(node, ANNOTATION_FAILED_SYSTEM).is_some()
+                {
+                    patch["metadata"]["annotations"][ANNOTATION_FAILED_SYSTEM] = Value::Null;
+                }
             }
             is_cordoned(node).then_some(CordonOwner::Administrator)
         }

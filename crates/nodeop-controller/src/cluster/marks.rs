@@ -3,12 +3,18 @@
 //!
 //! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
 //!   preflight finds the image on it. The next success of an upgrade removes it.
-//! - `next-boot`: the node has not rebooted since. The sweep removes it once it has.
+//! - `next-boot`: the next reboot may start an image that was not verified. The sweep removes the
+//!   mark after that reboot.
+//! - `failed-system`: the node runs the image, and has failed with it. `repair` reads the mark, and
+//!   the success of any operation that reboots removes it.
 
+use std::collections::BTreeMap;
+
+use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::Reason;
-use api_types::names::{ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
+use api_types::names::{ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{NodeOp, NodeStatus, NodeStep, Recheck};
+use api_types::nodeop::{NodeOp, NodeReason, NodeStatus, NodeStep, Recheck};
 use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Resource as _, ResourceExt as _};
@@ -19,6 +25,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::claims::{self, Owner, claimed_by};
 use crate::cluster::context::Context;
+use crate::cluster::repair;
 use crate::objects::image_name;
 use crate::state::observed::{annotation, boot_id};
 
@@ -51,13 +58,22 @@ pub(crate) async fn set(
         upgrade: upgrade.clone(),
         installation,
     });
-    let value = next_boot.as_ref().map(NextBoot::to_annotation);
-    if annotation(&node, ANNOTATION_UNVERIFIED) == Some(&upgrade)
-        && annotation(&node, ANNOTATION_NEXT_BOOT) == value.as_deref()
+    let mut annotations = BTreeMap::from([
+        (ANNOTATION_UNVERIFIED, Some(upgrade)),
+        (
+            ANNOTATION_NEXT_BOOT,
+            next_boot.as_ref().map(NextBoot::to_annotation),
+        ),
+    ]);
+    if has_failed_with_image(entry) {
+        annotations.insert(ANNOTATION_FAILED_SYSTEM, Some(repair::failed_system(&node)));
+    }
+    if annotations
+        .iter()
+        .all(|(key, value)| annotation(&node, key) == value.as_deref())
     {
         return Ok(());
     }
-    let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_NEXT_BOOT: value});
     let metadata = json!({"uid": node.uid(), "annotations": annotations});
     write(context, name, &metadata).await?;
     if let Some(next_boot) = next_boot {
@@ -71,8 +87,22 @@ pub(crate) async fn set(
     Ok(())
 }
 
-/// Returns how far the installation has got, unless the node has rebooted since.
+fn has_fallen_back(entry: &NodeStatus) -> bool {
+    entry.report.as_deref().and_then(code_of) == Some(UpgradeCode::FellBack)
+}
+
+/// Reports whether the node has booted the image and failed with it. An administrator who sees
+/// broken workloads may delete the upgrade before the timeout, which counts too.
+fn has_failed_with_image(entry: &NodeStatus) -> bool {
+    let has_failed = entry.state.is_some() || entry.reason == Some(NodeReason::WorkloadsNotReady);
+    has_failed && entry.step.is_some_and(NodeStep::has_finished_reboot) && !has_fallen_back(entry)
+}
+
+/// Returns why the next reboot may start the image, unless the node runs it already.
 fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
+    if has_fallen_back(entry) {
+        return Some(Installation::FellBack);
+    }
     if !entry.step.is_some_and(NodeStep::has_finished_command) {
         // The Job repeats the command after a reboot.
         return Some(Installation::Interrupted);
@@ -84,22 +114,6 @@ fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
 
 pub(crate) fn is_unverified(node: &Node) -> bool {
     annotation(node, ANNOTATION_UNVERIFIED).is_some()
-}
-
-/// Reports whether an earlier operation has failed on the node. Its damage may be why a health
-/// check fails or another drain waits, so neither may keep the repair from it.
-pub(crate) fn needs_repair(node_op: &NodeOp, node: &Node) -> bool {
-    claimed_by(node).is_none() && shows_failure(node_op, node)
-}
-
-/// Only an upgrade removes the mark, so it means nothing to other operations.
-fn shows_failure(node_op: &NodeOp, node: &Node) -> bool {
-    claims::cordoned_by(node).is_some() || is_marked_for(node_op, node)
-}
-
-/// Reports whether the node has the mark `unverified`, and this operation could remove it.
-pub(crate) fn is_marked_for(node_op: &NodeOp, node: &Node) -> bool {
-    is_unverified(node) && upgrade(node_op).is_some()
 }
 
 /// Marks a node that has completed, but on which the Pod of a later node does not start.
@@ -126,7 +140,9 @@ pub(crate) async fn clear_suspicion(
 }
 
 async fn write_unverified(context: &Context, node: &Node, upgrade: Option<String>) -> Result<()> {
-    let metadata = json!({"uid": node.uid(), "annotations": {ANNOTATION_UNVERIFIED: upgrade}});
+    let system = upgrade.is_some().then(|| repair::failed_system(node));
+    let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_FAILED_SYSTEM: system});
+    let metadata = json!({"uid": node.uid(), "annotations": annotations});
     write(context, &node.name_any(), &metadata).await
 }
 
@@ -141,7 +157,10 @@ pub(crate) async fn needs_verification(
         return Ok(false);
     }
     let node = claims::read(context, name).await?;
-    Ok(node.is_some_and(|node| shows_failure(node_op, &node)))
+    // Only an upgrade removes the mark, so it means nothing to other operations.
+    Ok(node.is_some_and(|node| {
+        claims::cordoned_by(&node).is_some() || (is_unverified(&node) && upgrade(node_op).is_some())
+    }))
 }
 
 /// Removes the marks from a node on which the operation has succeeded.
@@ -153,10 +172,15 @@ pub(crate) async fn clear(
 ) -> Result<()> {
     // The cache may not show the mark that has caused the recheck yet.
     let is_marked = entry.recheck == Some(Recheck::AfterFailure) || is_unverified(node);
-    if !is_marked || upgrade(node_op).is_none() {
+    let annotations = if is_marked && upgrade(node_op).is_some() {
+        json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null,
+            ANNOTATION_FAILED_SYSTEM: null})
+    } else if node_op.spec.reboot_on_success && annotation(node, ANNOTATION_FAILED_SYSTEM).is_some()
+    {
+        json!({ANNOTATION_FAILED_SYSTEM: null})
+    } else {
         return Ok(());
-    }
-    let annotations = json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null});
+    };
     let metadata = json!({"uid": node.uid(), "annotations": annotations});
     write(context, &node.name_any(), &metadata).await
 }

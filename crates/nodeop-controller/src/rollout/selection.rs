@@ -7,24 +7,25 @@ use std::sync::Arc;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{
-    NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, OperationScope, lists_node,
+    NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, OperationScope, lists_node,
 };
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 
-use crate::cluster::claims::{Owner, cordoned_by};
-use crate::cluster::marks::{is_marked_for, needs_repair};
+use crate::cluster::claims::{Owner, claimed_by, cordoned_by};
+use crate::cluster::repair::{has_cordon_of_failure, needs_repair};
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::objects::role_of;
 use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
 use crate::state::entry::{
-    StepOutcome, has_preflight, is_disrupted, is_failed_worker, is_finished, is_in_progress,
-    is_lost, role,
+    StepOutcome, has_preflight, has_started, is_disrupted, is_failed_worker, is_finished,
+    is_in_progress, is_lost, role,
 };
 use crate::state::observed::{annotation, is_control_plane, is_protected, readiness, unsuitable};
 use crate::state::reason::REPAIR_NODE;
@@ -111,6 +112,8 @@ pub(crate) struct Selection {
     pub unexamined: Vec<String>,
     /// Unfinished nodes that have the cordon of an earlier NodeOp of the same name.
     pub inherited_cordons: Vec<String>,
+    /// Selected nodes that have fallen back in an earlier operation, and are not being repaired.
+    pub fallen_back: Vec<String>,
     /// Why no further node will ever start.
     pub stop: Option<Stop>,
     /// Why the first pending node does not start now.
@@ -203,8 +206,8 @@ enum Priority {
 
 impl Priority {
     fn of(view: &View<'_>, name: &str, node: &Node) -> Self {
-        let is_repair = view.node_op.spec.disrupts() && needs_repair(view.node_op, node);
-        if is_repair && has_cordon_of_other(view, node) {
+        let is_repair = needs_repair(&view.node_op.spec, node);
+        if is_repair && has_cordon_of_failure(node) {
             Self::CordonedRepair
         } else if is_repair {
             Self::Repair
@@ -321,7 +324,7 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
         let keeps_cordon = view
             .nodes
             .get(*name)
-            .is_some_and(|node| has_cordon_of_other(view, node));
+            .is_some_and(|node| has_cordon_of_failure(node));
         (
             entry.step == Some(NodeStep::Draining),
             !keeps_cordon,
@@ -337,23 +340,20 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     }
 }
 
-/// Reports whether another operation has cordoned the node. Only a success removes that cordon.
-fn has_cordon_of_other(view: &View<'_>, node: &Node) -> bool {
-    cordoned_by(node).is_some_and(|owner| owner != Owner::of(view.node_op))
-}
-
-/// Returns the selected nodes that need repair, unless they are protected.
+/// Returns the selected nodes that need repair, unless they are claimed or protected.
 pub(crate) fn repairs(view: &View<'_>) -> BTreeSet<String> {
     selected(view)
         .into_iter()
-        .filter(|(_, node)| needs_repair(view.node_op, node) && !is_protected(node))
+        .filter(|(_, node)| needs_repair(&view.node_op.spec, node))
+        .filter(|(_, node)| claimed_by(node).is_none() && !is_protected(node))
         .map(|(name, _)| name.clone())
         .collect()
 }
 
 /// Reports whether the node needs repair, and could start.
 fn awaits_repair(view: &View<'_>, name: &str, node: &Node) -> bool {
-    needs_repair(view.node_op, node)
+    needs_repair(&view.node_op.spec, node)
+        && claimed_by(node).is_none()
         && readiness(node).is_ok()
         && !is_protected(node)
         && view.entries.get(name).is_none_or(is_preparing)
@@ -491,7 +491,7 @@ pub(crate) fn select(view: &View<'_>) -> Selection {
 
 /// Selects the next of the nodes that need repair, while health checks hold back all others.
 pub(crate) fn select_repairs(view: &View<'_>) -> Selection {
-    select_among(view, |node| needs_repair(view.node_op, node))
+    select_among(view, |node| needs_repair(&view.node_op.spec, node))
 }
 
 fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selection {
@@ -517,6 +517,7 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         stop: stop(view, scope),
         awaited: awaited.clone(),
         inherited_cordons: inherited_cordons(view),
+        fallen_back: fallen_back(view, &selected),
         unexamined: unexamined::names(spec, view.selector, view.nodes),
         scope,
         ..Selection::default()
@@ -524,7 +525,7 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     // Another drain could take the room or the PDB that a repair needs, and then wait for that
     // repair.
     let mut is_repair_draining = selected.iter().any(|(name, node)| {
-        is_marked_for(view.node_op, node)
+        needs_repair(spec, node)
             && view
                 .entries
                 .get(*name)
@@ -562,10 +563,11 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
                 selection.stop = Some(Stop::ControlPlane(other.clone()));
             }
             _ => {
-                capacity.is_order_held |= is_repair_draining && !needs_repair(view.node_op, node);
+                capacity.is_order_held |=
+                    is_repair_draining && !needs_repair(&view.node_op.spec, node);
                 advance(view, name, node, &mut capacity, &mut selection);
                 is_repair_draining |=
-                    is_marked_for(view.node_op, node) && selection.start.last() == Some(name);
+                    needs_repair(spec, node) && selection.start.last() == Some(name);
             }
         }
     }
@@ -637,6 +639,24 @@ fn may_be_a_rebooting_machine(view: &View<'_>, node: &Node) -> bool {
             .entries
             .values()
             .any(|entry| entry.step == Some(NodeStep::Rebooting) && entry.since.as_ref() <= created)
+}
+
+fn fallen_back(view: &View<'_>, selected: &[(&String, &Node)]) -> Vec<String> {
+    if !view.node_op.spec.reboot_on_success {
+        return Vec::new();
+    }
+    selected
+        .iter()
+        .filter(|(_, node)| {
+            NextBoot::of(node).is_some_and(|mark| mark.installation == Installation::FellBack)
+        })
+        .filter(|(name, _)| {
+            view.entries.get(*name).is_none_or(|entry| {
+                !has_started(entry) || entry.state == Some(NodeState::Unchanged)
+            })
+        })
+        .map(|(name, _)| (*name).clone())
+        .collect()
 }
 
 fn inherited_cordons(view: &View<'_>) -> Vec<String> {

@@ -127,7 +127,8 @@ pub(crate) fn next(
 ) -> NodeOpStatus {
     let before = node_op.status.clone().unwrap_or_default();
     let counts = count(&entries, selection);
-    let summary = summary(node_op, &entries, selection, &counts);
+    let mut summary = summary(node_op, &entries, selection, &counts);
+    summary.message += &fallen_back(selection);
     let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
     let is_over = summary.phase.is_terminal();
     // Nothing would update it, and it would soon be in the past.
@@ -454,6 +455,21 @@ fn not_examined(selection: &Selection) -> String {
     unexamined::explanation(&selection.unexamined)
         .map(|explanation| format!(" {explanation}"))
         .unwrap_or_default()
+}
+
+/// A later attempt has no result for a node that has fallen back, so its message has the warning.
+fn fallen_back(selection: &Selection) -> String {
+    if selection.fallen_back.is_empty() {
+        return String::new();
+    }
+    let names = first_few(&selection.fallen_back, ", ", |name| {
+        if selection.inherited_cordons.contains(name) {
+            format!("{name} (cordoned)")
+        } else {
+            name.clone()
+        }
+    });
+    format!(" Do not reboot nodes that have fallen back: {names}.")
 }
 
 fn protected(selection: &Selection) -> String {

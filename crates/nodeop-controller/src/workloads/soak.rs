@@ -279,7 +279,9 @@ fn is_cluster_whole(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus
     let is_repair = entry.recheck.is_none() && Record::of(node).inherited;
     let is_expected = |other: &Node| {
         let is_broken = pass.repairs.contains(name(other))
-            || is_repair && marks::needs_repair(pass.node_op, other);
+            || is_repair
+                && claims::claimed_by(other).is_none()
+                && crate::cluster::repair::needs_repair(&pass.node_op.spec, other);
         if is_schedulable(other) {
             is_broken
                 && entry.recheck.is_none()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::next_boot::NextBoot;
+use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -14,6 +14,7 @@ use crate::cluster::capacity::other_nodes_not_ready;
 use crate::cluster::claims::{self, Cordon, RecordChange, Scheduling, claimed_by};
 use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::cluster::repair::needs_repair;
 use crate::cluster::{admission, marks};
 use crate::drain::{self, DrainPlan};
 use crate::health::Health;
@@ -82,7 +83,9 @@ pub(super) async fn satisfy_preconditions(
             Check::Failed(unmet) => unmet,
         };
         let is_requested = matches!(unmet, Unmet::Paused | Unmet::Protected | Unmet::Upgrade(_));
-        let is_unmarked = |node: &Arc<Node>| NextBoot::of(node).is_none();
+        let is_unmarked = |node: &Arc<Node>| {
+            NextBoot::of(node).is_none_or(|mark| mark.installation != Installation::Finished)
+        };
         // Such a wait has no deadline, and any reboot in the meantime starts the new system.
         if action == Action::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
         {
@@ -199,7 +202,7 @@ async fn claim_first(
     let context = pass.context;
     let spec = &pass.node_op.spec;
     let name = node.name_any();
-    let checks = if marks::needs_repair(pass.node_op, node) {
+    let checks = if needs_repair(spec, node) {
         &[]
     } else {
         spec.rollout.health_checks.as_slice()

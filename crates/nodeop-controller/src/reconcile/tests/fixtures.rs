@@ -299,3 +299,56 @@ pub(super) async fn replace(world: &mut World) {
 pub(super) fn mark(world: &World, node: &str, annotation: &str) -> Value {
     world.get(&node_path(node))["metadata"]["annotations"][annotation].take()
 }
+
+/// Returns the annotations of a schedulable node that still runs the system which has failed.
+pub(super) fn left_by_failure() -> Value {
+    let system = crate::cluster::repair::failed_system(&node("any", &json!({})));
+    json!({ANNOTATION_UNVERIFIED: "shop/rollout", ANNOTATION_FAILED_SYSTEM: system})
+}
+
+/// Replaces the NodeOp by a new one with these changes, as an upgrade does for another attempt.
+pub(super) fn next_attempt(world: &World, changes: &Value) {
+    for path in ["/jobs/", "-preflight", "-verify"]
+        .map(|part| world.paths(part))
+        .concat()
+    {
+        world.remove(&path);
+    }
+    let uid = format!("uid-{}", world.now().as_second());
+    let new = json!({"metadata": {"uid": uid}, "status": null});
+    world.put(NODE_OP, with(with(world.get(NODE_OP), &new), changes));
+}
+
+/// Returns the changes that turn the NodeOp of an upgrade into a rollback of these nodes.
+pub(super) fn rollback_of(nodes: &[&str]) -> Value {
+    json!({"metadata": {"labels": null, "ownerReferences": null},
+        "spec": {"nodeSelector": api_types::nodeop::no_node(), "includeNodes": nodes,
+            "excludeNodes": null}})
+}
+
+/// Takes a node that has rebooted before through another reboot, up to its verification.
+pub(super) async fn reboot_again(world: &mut World, node: &str) {
+    world.reach(node, NodeStep::Rebooting).await;
+    world.boot(node, &format!("boot-{}", world.now().as_second()));
+    world.reach(node, NodeStep::Verifying).await;
+}
+
+/// Returns the blockers or warnings of the preview, each as `REASON: MESSAGE`.
+pub(super) fn previewed(world: &World, list: &str) -> Vec<String> {
+    let status = &world.get(NODE_OP)["status"];
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    status["preview"][list]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|found| format!("{}: {}", text(&found["reason"]), text(&found["message"])))
+        .collect()
+}
+
+pub(super) fn assert_previewed(world: &World, list: &str, expected: &[(&str, &str)]) {
+    let found = previewed(world, list);
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+    for (line, (reason, text)) in found.iter().zip(expected) {
+        assert!(line.starts_with(reason) && line.contains(text), "{line}");
+    }
+}

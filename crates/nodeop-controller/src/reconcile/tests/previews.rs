@@ -2,26 +2,6 @@
 
 use super::*;
 
-/// Returns the blockers or warnings of the preview, each as `REASON: MESSAGE`.
-fn previewed(world: &World, list: &str) -> Vec<String> {
-    let status = &world.get(NODE_OP)["status"];
-    let text = |value: &Value| value.as_str().unwrap().to_owned();
-    status["preview"][list]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|found| format!("{}: {}", text(&found["reason"]), text(&found["message"])))
-        .collect()
-}
-
-fn assert_previewed(world: &World, list: &str, expected: &[(&str, &str)]) {
-    let found = previewed(world, list);
-    assert_eq!(found.len(), expected.len(), "{found:#?}");
-    for (line, (reason, text)) in found.iter().zip(expected) {
-        assert!(line.starts_with(reason) && line.contains(text), "{line}");
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn the_preview_and_the_status_say_that_the_cluster_is_a_node_short() {
     let mut world = rolling(

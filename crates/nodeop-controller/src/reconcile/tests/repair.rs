@@ -37,7 +37,7 @@ async fn a_repair_that_needs_a_newer_control_plane_waits_for_it_instead_of_faili
 async fn a_failing_health_check_holds_back_every_node_but_one_that_needs_repair() {
     let check =
         json!({"apiVersion": "longhorn.io/v1beta2", "kind": "Volume", "expression": "true"});
-    let unverified = json!({"metadata": {"annotations": {ANNOTATION_UNVERIFIED: "shop/rollout"}}});
+    let unverified = json!({"metadata": {"annotations": left_by_failure()}});
     for (nodes, failed, mark) in [
         (&CONTROL_PLANE[..], "cp-2", cordoned_by("shop/rollout@0")),
         (&["cp-1", "a", "b"], "b", cordoned_by("shop/other@9")),
@@ -58,7 +58,7 @@ async fn a_failing_health_check_holds_back_every_node_but_one_that_needs_repair(
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_needs_repair_follows_the_control_plane_and_precedes_other_workers() {
     let mut world = draining_upgrade(&["cp-1", "a", "b"], &json!({}));
-    annotate(&world, "b", &json!({ANNOTATION_UNVERIFIED: "shop/rollout"}));
+    annotate(&world, "b", &left_by_failure());
     world.reach("cp-1", NodeStep::Verifying).await;
     assert_eq!(world.entry("b").step, None);
     pass_verification(&mut world).await;
@@ -69,7 +69,7 @@ async fn a_worker_that_needs_repair_follows_the_control_plane_and_precedes_other
 #[tokio::test(start_paused = true)]
 async fn of_two_workers_that_need_repair_the_cordoned_one_goes_first() {
     let mut world = draining_upgrade(&["a", "b"], &json!({}));
-    annotate(&world, "a", &json!({ANNOTATION_UNVERIFIED: "shop/rollout"}));
+    annotate(&world, "a", &left_by_failure());
     world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
     settle(&mut world).await;
     assert_eq!(world.entry("b").step, Some(NodeStep::Running));
@@ -90,4 +90,115 @@ async fn a_control_plane_drain_that_waits_for_the_replica_of_a_failed_worker_let
     set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(3));
     world.reach("cp-1", NodeStep::Running).await;
     assert_eq!(world.entry("a").step, None);
+}
+
+/// Returns a cluster in which an image has broken the database on node `a`, which is schedulable.
+async fn failed_without_cordon() -> World {
+    let mut world = draining_upgrade(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["a"], &pinned());
+    world.reach("a", NodeStep::Verifying).await;
+    set_pod_ready(&world, "db-0", false);
+    wait_out_workload_timeout(&mut world).await;
+    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "shop/db");
+    world
+}
+
+async fn failed_verification(message: &str, fields: &Value) -> World {
+    let mut world = draining_upgrade(&["a", "b"], fields);
+    world.reach("a", NodeStep::Verifying).await;
+    verify(&mut world, "a", 1, message).await;
+    world
+}
+
+/// Starts the next upgrade while its health check fails, and reports whether `a` gets the image.
+async fn skips_health_check(world: &mut World) -> bool {
+    let check =
+        json!({"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster", "expression": "true"});
+    let next = draining_upgrade(&[], &json!({"healthChecks": [check]}));
+    world.put(NODE_OP, next.get(NODE_OP));
+    next_attempt(world, &json!({}));
+    world.reject("/apis/ceph.rook.io", 403);
+    run_for(world, 60).await;
+    assert_eq!(world.entry("b").step, None);
+    count(world, "/jobs/") > 0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_rolled_back_waits_for_health_checks() {
+    let mut world = failed_without_cordon().await;
+    next_attempt(&world, &rollback_of(&["a"]));
+    reboot_again(&mut world, "a").await;
+    set_pod_ready(&world, "db-0", true);
+    pass_verification(&mut world).await;
+    assert_completes_soon(&mut world).await;
+    assert!(!skips_health_check(&mut world).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_only_power_cycled_gets_the_fix_in_spite_of_degraded_storage() {
+    let mut world = failed_without_cordon().await;
+    world.boot("a", "boot-3");
+    assert!(skips_health_check(&mut world).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_fell_back_skips_health_checks_only_while_it_is_cordoned() {
+    let mut world = failed_verification("FellBack v1", &json!({})).await;
+    assert!(skips_health_check(&mut world).await);
+
+    let mut world = failed_verification("FellBack v1", &json!({})).await;
+    uncordon(&world, "a");
+    assert!(!skips_health_check(&mut world).await);
+
+    let mut world = failed_verification("FellBack v1", &json!({"uncordonOnFailure": true})).await;
+    assert!(!skips_health_check(&mut world).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_uncordon_by_hand_ends_a_repair_but_the_deletion_of_the_upgrade_does_not() {
+    for is_by_hand in [true, false] {
+        let mut world = failed_verification("NoNetwork v2", &json!({})).await;
+        let upgrade = world.get(UPGRADE);
+        if is_by_hand {
+            uncordon(&world, "a");
+        } else {
+            world.remove(NODE_OP);
+            world.remove(UPGRADE);
+        }
+        world.sweep_for(90).await;
+        assert!(mark(&world, "a", ANNOTATION_CORDONED_BY).is_null());
+        world.put(UPGRADE, upgrade);
+        assert_eq!(skips_health_check(&mut world).await, !is_by_hand);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_fell_back_stays_visible_in_later_attempts_and_previews() {
+    let mut world = failed_verification("FellBack v1", &json!({})).await;
+    let warning = "Do not reboot nodes that have fallen back: a";
+    next_attempt(&world, &json!({"spec": {"image": "os:typo"}}));
+    world.reconcile().await.unwrap();
+    assert!(
+        world
+            .status()
+            .message
+            .unwrap()
+            .contains(&format!("{warning} (cordoned)"))
+    );
+    world.end_pods("-preflight", 1, "Downgrade; The image is older.");
+    world.reconcile().await.unwrap();
+    let message = world.status().message.unwrap();
+    assert!(
+        message.contains(warning) && message.contains("cordoned"),
+        "{message}"
+    );
+
+    let reboot = json!({"metadata": {"labels": null}, "spec": {"paused": true}});
+    next_attempt(&world, &reboot);
+    world.reconcile().await.unwrap();
+    assert_previewed(
+        &world,
+        "warnings",
+        &[("NextBoot", "has fallen back from os:v2")],
+    );
 }

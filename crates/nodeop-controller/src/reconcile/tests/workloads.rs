@@ -364,7 +364,7 @@ async fn a_spare_node_that_stays_cordoned_does_not_excuse_a_pod_without_a_node()
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_still_needs_repair_excuses_a_pod_without_a_node() {
-    let marked = json!({"metadata": {"annotations": {ANNOTATION_UNVERIFIED: "shop/rollout"}}});
+    let marked = json!({"metadata": {"annotations": left_by_failure()}});
     assert_eq!(
         result_with_unschedulable_pod(marked).await,
         NodePhase::Completed
@@ -381,7 +381,7 @@ async fn a_node_that_this_operation_will_not_repair_does_not_excuse_a_pod_withou
     ] {
         let mut world = draining_upgrade(&["a", "b"], &fields);
         world.patch(&node_path("b"), json!({"metadata": metadata}));
-        annotate(&world, "b", &json!({ANNOTATION_UNVERIFIED: "shop/other"}));
+        annotate(&world, "b", &left_by_failure());
         deploy(&world, "ReplicaSet", "gpu", &["a"], &json!({}));
         world.reach("a", NodeStep::Verifying).await;
         add_unschedulable_pod(&world, "gpu-1");

@@ -1,0 +1,115 @@
+//! Which nodes need repair. Pure.
+//!
+//! The damage of a failed operation may be why a health check fails, or why evicted Pods do not
+//! start. So a node that needs repair goes first, and waits for neither. That ends with the damage.
+
+use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
+use api_types::nodeop::NodeOpSpec;
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use operator_runtime::names::short_hash;
+
+use crate::cluster::claims::{claimed_by, cordoned_by};
+use crate::state::observed::{annotation, boot_id, is_cordoned};
+
+/// Reports whether the node needs a repair that an operation with this spec could be. Any
+/// disruptive operation can remove a cordon, but only a reboot can replace the system.
+pub(crate) fn needs_repair(spec: &NodeOpSpec, node: &Node) -> bool {
+    if has_cordon_of_failure(node) {
+        return spec.disrupts();
+    }
+    spec.reboot_on_success && runs_failed_system(node) && !was_uncordoned_by_hand(node)
+}
+
+/// Reports whether the node has the cordon of an operation that no longer works on it.
+pub(crate) fn has_cordon_of_failure(node: &Node) -> bool {
+    cordoned_by(node).is_some_and(|holder| Some(holder) != claimed_by(node))
+}
+
+/// An administrator who removes the cordon of a failure says that the node works. The sweep then
+/// removes the annotations about both the cordon and the system.
+fn was_uncordoned_by_hand(node: &Node) -> bool {
+    annotation(node, ANNOTATION_CORDONED_BY).is_some() && !is_cordoned(node)
+}
+
+/// Returns the value of the annotation `failed-system` for what the node runs now.
+pub(crate) fn failed_system(node: &Node) -> String {
+    format!("{}/{}", boot_hash(node), versions_hash(node))
+}
+
+fn runs_failed_system(node: &Node) -> bool {
+    let Some((boot, versions)) =
+        annotation(node, ANNOTATION_FAILED_SYSTEM).and_then(|value| value.split_once('/'))
+    else {
+        return false;
+    };
+    // Two images may report the same versions, so a rollback may show only in the boot state. That
+    // label lags behind a reboot, and is therefore ignored in the boot that has failed.
+    let runs_other_image = node
+        .labels()
+        .get(LABEL_BOOT_STATE)
+        .is_some_and(|state| state == "passive" || state == "recovery");
+    boot == boot_hash(node) || (versions == versions_hash(node) && !runs_other_image)
+}
+
+fn boot_hash(node: &Node) -> String {
+    short_hash(&[boot_id(node).unwrap_or_default()])
+}
+
+fn versions_hash(node: &Node) -> String {
+    let info = node
+        .status
+        .as_ref()
+        .and_then(|status| status.node_info.clone())
+        .unwrap_or_default();
+    short_hash(&[
+        &info.os_image,
+        &info.kernel_version,
+        &info.kubelet_version,
+        &info.container_runtime_version,
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::names::ANNOTATION_CLAIMED_BY;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{as_read, node, node_op};
+
+    #[test]
+    fn a_node_needs_repair_while_it_has_the_cordon_or_the_system_of_a_failure() {
+        let spec = node_op(&json!({"command": ["true"], "rebootOnSuccess": true})).spec;
+        let healthy = node("a", &json!({}));
+        let annotated = |key: &str, value: &str| json!({"metadata": {"annotations": {key: value}}});
+        let failed = &annotated(ANNOTATION_FAILED_SYSTEM, &failed_system(&healthy));
+        let holder = &annotated(ANNOTATION_CORDONED_BY, "shop/old@1");
+        let own_claim = &annotated(ANNOTATION_CLAIMED_BY, "shop/old@1");
+        let next_claim = &annotated(ANNOTATION_CLAIMED_BY, "shop/fix@2");
+        let cordon = &json!({"spec": {"unschedulable": true}});
+        let reboot = &json!({"status": {"nodeInfo": {"bootID": "boot-2"}}});
+        let kernel = &json!({"status": {"nodeInfo": {"kernelVersion": "6.18.1"}}});
+        let passive = &json!({"metadata": {"labels": {LABEL_BOOT_STATE: "passive"}}});
+        let cases: [(&str, &[&Value], bool); 11] = [
+            ("healthy", &[], false),
+            ("cordoned by hand", &[cordon], false),
+            ("being drained", &[cordon, holder, own_claim], false),
+            ("left cordoned", &[cordon, holder], true),
+            ("being repaired", &[cordon, holder, next_claim], true),
+            ("left schedulable", &[failed], true),
+            ("label is outdated", &[failed, passive], true),
+            ("power-cycled", &[failed, reboot], true),
+            ("rolled back by hand", &[failed, reboot, passive], false),
+            ("upgraded by hand", &[failed, reboot, kernel], false),
+            ("uncordoned by hand", &[failed, holder], false),
+        ];
+        for (case, changes, expected) in cases {
+            let mut node = json!(*healthy);
+            for change in changes {
+                fake_apiserver::merge(&mut node, change);
+            }
+            assert_eq!(needs_repair(&spec, &as_read(&node)), expected, "{case}");
+        }
+    }
+}
