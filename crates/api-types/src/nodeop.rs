@@ -31,7 +31,7 @@ pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
     CordonOwner, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning,
     OperationScope, Phase, PreflightBasis, RebootStatus, Recheck, Soak, Stall, Timers,
-    WorkloadWait,
+    WorkloadPhase, WorkloadWait,
 };
 
 // The fields mean what they mean in the Go operator. All new fields are optional.

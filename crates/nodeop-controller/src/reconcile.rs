@@ -4,6 +4,7 @@
 //! the status. So every action follows its record, and a crash repeats at most one pass.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use api_types::conditions::{Reason, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -138,6 +139,7 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     pass.is_control_plane_pending =
         selection::is_control_plane_pending(&view(&pass, &selector, &entries));
     pass.repairs = selection::repairs(&view(&pass, &selector, &entries));
+    pass.next_repair = selection::next_repair(&view(&pass, &selector, &entries));
     pass.has_stopped = selection::has_stopped(&view(&pass, &selector, &entries));
     pass.stalled_for = selection::stalled_for(&view(&pass, &selector, &entries));
     let (mut entries, errors) = reconcile_nodes(&pass, &entries).await;
@@ -287,6 +289,8 @@ async fn observe<'a>(
         due_nodes: BTreeSet::new(),
         earlier_node: None,
         repairs: BTreeSet::new(),
+        next_repair: None,
+        blamed: Mutex::default(),
         has_stopped: false,
         stalled_for: None,
         is_control_plane_pending: false,
@@ -418,6 +422,12 @@ async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entr
                 pass.context.metrics.reconciles.count_error(&error);
                 errors.insert(name, error);
             }
+        }
+    }
+    for (name, failed) in mem::take(&mut *pass.blamed.lock().await) {
+        // A node that has just rebooted is verified again, and gets its result from that.
+        if entries.get(&name).is_none_or(is_finished) {
+            entries.insert(name, failed);
         }
     }
     (entries, errors)

@@ -481,7 +481,7 @@ impl World {
 
     /// Reconciles until the node is in this step. Everything that the operation waits for succeeds.
     pub(crate) async fn reach(&mut self, node: &str, step: NodeStep) {
-        for _ in 0..20 {
+        for _ in 0..40 {
             self.reconcile().await.unwrap();
             match self.entry(node).step {
                 Some(reached) if reached == step => return,

@@ -247,7 +247,8 @@ fn with_done_nodes(
     nodes: &BTreeMap<String, NodeStatus>,
     node_op: &NodeOp,
 ) -> NodeCounts {
-    for (_, entry) in done_nodes(nodes, node_op) {
+    // The NodeOp itself counts an excluded node on which a Pod has failed since.
+    for (_, entry) in done_nodes(nodes, node_op).filter(|(_, it)| it.phase != NodePhase::Failed) {
         counts.total += 1;
         counts.completed += 1;
         counts.skipped += i64::from(entry.reason == Some(NodeReason::Skipped));

@@ -248,7 +248,7 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
-    /// Unstable. The state of the node's workloads after its reboot.
+    /// Unstable. The state of the node's workloads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadWait>,
 
@@ -392,16 +392,38 @@ pub struct Stall {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkloadWait {
+    /// What is awaited.
+    pub phase: WorkloadPhase,
+    /// Time at which the drain last advanced. Not set after the reboot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
     /// The first workload that is not back, such as StatefulSet shop/db.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
-    /// Identifies the current run of each Ready Pod on the node, to notice restarts. Not set until
-    /// the workloads have been back once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub runs: Option<String>,
-    /// Time at which the workloads are checked again. Not set while one is missing.
+    /// Identifies the current run of each Ready Pod on the node, to notice restarts.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub runs: String,
+    /// Time at which all workloads are checked again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_check_time: Option<Time>,
+}
+
+/// What a node awaits of its workloads, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WorkloadPhase {
+    /// The drain is held up, perhaps by a replacement that does not start on an upgraded node.
+    Evicting,
+    /// The node is empty, and replacements have a few seconds to get a node.
+    Scheduling,
+    /// The node is empty, and the replacements on upgraded nodes have to become Ready.
+    Starting,
+    /// The node has rebooted, and all its workloads have to come back.
+    #[default]
+    Returning,
+    /// They have been back. Pods on this node and on upgraded nodes have to stay Ready.
+    Watching,
+    /// Other nodes have taken the blame for a workload. Pods on this node have to stay Ready.
+    WatchingOwnPods,
 }
 
 /// A period for which a node has been continuously Ready.

@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 
 use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::Reason;
-use api_types::names::{ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED};
+use api_types::names::{
+    ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED, ANNOTATION_WORKLOADS,
+};
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeOp, NodeReason, NodeStatus, NodeStep, Recheck};
 use api_types::nodeopupgrade::upgrade_name;
@@ -74,8 +76,7 @@ pub(crate) async fn set(
     {
         return Ok(());
     }
-    let metadata = json!({"uid": node.uid(), "annotations": annotations});
-    write(context, name, &metadata).await?;
+    annotate(context, &node, &json!(annotations)).await?;
     if let Some(next_boot) = next_boot {
         let report = Report::<()> {
             key: node_op.uid().unwrap_or_default(),
@@ -112,38 +113,31 @@ fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
         .then_some(Installation::Finished)
 }
 
-pub(crate) fn is_unverified(node: &Node) -> bool {
+fn is_unverified(node: &Node) -> bool {
     annotation(node, ANNOTATION_UNVERIFIED).is_some()
 }
 
-/// Marks a node that has completed, but on which the Pod of a later node does not start.
-pub(crate) async fn suspect(context: &Context, node_op: &NodeOp, node: &Node) -> Result<()> {
-    match upgrade(node_op) {
-        Some(upgrade) if !is_unverified(node) => {
-            write_unverified(context, node, Some(upgrade)).await
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Undoes [`suspect`]. Sends a request only if the node has the mark of this upgrade.
-pub(crate) async fn clear_suspicion(
+/// Marks a node that fails after it had completed, and so has no claim.
+pub(crate) async fn set_after_success(
     context: &Context,
     node_op: &NodeOp,
     node: &Node,
 ) -> Result<()> {
-    if is_unverified(node) && annotation(node, ANNOTATION_UNVERIFIED) == upgrade(node_op).as_deref()
-    {
-        write_unverified(context, node, None).await?;
-    }
-    Ok(())
+    let Some(upgrade) = upgrade(node_op) else {
+        return Ok(());
+    };
+    let system = repair::failed_system(node);
+    let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_FAILED_SYSTEM: system});
+    annotate(context, node, &annotations).await
 }
 
-async fn write_unverified(context: &Context, node: &Node, upgrade: Option<String>) -> Result<()> {
-    let system = upgrade.is_some().then(|| repair::failed_system(node));
-    let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_FAILED_SYSTEM: system});
-    let metadata = json!({"uid": node.uid(), "annotations": annotations});
-    write(context, &node.name_any(), &metadata).await
+/// Replaces the record of workloads on a node without a claim.
+pub(crate) async fn set_record(
+    context: &Context,
+    node: &Node,
+    record: Option<String>,
+) -> Result<()> {
+    annotate(context, node, &json!({ANNOTATION_WORKLOADS: record})).await
 }
 
 /// Reports whether the operation has to verify a node that is up to date, because an earlier one
@@ -181,8 +175,7 @@ pub(crate) async fn clear(
     } else {
         return Ok(());
     };
-    let metadata = json!({"uid": node.uid(), "annotations": annotations});
-    write(context, &node.name_any(), &metadata).await
+    annotate(context, node, &annotations).await
 }
 
 /// Reports whether the node has rebooted since its next boot was marked.
@@ -199,6 +192,11 @@ pub(crate) async fn remove_outdated(context: &Context, node: &Node) -> Result<()
         "resourceVersion": node.resource_version(),
         "annotations": {ANNOTATION_NEXT_BOOT: null},
     });
+    write(context, &node.name_any(), &metadata).await
+}
+
+async fn annotate(context: &Context, node: &Node, annotations: &Value) -> Result<()> {
+    let metadata = json!({"uid": node.uid(), "annotations": annotations});
     write(context, &node.name_any(), &metadata).await
 }
 

@@ -81,7 +81,7 @@ impl Metrics {
     pub(crate) fn changed(&self, before: &NodeOpStatus, after: &NodeOpStatus, now: Timestamp) {
         for (name, entry) in &after.node_statuses {
             let then = before.node_statuses.get(name);
-            if then.is_some_and(|then| then.phase.is_terminal() || then.step == entry.step) {
+            if then.is_some_and(|then| then.phase == entry.phase && then.step == entry.step) {
                 continue;
             }
             let result = match entry.phase {
@@ -93,10 +93,12 @@ impl Metrics {
             if !result.is_empty() {
                 self.node_results.get_or_create(&[("result", result)]).inc();
             }
-            // A node may fail before it has started.
-            let step = then
-                .and_then(|then| then.step)
-                .unwrap_or(NodeStep::Preflight);
+            // A node without a step fails after its success, or before it has started.
+            let step = match then.and_then(|then| then.step) {
+                Some(step) => step,
+                None if entry.has_failed_after_command() => NodeStep::Soaking,
+                None => NodeStep::Preflight,
+            };
             if entry.phase == NodePhase::Failed {
                 self.node_failures
                     .get_or_create(&[("step", step.into())])

@@ -14,12 +14,13 @@ use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::cluster::capacity;
-use crate::cluster::claims::Owner;
+use crate::cluster::claims::{Owner, claimed_by, is_same};
 use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::BudgetCache;
 use crate::cluster::other_operations::OtherOperations;
 use crate::cluster::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
+use crate::state::observed::readiness;
 use crate::state::timeouts::{Observed, Position, Timeouts};
 
 /// A rechecked node that holds back the commands and reboots of the others.
@@ -52,8 +53,12 @@ pub(crate) struct ReconcileContext<'a> {
     pub earlier_node: Option<EarlierNode>,
     /// True if failures forbid starting a further node.
     pub has_stopped: bool,
-    /// The selected nodes that need repair, unless they are protected.
+    /// The selected nodes that need repair, unless they are claimed or protected.
     pub repairs: BTreeSet<String>,
+    /// The first of those that could start.
+    pub next_repair: Option<String>,
+    /// The new entries of upgraded nodes that the Pods of other nodes have failed in this pass.
+    pub blamed: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
     /// True until the control plane has its results. Only a worker that needs repair starts
@@ -89,19 +94,38 @@ impl ReconcileContext<'_> {
         self.node_op.status.as_ref()?.node_statuses.get(node)
     }
 
-    /// Reports whether a node already has what the operation installs. The NodeOp of an upgrade
-    /// excludes the nodes that an earlier attempt has completed.
-    pub(crate) fn has_completed(&self, node: &str) -> bool {
-        if let Some(entry) = self.recorded_entry(node) {
-            return entry.phase == NodePhase::Completed
-                && (entry.reason != Some(NodeReason::Skipped) || entry.is_up_to_date());
-        }
-        let excluded = &self.node_op.spec.exclude_nodes;
-        upgrade_name(self.node_op).is_some()
-            && self
-                .nodes
-                .get(node)
-                .is_some_and(|node| lists_node(excluded, node))
+    /// Reports whether Pods on the node test what the operation installs: the node has completed,
+    /// is Ready, and no other operation works on it.
+    pub(crate) fn is_upgraded(&self, name: &str) -> bool {
+        let Some(node) = self.nodes.get(name) else {
+            return false;
+        };
+        let spec = &self.node_op.spec;
+        let has_completed = match self.recorded_entry(name) {
+            Some(entry) => {
+                entry.phase == NodePhase::Completed
+                    && (entry.reason != Some(NodeReason::Skipped) || entry.is_up_to_date())
+                    && is_same(node, entry)
+            }
+            // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
+            None => upgrade_name(self.node_op).is_some() && lists_node(&spec.exclude_nodes, node),
+        };
+        // A node that joins after the end must not change the results of the others.
+        let scope = self.node_op.status.as_ref().and_then(|status| status.scope);
+        let has_finished_before = scope.is_some_and(|scope| scope.resumed);
+        has_completed
+            && spec.reboot_on_success
+            && !has_finished_before
+            && readiness(node).is_ok()
+            && claimed_by(node).is_none_or(|claimant| claimant == self.owner)
+    }
+
+    /// Returns the entries that all nodes had at the start of the pass.
+    pub(crate) fn recorded_entries(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.node_op
+            .status
+            .iter()
+            .flat_map(|status| status.node_statuses.values())
     }
 
     /// Reports whether an operation is draining the node, or is about to.

@@ -33,6 +33,8 @@ pub(super) struct PodChoice {
     pub forbidden: Vec<RemainingPod>,
     /// The kept and held Pods that have a volume claim.
     pub with_claims: Vec<RemainingPod>,
+    /// The workloads that have a Pod here whose PDB requires Pods.
+    pub protected: BTreeSet<Workload>,
     /// How many Ready Pods of each workload have to leave.
     pub leaving_ready: ReadyCounts,
     /// The PDBs of the Pods that cannot run until the node is back, as `namespace/name`.
@@ -56,6 +58,9 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
             count_if_ready(&mut choice.staying_ready, &pod);
             choice.evicts_pinned |= rule.action() == Action::Evict;
         }
+        if budgets::is_protected(&facts.constraints.budgets, &pod) {
+            choice.protected.extend(Workload::of(&pod));
+        }
         choice.add(pod, rule, facts);
     }
     choice
@@ -63,7 +68,7 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
 
 fn count_if_ready(counts: &mut ReadyCounts, pod: &Pod) {
     if is_available(pod)
-        && let Some(workload) = Workload::of(pod)
+        && let Some(workload) = Workload::of_long_running(pod)
     {
         *counts.entry(workload).or_default() += 1;
     }

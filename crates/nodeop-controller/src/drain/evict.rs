@@ -37,6 +37,8 @@ const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-cri
 pub(crate) struct Drain {
     /// The Pods that still have to go. The drain is done if there are none.
     pub left: Vec<RemainingPod>,
+    /// True if a Pod has just been evicted, or is shutting down.
+    pub is_advancing: bool,
 }
 
 impl Drain {
@@ -74,17 +76,18 @@ impl DrainPlan {
         let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
         let one = |pod| self.evict_one(context, node, pod, deadline);
         left.extend(run_evictions(others.into_iter().map(one).collect()).await);
-        // A Pod that may not go does not count: its PDB may be waiting for a critical Pod's volume.
-        if left.iter().all(|left| left.is_blocked)
-            && choice.last_ready.iter().all(|(pod, _)| is_critical(pod))
-        {
+        // Critical Pods wait until the others are gone, but not for those that are blocked:
+        // Longhorn's PDB, for example, may be waiting for the volume of a critical Pod.
+        let mut is_advancing = left.iter().any(|left| !left.is_blocked);
+        if !is_advancing && choice.last_ready.iter().all(|(pod, _)| is_critical(pod)) {
             left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
+            is_advancing = left.iter().any(|left| !left.is_blocked);
         } else {
             let why = "it is critical, so it is evicted last";
             left.extend(critical.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
         }
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
-        Ok(Drain { left })
+        Ok(Drain { left, is_advancing })
     }
 
     async fn evict_one(

@@ -198,7 +198,8 @@ pub(super) enum Mobility {
 
 impl Constraints {
     pub(super) fn mobility(&self, pod: &Pod, target: &Target<'_>) -> Mobility {
-        let is_bound = Workload::of(pod).is_some_and(|workload| self.bound.contains(&workload));
+        let is_bound =
+            Workload::of_long_running(pod).is_some_and(|workload| self.bound.contains(&workload));
         // Without a reboot, each bound Pod is evicted once, as `kubectl drain` does.
         if target.has_passed_cordon(pod) || (is_bound && (target.reboots || target.is_new(pod))) {
             Mobility::Returns

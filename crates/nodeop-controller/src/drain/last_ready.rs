@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::nodeop::{DrainOptions, NodeOpSpec, NodeStatus};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
@@ -15,11 +15,12 @@ use super::pod::claims;
 use super::{budgets, read};
 use crate::cluster::capacity::takes_pods;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::state::observed::is_schedulable;
+use crate::state::observed::{is_schedulable, name};
 use crate::state::stall;
-use crate::workloads::pods::{is_available, node_of};
+use crate::workloads::pods::{is_available, is_steady, node_of};
 use crate::workloads::read::{Scope, desired, visit_pods};
 use crate::workloads::record::Record;
+use crate::workloads::replacements;
 use crate::workloads::workload::Workload;
 
 /// Returns the workloads that had several Ready Pods before the drain.
@@ -28,11 +29,7 @@ pub(super) fn replicated(
     target: &Target<'_>,
     record: &Record,
 ) -> BTreeSet<Workload> {
-    let timeout = replacement_timeout(spec, target.options);
-    if target
-        .since
-        .is_none_or(|since| target.now.duration_since(since) >= timeout)
-    {
+    if target.since.is_none() || spec.rollout.workload_timeout() == 0 {
         return BTreeSet::new();
     }
     record
@@ -43,10 +40,10 @@ pub(super) fn replicated(
         .collect()
 }
 
-/// Returns for how long a drain waits for replacements at most: one timeout until they exist, and
-/// another one until they show that the image is bad. It leaves time to evict the last Pods.
+/// Returns for how long the last Pod waits for a replacement that is not on an upgraded node. That
+/// leaves time to evict it before the drain times out.
 fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
-    let timeout = spec.rollout.workload_timeout().saturating_mul(2);
+    let timeout = spec.rollout.workload_timeout();
     let seconds = match options.timeout_seconds {
         0 => timeout,
         drain => timeout.min(drain / 2),
@@ -57,6 +54,7 @@ fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDurat
 /// Returns the name of the Pod that has to wait, for each `replicated` workload that has one.
 pub(super) async fn find(
     pass: &ReconcileContext<'_>,
+    node: &Node,
     entry: &NodeStatus,
     target: &Target<'_>,
     pods: &[Pod],
@@ -64,7 +62,8 @@ pub(super) async fn find(
     replicated: BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, String>> {
     let mut candidates = &replicated & &unprotected(pods, constraints, target);
-    let is_candidate = |pod: &Pod| Workload::of(pod).is_some_and(|it| candidates.contains(&it));
+    let is_candidate =
+        |pod: &Pod| Workload::of_long_running(pod).is_some_and(|it| candidates.contains(&it));
     if pods
         .iter()
         .any(|pod| is_candidate(pod) && claims(pod).next().is_some())
@@ -78,18 +77,19 @@ pub(super) async fn find(
     let is_node_expected = target
         .other_nodes()
         .any(|node| takes_pods(node, pass.now) && !is_schedulable(node));
-    let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
+    let timeout = replacement_timeout(&pass.node_op.spec, target.options);
     let has_timed_out = target
         .since
         .is_some_and(|since| pass.now.duration_since(since) >= timeout);
 
     let mut last = BTreeMap::new();
-    for (workload, replicas) in read_replicas(pass, target.node, &candidates).await? {
+    for (workload, replicas) in read_replicas(pass, node, &candidates).await? {
         let Some(survivor) = replicas.survivor.filter(|survivor| survivor.is_here) else {
             continue;
         };
         let is_worth_waiting = match replicas.replacement {
-            // The image may be bad, and this Pod the only one that still works.
+            // The image may be bad, and this Pod the only one that still works. At the timeout,
+            // `replacements` fails the upgraded node and ends this drain.
             Replacement::OnUpgradedNode => true,
             // No other node has room, and none is coming back. Only this node's uncordon helps.
             Replacement::Unscheduled if is_stalled && !is_node_expected => false,
@@ -115,7 +115,7 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
         pods.iter()
             .filter(|pod| is_available(pod) && target.is_candidate(pod))
             .filter(|pod| target.forbidding_option(pod).is_none() && matches(pod))
-            .filter_map(Workload::of)
+            .filter_map(Workload::of_long_running)
             .collect()
     };
     let movable = workloads_where(&|pod| {
@@ -159,10 +159,14 @@ enum Replacement {
 
 async fn read_replicas(
     pass: &ReconcileContext<'_>,
-    node: &str,
+    node: &Node,
     candidates: &BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, Replicas>> {
     let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
+    let record = Record::of(node);
+    let are_awaited = !candidates.is_empty() && replacements::are_awaited(pass, node);
+    let tests_image =
+        |host: &str, pod: &Pod| are_awaited && pass.is_upgraded(host) && !record.was_unready(pod);
     let mut all: BTreeMap<Workload, Replicas> = BTreeMap::new();
     for namespace in namespaces {
         let count = |workload: Workload, pod: &Pod| {
@@ -171,18 +175,18 @@ async fn read_replicas(
             }
             let replicas = all.entry(workload).or_default();
             let replacement = match node_of(pod) {
+                Some(host) if !is_steady(pod, pass.now) && tests_image(host, pod) => {
+                    Replacement::OnUpgradedNode
+                }
                 Some(host) if is_available(pod) => {
                     let ready = ReadyPod {
-                        is_safe_from_drains: host != node && !pass.is_losing_pods(host),
+                        is_safe_from_drains: host != name(node) && !pass.is_losing_pods(host),
                         created: pod.creation_timestamp(),
                         name: pod.name_any(),
-                        is_here: host == node,
+                        is_here: host == name(node),
                     };
                     replicas.survivor = replicas.survivor.take().max(Some(ready));
                     return;
-                }
-                Some(host) if pass.node_op.spec.reboot_on_success && pass.has_completed(host) => {
-                    Replacement::OnUpgradedNode
                 }
                 Some(_) => Replacement::Starting,
                 None => Replacement::Unscheduled,

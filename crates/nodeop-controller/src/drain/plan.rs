@@ -14,7 +14,7 @@ use crate::cluster::context::Context;
 use crate::cluster::drain_memory_limit::Reservation;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::workloads::record::Record;
-use crate::workloads::workload::ReadyCounts;
+use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// What a drain of one node would do now.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(crate) async fn plan(
     let constraints = read::constraints(pass, &target, &pods, budgets, &replicated).await?;
     let last_ready = match entry {
         Some(entry) => {
-            last_ready::find(pass, entry, &target, &pods, &constraints, replicated).await?
+            last_ready::find(pass, node, entry, &target, &pods, &constraints, replicated).await?
         }
         None => BTreeMap::new(),
     };
@@ -96,6 +96,11 @@ impl DrainPlan {
     /// Returns those of the Pods that cannot run until the node is back.
     pub(crate) fn staying_budgets(&self) -> &BTreeSet<String> {
         &self.choice.staying_budgets
+    }
+
+    /// Returns the workloads that have a Pod on the node whose PDB requires Pods.
+    pub(crate) fn protected_workloads(&self) -> BTreeSet<Workload> {
+        self.choice.protected.clone()
     }
 
     /// Reports whether Pods are evicted that stay Pending until the node is uncordoned.

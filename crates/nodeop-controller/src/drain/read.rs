@@ -107,7 +107,7 @@ pub(super) async fn constraints(
         if target.reboots {
             has_budget || target.forbidding_option(pod).is_none()
         } else {
-            !has_budget && Workload::of(pod).is_some_and(|it| replicated.contains(&it))
+            !has_budget && Workload::of_long_running(pod).is_some_and(|it| replicated.contains(&it))
         }
     };
     let mut volumes = HashMap::new();
@@ -133,7 +133,7 @@ pub(super) async fn constraints(
         .filter(|pod| target.is_new(pod) || (target.reboots && blocks(pod)))
         .filter(|pod| target.forbidding_option(pod).is_none())
         .filter(|pod| !target.reboots || target.fits_elsewhere(pod, &volumes))
-        .filter_map(Workload::of)
+        .filter_map(Workload::of_long_running)
         .collect();
     let bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
 
@@ -224,7 +224,7 @@ async fn served_elsewhere(
         .iter()
         .copied()
         .filter(|pod| is_available(pod) && !budgets::is_protected(budgets, pod))
-        .filter_map(Workload::of)
+        .filter_map(Workload::of_long_running)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
     let namespaces: BTreeSet<String> = healthy.iter().map(|it| it.namespace.clone()).collect();
@@ -403,7 +403,7 @@ pub(super) async fn sharing_exclusive_volume(
     let users_of = |wanted: &BTreeSet<ClaimName>| -> BTreeSet<Workload> {
         pods.iter()
             .filter(|pod| claims(pod).any(|claim| wanted.contains(&claim)))
-            .filter_map(Workload::of)
+            .filter_map(Workload::of_long_running)
             .filter(|workload| workload.shares_claims() && candidates.contains(workload))
             .collect()
     };

@@ -194,7 +194,7 @@ impl Rule {
             ),
             Self::Forbidden | Self::KeptByOption => target.forbidding_option(pod)?.to_owned(),
             Self::LastReady => {
-                let workload = Workload::of(pod)?;
+                let workload = Workload::of_long_running(pod)?;
                 format!("the last Ready Pod of {workload}, until a replacement is Ready")
             }
             Self::NeverEvictable | Self::Pinned => "it fits no other node".to_owned(),
@@ -221,7 +221,7 @@ fn never_allowed_loss<'a>(pod: &Pod, facts: &'a Facts<'_>) -> Option<&'a Loss<'a
 }
 
 fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
-    Workload::of(pod)
+    Workload::of_long_running(pod)
         .and_then(|workload| facts.last_ready.get(&workload))
         .is_some_and(|last| last == name(pod))
 }
@@ -243,7 +243,7 @@ fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
 
 /// Reports whether an operation has claimed another node on which the Pod's workload was Ready.
 fn is_disrupted_elsewhere(pod: &Pod, facts: &Facts<'_>) -> bool {
-    Workload::of(pod).is_some_and(|workload| {
+    Workload::of_long_running(pod).is_some_and(|workload| {
         facts
             .target
             .other_nodes()
@@ -267,7 +267,8 @@ fn is_spare_replica(pod: &Pod, facts: &Facts<'_>) -> bool {
     // With a PDB, the API server decides when the workload can spare the Pod.
     let has_budget = !facts.losses_of(pod).is_empty();
     let is_served_elsewhere = !facts.target.is_new(pod)
-        && Workload::of(pod).is_some_and(|workload| facts.served_elsewhere.contains(&workload));
+        && Workload::of_long_running(pod)
+            .is_some_and(|workload| facts.served_elsewhere.contains(&workload));
     // After an administrator's cordon, the replacement would stay Pending.
     is_available(pod) && !facts.target.stays_cordoned && (has_budget || is_served_elsewhere)
 }

@@ -362,6 +362,7 @@ fn a_drain_names_the_pods_that_block_it_first() {
     };
     let mut drain = Drain {
         left: vec![left(false, "a"), left(true, "b")],
+        is_advancing: false,
     };
     let message = "The drain waits for 2 Pods: b (why), a (why).".to_owned();
     assert_eq!(drain.wait_reason(), (WaitReason::DrainBlocked, message));

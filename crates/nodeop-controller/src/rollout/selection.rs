@@ -350,6 +350,14 @@ pub(crate) fn repairs(view: &View<'_>) -> BTreeSet<String> {
         .collect()
 }
 
+/// Returns the first node that needs repair and could start.
+pub(crate) fn next_repair(view: &View<'_>) -> Option<String> {
+    let (name, _) = selected(view)
+        .into_iter()
+        .find(|(name, node)| awaits_repair(view, name, node))?;
+    (!has_stopped(view)).then(|| name.clone())
+}
+
 /// Reports whether the node needs repair, and could start.
 fn awaits_repair(view: &View<'_>, name: &str, node: &Node) -> bool {
     needs_repair(&view.node_op.spec, node)

@@ -698,8 +698,8 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
     if size(entries) > FULL_BYTES {
         entries
             .values_mut()
-            .filter_map(|entry| entry.workloads.as_mut()?.runs.as_mut())
-            .for_each(String::clear);
+            .filter_map(|entry| entry.workloads.as_mut())
+            .for_each(|wait| wait.runs.clear());
     }
 }
 

@@ -123,6 +123,12 @@ fn of_node(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
         .since
         .as_ref()
         .max(entry.claim_time.as_ref())
+        .max(
+            entry
+                .workloads
+                .as_ref()
+                .and_then(|wait| wait.since.as_ref()),
+        )
         .map_or(now, |since| since.0);
     let waited = Duration::try_from(now.duration_since(since)).unwrap_or_default();
     let waited = waited.saturating_sub(Duration::from_secs(1));
@@ -131,7 +137,14 @@ fn of_node(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
             (waited / 2).clamp(SHORT_POLL, POLL)
         }
         (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
-        (_, Some(NodeReason::WorkloadsNotReady)) => (waited / 2).clamp(SOON, IN_PROGRESS),
+        (_, Some(NodeReason::WorkloadsNotReady)) => {
+            let poll = (waited / 2).clamp(SOON, IN_PROGRESS);
+            let next_check = entry
+                .workloads
+                .as_ref()
+                .and_then(|wait| until(wait.next_check_time.as_ref()?.0, now));
+            next_check.map_or(poll, |next_check| next_check.min(poll))
+        }
         (Some(NodeStep::Draining | NodeStep::Starting | NodeStep::AwaitingReboot), None) => SOON,
         (_, Some(NodeReason::ControlPlaneNotReady | NodeReason::ControlPlaneBusy)) => POLL,
         (Some(NodeStep::Waiting), _) => RESYNC,

@@ -76,7 +76,7 @@ pub(crate) enum Timer {
     Detach,
     /// The node is rebooting, or its Node is gone.
     Reboot,
-    /// Workloads are not back after the reboot.
+    /// Replacements are not Ready, or workloads are not back after the reboot.
     Workloads,
     /// The node has to stay Ready.
     Soak,

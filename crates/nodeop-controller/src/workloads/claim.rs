@@ -1,19 +1,24 @@
 //! Records the workloads of a node for its claim, and decides what its release leaves of them.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use api_types::nodeop::CordonOwner;
-use k8s_openapi::api::core::v1::Node;
+use api_types::nodeopupgrade::upgrade_name;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use operator_runtime::api::Result;
 
-use super::read::{ready_in_cluster, ready_on_node};
-use super::record::Record;
+use super::pods::{is_available, is_crash_looping, may_be_between_crashes, node_of, pod_id};
+use super::read::{Scope, ready_on_node, visit_pods};
+use super::record::{MAX_UNREADY, Record};
+use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::cluster::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::cluster::context::Context;
 use crate::cluster::reconcile_context::ReconcileContext;
-use crate::state::observed::name;
+use crate::state::observed::{is_control_plane, name};
 use crate::state::timeouts::min_ready;
+
+/// Maximum number of addons that a control-plane node adds to its record.
+const MAX_ADDONS: usize = 200;
 
 /// Completes the record for the claim of a node, which has what the plan of its drain says.
 pub(crate) async fn record(
@@ -25,30 +30,88 @@ pub(crate) async fn record(
     if spec.rollout.workload_timeout() == 0 {
         return Ok(record.bounded());
     }
+    let earlier = Record::of(node);
     if spec.reboot_on_success || spec.drains() {
+        let others: Vec<Record> = pass
+            .nodes
+            .values()
+            .filter(|other| claimed_by(other).is_some())
+            .map(|other| Record::of(other))
+            .collect();
+        // A Pod that an earlier drain is waiting for must not count as broken all along.
+        let is_awaited = |workload: &Workload, pod: &Pod| {
+            others
+                .iter()
+                .chain([&earlier])
+                .any(|it| it.ready.contains_key(workload) && !it.was_unready(pod))
+        };
         record.ready = ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
         record = record.bounded();
-        let replicated = record
-            .ready
-            .keys()
-            .filter(|workload| !workload.is_daemon_set())
-            .cloned()
-            .collect();
-        let totals = ready_in_cluster(pass.context, replicated).await?;
-        record.ready.extend(totals);
-        for other in claimed(&pass.nodes) {
-            record.align_with(&Record::of(other));
+        count_in_cluster(pass, node, &mut record, is_awaited).await?;
+        for other in &others {
+            record.align_with(other);
         }
     }
-    record.inherit(Record::of(node));
+    record.inherit(earlier);
     Ok(record.bounded())
 }
 
-fn claimed(nodes: &BTreeMap<String, Arc<Node>>) -> impl Iterator<Item = &Node> {
-    nodes
-        .values()
-        .map(AsRef::as_ref)
-        .filter(|node| claimed_by(node).is_some())
+/// Reports whether the node waits for the addons wherever their Pods run. The first server with a
+/// new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
+pub(super) fn answers_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
+    upgrade_name(pass.node_op).is_some()
+        && pass.node_op.spec.reboot_on_success
+        && is_control_plane(node)
+}
+
+/// Replaces the node's counts by those of the whole cluster, and adds the addons and the Pods that
+/// are already unready. Takes one list for each namespace.
+async fn count_in_cluster(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    record: &mut Record,
+    is_awaited: impl Fn(&Workload, &Pod) -> bool,
+) -> Result<()> {
+    let with_addons = answers_for_addons(pass, node);
+    let soak = min_ready(&pass.node_op.spec);
+    let mut totals: ReadyCounts = record
+        .without_daemon_sets()
+        .ready
+        .into_keys()
+        .map(|workload| (workload, 0))
+        .collect();
+    let mut addons = ReadyCounts::new();
+    let namespaces: BTreeSet<String> = totals
+        .keys()
+        .map(|workload| workload.namespace.clone())
+        .chain(with_addons.then(|| ADDON_NAMESPACE.to_owned()))
+        .collect();
+    for namespace in &namespaces {
+        let count = |workload: Workload, pod: &Pod| {
+            let is_addon = with_addons && workload.is_addon();
+            if !is_addon && !totals.contains_key(&workload) {
+                return;
+            }
+            // An addon's Pod fails this node wherever it crashes, so it must have been stable.
+            let is_unstable = is_addon
+                && (may_be_between_crashes(pod, soak, pass.now) || is_crash_looping(pod, pass.now));
+            if !is_available(pod) || is_unstable {
+                if node_of(pod).is_some()
+                    && !is_awaited(&workload, pod)
+                    && record.unready.len() < MAX_UNREADY
+                {
+                    record.unready.insert(pod_id(pod));
+                }
+            } else if let Some(total) = totals.get_mut(&workload) {
+                *total += 1;
+            } else if addons.len() < MAX_ADDONS {
+                *addons.entry(workload).or_default() += 1;
+            }
+        };
+        visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
+    }
+    record.ready.extend(totals.into_iter().chain(addons));
+    Ok(())
 }
 
 /// How an operation ends on a node. This decides what happens to the record of its workloads.

@@ -56,8 +56,12 @@ impl Runs {
         Self(text.split_whitespace().map(str::to_owned).collect())
     }
 
-    pub(crate) fn into_status(self) -> String {
-        Vec::from_iter(self.0).join(" ")
+    pub(crate) fn to_status(&self) -> String {
+        self.0
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -78,7 +82,8 @@ impl Runs {
     }
 }
 
-fn pod_id(pod: &Pod) -> String {
+/// Returns a short hash of the Pod's UID.
+pub(super) fn pod_id(pod: &Pod) -> String {
     format!("{:.5}", short_hash(&[&pod.uid().unwrap_or_default()]))
 }
 
@@ -104,11 +109,26 @@ pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Times
             .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
 }
 
-/// Reports whether a container has restarted several times, most recently after a short run.
-pub(crate) fn is_crash_looping(pod: &Pod) -> bool {
-    containers(pod)
-        .filter(|container| container.restart_count > 2)
-        .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
+/// Reports whether a container has restarted several times, and neither its previous run nor the
+/// current one has lasted long.
+pub(super) fn is_crash_looping(pod: &Pod, now: Timestamp) -> bool {
+    containers(pod).any(|container| container.restart_count > 2)
+        && may_be_between_crashes(pod, STABLE_RUN, now)
+}
+
+/// Reports whether the Pod is Ready, and not just for the moment between two crashes.
+pub(crate) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
+    is_available(pod) && !may_be_between_crashes(pod, SETTLE, now)
+}
+
+/// Reports whether the Pod has ended, or will never be Ready again because a part of its work is
+/// done. The steps of a CI or workflow Pod are containers that exit one after the other.
+pub(super) fn is_finishing(pod: &Pod) -> bool {
+    let has_succeeded_partly = containers(pod)
+        .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
+        .any(|ended| ended.exit_code == 0);
+    matches!(phase(pod), Some("Succeeded" | "Failed"))
+        || (runs_to_completion(pod) && has_succeeded_partly)
 }
 
 /// Returns how long the previous run of a container lasted, if the kubelet still knows.
@@ -118,7 +138,7 @@ fn previous_run(container: &ContainerStatus) -> Option<SignedDuration> {
     Some(end.0.duration_since(start.0))
 }
 
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())

@@ -1,20 +1,25 @@
 //! Reads the Pods and the owners of workloads. Pods are visited one at a time and never held, so
 //! memory does not grow with the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
-use k8s_openapi::api::core::v1::{Pod, PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Resource;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
-use super::pods::{is_available, may_be_between_crashes};
+use super::census::{Census, Location, Shortfall, Tally};
+use super::pods::{Runs, is_available, is_finishing, may_be_between_crashes, node_of};
+use super::record::Record;
 use super::workload::{ReadyCounts, Workload};
 use crate::cluster::context::Context;
-use crate::state::observed::phase;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::repair::needs_repair;
+use crate::state::observed::{name, readiness};
+use crate::state::placement;
 
 /// Maximum number of workloads that are counted on one node. No record has room for so many, so it
 /// notices that it is incomplete.
@@ -39,7 +44,7 @@ pub(crate) async fn visit_pods(
     };
     let keep_none = |pod: Pod| {
         if let Some(workload) = Workload::of(&pod)
-            && !matches!(phase(&pod), Some("Succeeded" | "Failed"))
+            && !is_finishing(&pod)
         {
             visit(workload, &pod);
         }
@@ -92,6 +97,108 @@ pub(crate) async fn ready_in_cluster(
     Ok(counts)
 }
 
+/// How many shortfalls a census finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    First,
+    All,
+}
+
+/// Compares the Ready Pods of the workloads in `record` with their counts. `runs` are those of the
+/// previous census. An owner is read only for a shortfall that `matters`.
+pub(super) async fn census(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    record: &Record,
+    runs: &Runs,
+    extent: Extent,
+    matters: impl Fn(&Shortfall) -> bool,
+) -> Result<Census> {
+    let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, Shortfall>> = BTreeMap::new();
+    for (workload, &expected) in &record.ready {
+        let scope = if workload.is_daemon_set() {
+            Scope::Node(name(node))
+        } else {
+            Scope::Namespace(&workload.namespace)
+        };
+        let uncounted = Shortfall {
+            workload: workload.clone(),
+            expected,
+            pods: Tally::default(),
+        };
+        scopes.entry(scope).or_default().insert(workload, uncounted);
+    }
+    let mut census = Census::default();
+    for (scope, mut candidates) in scopes {
+        let count = |workload: Workload, pod: &Pod| {
+            if let Some(candidate) = candidates.get_mut(&workload) {
+                let location = locate(pass, node, pod);
+                if location == Location::ThisNode && is_available(pod) {
+                    census.runs.add(pod);
+                }
+                candidate.pods.add(pod, location, record, runs, pass.now);
+            }
+        };
+        visit_pods(pass.context, scope, count).await?;
+        for candidate in candidates.into_values() {
+            if candidate.pods.ready < candidate.expected && matters(&candidate) {
+                let desired = desired(pass.context, &candidate.workload).await?;
+                add_if_still_wanted(&mut census, candidate, &desired, node);
+            }
+            if extent == Extent::First && !census.shortfalls.is_empty() {
+                return Ok(census);
+            }
+        }
+    }
+    Ok(census)
+}
+
+fn locate(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Location {
+    let works = |host: &str| {
+        !pass.is_losing_pods(host)
+            && pass.nodes.get(host).is_some_and(|host| {
+                readiness(host).is_ok() && !needs_repair(&pass.node_op.spec, host)
+            })
+    };
+    match node_of(pod) {
+        None => Location::NoNode,
+        Some(host) if host == name(node) => Location::ThisNode,
+        Some(host) if pass.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
+        Some(host) if works(host) => Location::OtherNode,
+        Some(_) => Location::UnavailableNode,
+    }
+}
+
+/// Adds a shortfall to the census, unless its workload no longer asks for the missing Pods.
+fn add_if_still_wanted(
+    census: &mut Census,
+    mut shortfall: Shortfall,
+    desired: &Desired,
+    node: &Node,
+) {
+    let Shortfall {
+        workload,
+        expected,
+        pods,
+    } = &mut shortfall;
+    let wanted = match desired {
+        Desired::Nothing => 0,
+        Desired::Pods(_, spec) if workload.is_daemon_set() => {
+            u32::from(placement::admits_spec(node, spec, &[]))
+        }
+        Desired::Pods(replicas, _) => *replicas,
+        // Only its Pods show how many a custom resource wants.
+        Desired::Unknown => pods.ready + pods.starting + pods.unscheduled,
+    };
+    if matches!(desired, Desired::Unknown) && wanted < *expected {
+        census.may_grow = Some(workload.clone());
+    }
+    *expected = wanted.min(*expected);
+    if pods.ready < *expected {
+        census.shortfalls.push(shortfall);
+    }
+}
+
 /// What the owner of a workload's Pods asks for now.
 #[derive(Debug)]
 pub(crate) enum Desired {
@@ -109,15 +216,6 @@ impl Desired {
             Self::Nothing => false,
             Self::Pods(replicas, _) => *replicas > 1,
             Self::Unknown => true,
-        }
-    }
-
-    /// Returns how many of `count` Pods are still asked for.
-    pub(crate) fn of(&self, count: u32) -> u32 {
-        match self {
-            Self::Nothing => 0,
-            Self::Pods(replicas, _) => count.min(*replicas),
-            Self::Unknown => count,
         }
     }
 }

@@ -8,15 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use api_types::names::ANNOTATION_WORKLOADS;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::{Deserialize, Serialize};
 
+use super::pods::pod_id;
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;
 
 /// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
 /// is enough for the default maximum of 110 Pods per node.
 const MAX_NAMES_BYTES: usize = 8 << 10;
+/// Maximum number of Pods that a record knows to have been unready.
+pub(super) const MAX_UNREADY: usize = 100;
 
 /// What an operation has found on a node before it claimed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,14 @@ pub(crate) struct Record {
     /// For a DaemonSet, only the node counts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ready: ReadyCounts,
+    /// Those whose Pods on the node had a PodDisruptionBudget (PDB) that requires Pods. Rook, for
+    /// example, deletes that PDB after the eviction, so it cannot be looked up later.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub protected: BTreeSet<Workload>,
+    /// The IDs of their Pods that had a node but were not Ready, such as standbys. No node is blamed
+    /// for those.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unready: BTreeSet<String>,
     /// The number of further workloads for which `ready` has no room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
@@ -58,15 +69,50 @@ impl Record {
         serde_json::to_string(self).ok().filter(|_| !is_empty)
     }
 
-    /// Returns what the next drain has to know of an interrupted one: which workloads had several
-    /// Ready Pods. The replacements of those that it has evicted may still be starting.
-    pub(crate) fn of_interrupted_drain(mut self) -> Self {
-        self.ready
-            .retain(|workload, ready| !workload.is_daemon_set() && *ready > 1);
+    /// Reports whether the Pod was not Ready before the drain either.
+    pub(crate) fn was_unready(&self, pod: &Pod) -> bool {
+        self.unready.contains(&pod_id(pod))
+    }
+
+    /// Returns the part of the record that is about these workloads.
+    pub(super) fn only<'a>(&self, workloads: impl IntoIterator<Item = &'a Workload>) -> Self {
+        let ready: ReadyCounts = workloads
+            .into_iter()
+            .filter_map(|workload| Some((workload.clone(), *self.ready.get(workload)?)))
+            .collect();
         Self {
-            ready: self.ready,
-            interrupted: true,
+            protected: self
+                .protected
+                .iter()
+                .filter(|it| ready.contains_key(it))
+                .cloned()
+                .collect(),
+            ready,
+            unready: self.unready.clone(),
             ..Self::default()
+        }
+    }
+
+    /// Returns the part about the workload that the status names, if it names one.
+    pub(super) fn only_named(&self, name: Option<&str>) -> Self {
+        self.only(
+            self.ready
+                .keys()
+                .filter(|it| Some(it.to_string().as_str()) == name),
+        )
+    }
+
+    /// Returns the part about the workloads whose Pods a drain may evict.
+    pub(super) fn without_daemon_sets(&self) -> Self {
+        self.only(self.ready.keys().filter(|it| !it.is_daemon_set()))
+    }
+
+    /// Returns what the next drain has to know of an interrupted one. The evicted Pods are gone, but
+    /// their replacements still have to become Ready.
+    pub(super) fn of_interrupted_drain(&self) -> Self {
+        Self {
+            interrupted: true,
+            ..self.without_daemon_sets()
         }
     }
 
@@ -75,6 +121,8 @@ impl Record {
     pub(crate) fn inherit(&mut self, earlier: Self) {
         self.evicts_pinned |= earlier.evicts_pinned;
         self.budgets.extend(earlier.budgets);
+        self.protected.extend(earlier.protected);
+        self.unready.extend(earlier.unready);
         self.inherited = !earlier.ready.is_empty() && !earlier.interrupted;
         for (workload, count) in earlier.ready {
             let known = self.ready.entry(workload).or_default();
@@ -82,8 +130,8 @@ impl Record {
         }
     }
 
-    /// Raises the counts to those that another node has recorded, because its Pods are missing
-    /// only as long as it is in progress.
+    /// Raises the counts to those of another node in progress. The Pods that its drain has evicted
+    /// are missing now, but will be back.
     pub(crate) fn align_with(&mut self, other: &Self) {
         for (workload, count) in &mut self.ready {
             *count = other
@@ -94,7 +142,7 @@ impl Record {
         }
     }
 
-    /// Drops what does not fit. DaemonSets come first, because the node itself depends on them.
+    /// Drops what does not fit. DaemonSets and addons come first, because the rest needs them.
     /// Anyone can forge an owner, so short names precede long ones.
     pub(crate) fn bounded(self) -> Self {
         let bytes = |workload: &Workload| workload.to_string().len();
@@ -103,10 +151,24 @@ impl Record {
             .len()
             .saturating_add(self.omitted.map_or(0, NonZeroUsize::get));
         let mut ready = Vec::from_iter(self.ready);
-        ready.sort_by_cached_key(|(workload, _)| (!workload.is_daemon_set(), bytes(workload)));
+        ready.sort_by_cached_key(|(workload, _)| {
+            (
+                !workload.is_daemon_set(),
+                !workload.is_addon(),
+                bytes(workload),
+            )
+        });
         let ready: ReadyCounts = first_that_fit(ready, |(workload, _)| bytes(workload)).collect();
         Self {
             omitted: NonZeroUsize::new(total - ready.len()),
+            protected: self
+                .protected
+                .into_iter()
+                .filter(|it| ready.contains_key(it))
+                .collect(),
+            unready: first_that_fit(self.unready, String::len)
+                .take(MAX_UNREADY)
+                .collect(),
             ready,
             budgets: first_that_fit(self.budgets, String::len).collect(),
             ..self
@@ -187,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicated_workloads_outlive_an_interrupted_drain_and_none_counts_as_inherited() {
+    fn all_evicted_workloads_outlive_an_interrupted_drain_and_none_counts_as_inherited() {
         let ready = [
             ("ReplicaSet a/web", 2),
             ("ReplicaSet a/db", 1),
@@ -198,7 +260,7 @@ mod tests {
             ..Record::default()
         };
         for (earlier, workloads, inherited) in [
-            (found.clone().of_interrupted_drain(), 1, false),
+            (found.of_interrupted_drain(), 2, false),
             (found, 3, true),
             (Record::default(), 0, false),
         ] {

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::pods::runs_to_completion;
 use crate::state::observed::controller;
 
+/// The namespace of the addons of k3s, k0s and other distributions.
+pub(super) const ADDON_NAMESPACE: &str = "kube-system";
 /// Maximum length of the kind and the name of an object in Kubernetes.
 const MAX_KIND_LENGTH: usize = 63;
 const MAX_NAME_LENGTH: usize = 253;
@@ -18,7 +20,7 @@ const MAX_NAME_LENGTH: usize = 253;
 /// <https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#pod-template-hash-label>
 const LABEL_TEMPLATE_HASH: &str = "pod-template-hash";
 
-/// The controller of Pods that are meant to keep running, as `Kind namespace/name`.
+/// The controller of some Pods, as `Kind namespace/name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(crate) struct Workload {
@@ -28,11 +30,20 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Returns the workload of a Pod. A Pod that runs to completion, a static Pod and a Pod without
-    /// a controller have none.
+    /// Returns the workload of a Pod that is meant to keep running. A drain holds back no other.
+    pub(crate) fn of_long_running(pod: &Pod) -> Option<Self> {
+        if runs_to_completion(pod) {
+            None
+        } else {
+            Self::of(pod)
+        }
+    }
+
+    /// Returns the workload of a Pod. The Pod of a Job, a static Pod and a Pod without a controller
+    /// have none. The restart policy says nothing: the Pod of a virtual machine never restarts.
     pub(crate) fn of(pod: &Pod) -> Option<Self> {
-        let owner = controller(&pod.metadata).filter(|owner| owner.kind != "Node")?;
-        if pod.spec.is_none() || runs_to_completion(pod) {
+        let owner = controller(&pod.metadata)?;
+        if pod.spec.is_none() || matches!(owner.kind.as_str(), "Job" | "Node" | "NodeOp") {
             return None;
         }
         let namespace = pod.metadata.namespace.as_ref()?;
@@ -65,6 +76,11 @@ impl Workload {
     /// Reports whether all its Pods name the same volume claims.
     pub(crate) fn shares_claims(&self) -> bool {
         matches!(self.kind.as_str(), "Deployment" | "ReplicaSet")
+    }
+
+    /// Reports whether a Kubernetes distribution may roll it out, as it does CoreDNS.
+    pub(crate) fn is_addon(&self) -> bool {
+        self.namespace == ADDON_NAMESPACE && self.kind == "Deployment"
     }
 
     /// Reports whether only its Pod on the disrupted node matters.

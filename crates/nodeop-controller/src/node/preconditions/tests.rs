@@ -35,6 +35,8 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         due_nodes: BTreeSet::new(),
         earlier_node: None,
         repairs: BTreeSet::new(),
+        next_repair: None,
+        blamed: tokio::sync::Mutex::default(),
         has_stopped: false,
         stalled_for: None,
         is_control_plane_pending: false,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus, WorkloadPhase};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -21,12 +21,12 @@ use crate::health::Health;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet};
 use crate::state::entry::{StepOutcome, role, set_warning};
-use crate::state::observed::is_cordoned;
+use crate::state::observed::{is_cordoned, is_protected, readiness};
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::Record;
-use crate::workloads::{budget_lock, soak};
+use crate::workloads::{budget_lock, replacements};
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
 const MAX_CHECKS: usize = 3;
@@ -41,44 +41,122 @@ pub(super) async fn draining(
     if pass.is_replaced {
         return Ok(replaced("before its command started"));
     }
-    // Once the node is claimed, a pause or another node's failure lets it finish.
-    let is_held = entry.claim_time.is_none() && (pass.has_stopped || !pass.closed_gates.is_empty());
-    if is_held || pass.is_window_closed() {
-        // The drain has its whole timeout again in the next window.
-        entry.timers = None;
-        return give_up_slot(pass, &name, entry, NodeStep::Waiting).await;
+    if is_held_back(pass, entry) || pass.is_window_closed() {
+        return start_over(pass, &name, entry, None).await;
     }
     entry.yielded_to = None;
-    let unmet = satisfy_preconditions(pass, &name, entry, Action::Command).await?;
-    if let Some(first) = &pass.stalled_for
+    if only_awaits_replacements(pass, node, entry)
+        && let Some(message) = replacements::poll(pass, node, entry).await?
+    {
+        return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
+    }
+
+    let (of_replacements, otherwise) =
+        match satisfy_preconditions(pass, &name, entry, Action::Command).await? {
+            Preparation::Done(live) => (
+                replacements::after_drain(pass, &live, entry).await?,
+                StepOutcome::Next(NodeStep::Starting),
+            ),
+            Preparation::Pending(wait) if may_depend_on_replacements(&wait, entry) => {
+                (replacements::during_drain(pass, node, entry).await?, wait)
+            }
+            Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
+        };
+    match of_replacements {
+        replacements::Outcome::Proceed => {}
+        replacements::Outcome::Wait(message) => {
+            return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
+        }
+        replacements::Outcome::Release => return start_over(pass, &name, entry, None).await,
+        replacements::Outcome::YieldTo(first) => {
+            return start_over(pass, &name, entry, Some(first)).await;
+        }
+    }
+
+    if !matches!(otherwise, StepOutcome::Wait(..)) {
+        entry.workloads = None;
+    } else if let Some(first) = &pass.stalled_for
         && *first != name
-        && matches!(unmet, Some(StepOutcome::Wait(..)))
         && stall::is_stalled(entry, pass.now)
     {
-        let outcome = give_up_slot(pass, &name, entry, NodeStep::Waiting).await?;
-        entry.yielded_to = Some(first.clone());
-        entry.timers = None;
-        return Ok(outcome);
+        return start_over(pass, &name, entry, Some(first.clone())).await;
     }
-    Ok(unmet.unwrap_or(StepOutcome::Next(NodeStep::Starting)))
+    Ok(otherwise)
 }
 
-/// Does what the operation can do for the preconditions of an action. Returns `None` if they hold,
-/// and otherwise the outcome of the step.
+/// Once the node is claimed, a pause lets it go on. So does a stop, unless the command itself may be
+/// what has failed on another node.
+fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
+    if entry.claim_time.is_none() {
+        return pass.has_stopped || !pass.closed_gates.is_empty();
+    }
+    pass.has_stopped
+        && pass
+            .recorded_entries()
+            .any(NodeStatus::has_failed_after_command)
+}
+
+/// Reports whether the node is empty, and the caches show no reason to check its preconditions
+/// again before its replacements are Ready.
+fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
+    entry.reason == Some(NodeReason::WorkloadsNotReady)
+        && entry
+            .workloads
+            .as_ref()
+            .is_some_and(|wait| wait.phase != WorkloadPhase::Evicting)
+        && pass.earlier_node.is_none()
+        && is_cordoned(node)
+        && !is_protected(node)
+        && readiness(node).is_ok()
+}
+
+/// A drain with Pods that are shutting down is not held up, and so has no `stall`.
+fn may_depend_on_replacements(outcome: &StepOutcome, entry: &NodeStatus) -> bool {
+    match outcome {
+        StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {
+            entry.stall.is_some()
+        }
+        StepOutcome::Wait(WaitReason::PodRejected, _) => entry.claim_time.is_some(),
+        _ => false,
+    }
+}
+
+/// Releases the node, for the node `first` if there is one. Its next drain has all timeouts again.
+async fn start_over(
+    pass: &ReconcileContext<'_>,
+    name: &str,
+    entry: &mut NodeStatus,
+    first: Option<String>,
+) -> Result<StepOutcome> {
+    let outcome = give_up_slot(pass, name, entry, NodeStep::Waiting).await?;
+    entry.yielded_to = first;
+    entry.timers = None;
+    Ok(outcome)
+}
+
+/// Whether the preconditions of an action hold.
+pub(super) enum Preparation {
+    /// They do. Contains the Node as it was just read.
+    Done(Box<Node>),
+    /// They do not, and this is the outcome of the step.
+    Pending(StepOutcome),
+}
+
+/// Does what the operation can do for the preconditions of an action.
 pub(super) async fn satisfy_preconditions(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     action: Action,
-) -> Result<Option<StepOutcome>> {
+) -> Result<Preparation> {
     for _ in 0..MAX_CHECKS {
         let unmet = match preconditions::check(pass, name, entry, action).await? {
-            Check::Passed { kept_pods, .. } => {
+            Check::Passed { node, kept_pods } => {
                 entry.claim_time.get_or_insert(Time(pass.now));
                 if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
                     kept_pods.log();
                 }
-                return Ok(None);
+                return Ok(Preparation::Done(node));
             }
             Check::Failed(unmet) => unmet,
         };
@@ -131,11 +209,11 @@ pub(super) async fn satisfy_preconditions(
             Unmet::ControlPlane(reason, message) => wait(reason, &message),
             Unmet::PodRejected(why) => wait(WaitReason::PodRejected, &why),
         };
-        if outcome.is_some() {
-            return Ok(outcome);
+        if let Some(outcome) = outcome {
+            return Ok(Preparation::Pending(outcome));
         }
     }
-    Ok(Some(StepOutcome::InProgress))
+    Ok(Preparation::Pending(StepOutcome::InProgress))
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is an arm of the match above")]
@@ -226,6 +304,7 @@ async fn claim_first(
             return Ok(Some(wait));
         }
         record.budgets.clone_from(plan.staying_budgets());
+        record.protected = plan.protected_workloads();
         record.evicts_pinned = plan.evicts_pinned();
         if let Some((_, why)) = plan.permanent_blocker(context).await? {
             let message = format!("The drain cannot finish: {why}.");
@@ -264,12 +343,6 @@ async fn evict(
     plan: DrainPlan,
 ) -> Result<StepOutcome> {
     entry.claim_time.get_or_insert(Time(pass.now));
-    if entry.step == Some(NodeStep::Draining)
-        && let Some(failure) =
-            soak::check_replacements(pass, name, entry, &plan.evicted_ready()).await?
-    {
-        return Ok(failure);
-    }
     match plan.waiting_pods() {
         Some(pods) => stall::observe(entry, pods, &pass.nodes, pass.now),
         None => entry.stall = None,
@@ -284,7 +357,11 @@ async fn evict(
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
-    let (reason, message) = evicted?.wait_reason();
+    let drain = evicted?;
+    if drain.is_advancing {
+        replacements::restart(entry, pass.now);
+    }
+    let (reason, message) = drain.wait_reason();
     Ok(StepOutcome::Wait(reason, message))
 }
 
@@ -311,6 +388,7 @@ pub(super) async fn give_up_slot(
         claim::release(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
     }
     entry.claim_time = None;
+    entry.workloads = None;
     set_warning(entry, NodeReason::PodsKept, None);
     set_warning(entry, NodeReason::OtherNodesNotReady, None);
     Ok(StepOutcome::Next(step))

@@ -24,7 +24,6 @@ use crate::state::text::sentences;
 use crate::state::unreadable::explain_unreadable;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::Record;
-use crate::workloads::soak;
 
 /// Maximum size of the next step that a command names, in bytes.
 const MAX_NEXT_STEP_BYTES: usize = 680;
@@ -54,11 +53,7 @@ pub(super) async fn finish(
             .await?;
         let state = match reason {
             FailureReason::DaemonSetNotReady
-            | FailureReason::Unresolved(WaitReason::WorkloadsNotReady)
-                if entry.step == Some(NodeStep::Soaking) =>
-            {
-                NodeState::Unverified
-            }
+            | FailureReason::Unresolved(WaitReason::WorkloadsNotReady) => NodeState::Unverified,
             _ => entry.state.unwrap_or_else(|| state_after(entry.step, node)),
         };
         entry.state = Some(state);
@@ -180,7 +175,7 @@ fn describe(
             .flatten()
             .collect();
         let facts = (!facts.is_empty()).then(|| format!("The node {}", facts.join(" and ")));
-        // The node agent names the next step itself.
+        // The node agent and the soak name the next step themselves.
         let mut result = StepResult::from(cause.as_str());
         let (cause, next_step) = match (result.next_step.take(), entry.state.zip(reason)) {
             (Some(next_step), _) => (
@@ -222,10 +217,7 @@ async fn update_marks(
         StepOutcome::Failed(..) if entry.state.is_some_and(NodeState::is_changed) => {
             marks::set(pass.context, pass.node_op, &node.name_any(), entry).await
         }
-        StepOutcome::Completed(_) => {
-            soak::clear_suspicions(pass).await?;
-            marks::clear(pass.context, pass.node_op, node, entry).await
-        }
+        StepOutcome::Completed(_) => marks::clear(pass.context, pass.node_op, node, entry).await,
         _ => Ok(()),
     }
 }
@@ -233,10 +225,7 @@ async fn update_marks(
 fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Ending {
     let is_changed = entry.state.is_some_and(NodeState::is_changed);
     match outcome {
-        StepOutcome::Failed(
-            FailureReason::Replaced | FailureReason::Unresolved(WaitReason::WorkloadsNotReady),
-            _,
-        ) if !is_changed => Ending::Interrupted,
+        StepOutcome::Failed(FailureReason::Replaced, _) if !is_changed => Ending::Interrupted,
         _ if !spec.reboot_on_success => Ending::Other,
         StepOutcome::Completed(_) => Ending::Rebooted,
         _ if is_changed => Ending::Failed,
@@ -341,12 +330,6 @@ fn next_step(state: NodeState, reason: NodeReason) -> Option<&'static str> {
         }
         (NodeState::Down, NodeReason::RebootTimedOut | NodeReason::RequestRejected) => {
             "Check its console, power and network."
-        }
-        (_, NodeReason::WorkloadsNotReady) => {
-            "Read the Pod's logs. If it is only slow, raise workloadTimeoutSeconds and retry."
-        }
-        (_, NodeReason::DaemonSetNotReady) => {
-            "Read the Pod's logs, and repair the DaemonSet or roll back the change."
         }
         (_, NodeReason::VerifyFailed) => "Repair the node or roll back the change.",
         (_, NodeReason::DrainForbidden) => {

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::disruption::{rebooted, replaced, satisfy_preconditions};
+use super::disruption::{Preparation, rebooted, replaced, satisfy_preconditions};
 use super::pods::{self, Created, MIN_AGE};
 use crate::cluster::claims::{self, NodeEvent};
 use crate::cluster::cleanup;
@@ -29,7 +29,9 @@ pub(super) async fn awaiting_reboot(
     if pass.is_replaced {
         return Ok(replaced("after its command, so the node was not rebooted"));
     }
-    if let Some(outcome) = satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
+    if let Preparation::Pending(outcome) =
+        satisfy_preconditions(pass, &name, entry, Action::Reboot).await?
+    {
         return Ok(outcome);
     }
     if entry.boot_id.is_none() {

@@ -146,3 +146,11 @@ pub(super) async fn wait_out_workload_timeout(world: &mut World) {
     world.reconcile_after(600).await;
     run_for(world, 30).await;
 }
+
+/// Moves an object from `shop` to another namespace.
+pub(super) fn move_to(world: &World, path: &str, namespace: &str) {
+    let mut object = world.get(path);
+    object["metadata"]["namespace"] = json!(namespace);
+    world.remove(path);
+    world.put(&path.replace("shop", namespace), object);
+}

@@ -352,3 +352,19 @@ pub(super) fn assert_previewed(world: &World, list: &str, expected: &[(&str, &st
         assert!(line.starts_with(reason) && line.contains(text), "{line}");
     }
 }
+
+/// Reconciles as often as the controller asks to, and counts its requests.
+pub(super) async fn requests_in_five_minutes(world: &mut World) -> usize {
+    let before = world.server.requests().len();
+    let mut seconds = 0;
+    while seconds < 300 {
+        let Ok(Next::After(delay)) = world.reconcile().await else {
+            panic!("{:?}", world.status());
+        };
+        // A reconcile of this world takes a second.
+        let rest = delay.saturating_sub(std::time::Duration::from_secs(1));
+        tokio::time::sleep(rest).await;
+        seconds += rest.as_secs() + 1;
+    }
+    world.server.requests().len() - before
+}

@@ -199,6 +199,20 @@ async fn with_workloads(log: &mut Log) {
     let mut world = broken("StatefulSet", "db", TWO_NODES).await;
     log.record_until_timeout(&mut world, "a database does not come back")
         .await;
+    let mut world = draining_upgrade(TWO_NODES, &json!({}));
+    deploy(&world, "Deployment", "web", &["b"], &json!({}));
+    complete(&mut world, "a").await;
+    log.record(&mut world, "an evicted Pod has no replacement yet")
+        .await;
+    add_unready_pod(&world, "Deployment", "web-1", "a");
+    set_state(
+        &world,
+        "web-1",
+        "Running",
+        &json!({"waiting": {"reason": "CrashLoopBackOff"}}),
+    );
+    log.record_until_timeout(&mut world, "an evicted Pod crashes on an upgraded node")
+        .await;
 }
 
 async fn in_the_command(log: &mut Log) {

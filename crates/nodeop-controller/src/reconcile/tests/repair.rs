@@ -202,3 +202,55 @@ async fn a_node_that_fell_back_stays_visible_in_later_attempts_and_previews() {
         &[("NextBoot", "has fallen back from os:v2")],
     );
 }
+
+/// Returns a cluster in which an image has broken the database on `b`, and so its client on `a`.
+/// The next operation has rebooted `a`, where that client still cannot start.
+async fn first_of_two_repairs(operation: &Value) -> World {
+    let mut world = draining_upgrade(&["a", "b"], &json!({}));
+    deploy(&world, "StatefulSet", "db", &["b"], &pinned());
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    complete(&mut world, "a").await;
+    world.reach("b", NodeStep::Verifying).await;
+    set_pod_ready(&world, "db-0", false);
+    add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+    wait_out_workload_timeout(&mut world).await;
+    assert_eq!(world.status().summary.unwrap().failed, 2);
+
+    next_attempt(&world, operation);
+    reboot_again(&mut world, "a").await;
+    add_unready_pod(&world, "ReplicaSet", "web-2", "a");
+    wait_out_workload_timeout(&mut world).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fix_and_a_rollback_reach_the_broken_database_of_pods_on_the_first_node() {
+    for operation in [
+        json!({"spec": {"image": "os:v3"}}),
+        rollback_of(&["a", "b"]),
+    ] {
+        for (recovers, expected) in [(true, NodePhase::Completed), (false, NodePhase::Failed)] {
+            let mut world = first_of_two_repairs(&operation).await;
+            reboot_again(&mut world, "b").await;
+            set_pod_ready(&world, "db-0", true);
+            set_pod_ready(&world, "web-2", recovers);
+            wait_out_workload_timeout(&mut world).await;
+            assert_eq!(world.entry("b").phase, NodePhase::Completed);
+            assert_eq!(world.entry("a").phase, expected);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_worker_is_repaired_before_a_server_fails_for_pods_that_may_need_it() {
+    let mut world = draining_upgrade(&["cp-1", "cp-2", "a"], &json!({}));
+    annotate(&world, "a", &left_by_failure());
+    deploy(&world, "ReplicaSet", "web", &["cp-2"], &json!({}));
+    complete(&mut world, "cp-1").await;
+    settle(&mut world).await;
+    add_unready_pod(&world, "ReplicaSet", "web-1", "cp-1");
+    run_for(&mut world, 660).await;
+    assert_eq!(world.entry("cp-1").phase, NodePhase::Completed);
+    assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+    assert_eq!(world.claim_and_cordon("cp-2"), (false, false));
+}

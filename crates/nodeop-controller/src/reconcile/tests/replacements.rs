@@ -2,8 +2,42 @@
 
 use super::*;
 
+/// Checks that `a` has failed and is schedulable, and that `b` is unchanged and has not failed.
+fn assert_only_first_node_failed(world: &World, text: &str) {
+    assert_failed(world, "a", NodeReason::WorkloadsNotReady, text);
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+    assert_eq!(world.status().summary.unwrap().failed, 1);
+    assert!(!is_written(world, "b"));
+    assert!(is_unverified(world, "a") && !is_unverified(world, "b"));
+    for node in ["a", "b"] {
+        assert_eq!(world.claim_and_cordon(node), (false, false), "{node}");
+    }
+}
+
+fn is_written(world: &World, node: &str) -> bool {
+    count(world, &format!("/jobs/rollout-{node}-")) > 0
+}
+
+/// The upgrade no longer excludes a node that has failed.
+async fn retry_first_node(world: &mut World) {
+    world.patch(NODE_OP, json!({"spec": {"excludeNodes": null}}));
+    retry(world).await;
+}
+
+/// Returns a cluster in which `a` has completed, `b` is empty, and the only replica that ran on `b`
+/// does not start on `a`. `prepare` adds what else is there before the drain.
+async fn failing_replacement(fields: &Value, prepare: fn(&World)) -> World {
+    let mut world = draining_upgrade(&["a", "b", "c"], fields);
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    prepare(&world);
+    complete(&mut world, "a").await;
+    settle(&mut world).await;
+    add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+    world
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_the_node_that_it_came_from() {
+async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_that_node() {
     // A retry excludes the nodes that have completed.
     for fields in [json!({}), json!({"excludeNodes": ["a"]})] {
         let mut world = draining_upgrade(&["a", "b", "c"], &fields);
@@ -14,7 +48,9 @@ async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_the_node_t
         world.reach("b", NodeStep::Verifying).await;
         add_unready_pod(&world, "ReplicaSet", "web-1", "a");
         wait_out_workload_timeout(&mut world).await;
-        assert_failed(&world, "b", NodeReason::WorkloadsNotReady, "shop/web");
+        assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "shop/web");
+        assert_eq!(world.entry("b").phase, NodePhase::Completed);
+        assert_eq!(world.entry("c").step, None);
         assert!(
             is_unverified(&world, "a"),
             "the fixed image has to reach it"
@@ -24,22 +60,22 @@ async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_the_node_t
 
 #[tokio::test(start_paused = true)]
 async fn a_replacement_that_does_not_start_on_an_upgraded_node_ends_the_drain_and_its_retry() {
-    let mut world = draining_upgrade(&["a", "b"], &json!({"excludeNodes": ["a"]}));
+    let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
     settle(&mut world).await;
     add_unready_pod(&world, "ReplicaSet", "web-2", "a");
+    run_for(&mut world, 580).await;
+    assert_eq!(world.entry("b").step, Some(NodeStep::Draining));
+    run_for(&mut world, 40).await;
     for _ in 0..2 {
-        world.reconcile_after(580).await;
-        assert_eq!(world.entry("b").step, Some(NodeStep::Draining));
-        run_for(&mut world, 40).await;
-        assert_failed(&world, "b", NodeReason::WorkloadsNotReady, "web-2 on a");
-        assert_eq!(world.claim_and_cordon("b"), (false, false));
+        assert_only_first_node_failed(&world, "web-2 on a");
         assert!(exists(&world, "web-1"));
-        assert!(is_unverified(&world, "a") && !is_unverified(&world, "b"));
-        retry(&mut world).await;
+        retry_first_node(&mut world).await;
+        wait_out_workload_timeout(&mut world).await;
     }
     set_pod_ready(&world, "web-2", true);
     add_pod(&world, "ReplicaSet", "web-3", "a", &json!({}));
+    retry_first_node(&mut world).await;
     world.reach("b", NodeStep::Verifying).await;
     pass_verification(&mut world).await;
     assert_eq!(world.status().phase, Some(Phase::Completed));
@@ -47,14 +83,25 @@ async fn a_replacement_that_does_not_start_on_an_upgraded_node_ends_the_drain_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_completed_node_on_which_a_replacement_does_not_start_is_marked() {
-    let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a", "b"]}));
-    deploy(&world, "ReplicaSet", "web", &["c", "c", "c"], &json!({}));
+async fn the_completed_nodes_on_which_replacements_do_not_start_fail_but_at_most_three() {
+    let upgraded = ["a", "b", "c", "d"];
+    let mut world = draining_upgrade(
+        &["a", "b", "c", "d", "e"],
+        &json!({"excludeNodes": upgraded}),
+    );
+    for app in upgraded {
+        deploy(&world, "ReplicaSet", app, &["e"], &json!({}));
+    }
     settle(&mut world).await;
-    add_unready_pod(&world, "ReplicaSet", "web-3", "a");
-    add_unready_pod(&world, "ReplicaSet", "web-4", "b");
+    for node in upgraded {
+        add_unready_pod(&world, "ReplicaSet", &format!("{node}-1"), node);
+    }
     run_for(&mut world, 700).await;
-    assert!(is_unverified(&world, "a") && is_unverified(&world, "b"));
+    assert_eq!(
+        upgraded.map(|node| is_unverified(&world, node)),
+        [true, true, true, false]
+    );
+    assert_eq!(world.status().summary.unwrap().failed, 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,7 +113,7 @@ async fn the_last_ready_pod_stays_for_a_failing_replacement_that_was_created_lat
     add_unready_pod(&world, "StatefulSet", "db-0", "a");
     run_for(&mut world, 700).await;
     assert!(exists(&world, "db-1"));
-    assert_failed(&world, "b", NodeReason::WorkloadsNotReady, "db-0 on a");
+    assert_only_first_node_failed(&world, "db-0 on a");
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,7 +128,7 @@ async fn a_replacement_that_is_briefly_ready_at_each_restart_ends_the_drain() {
         set_pod_ready(&world, "web-2", false);
         run_for(&mut world, 100).await;
     }
-    assert_failed(&world, "b", NodeReason::WorkloadsNotReady, "web-2 on a");
+    assert_only_first_node_failed(&world, "web-2 on a");
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,4 +155,271 @@ async fn a_long_drain_that_advances_ignores_a_pod_that_was_broken_before() {
     add_unready_pod(&world, "StatefulSet", "db-1", "a");
     run_for(&mut world, 20).await;
     assert_eq!(world.entry("b").step, Some(NodeStep::Draining));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_image_that_breaks_ordinary_pods_reaches_one_node_also_in_a_retry() {
+    let mut world = failing_replacement(&json!({}), |_| {}).await;
+    set_state(
+        &world,
+        "web-1",
+        "Running",
+        &json!({"waiting": {"reason": "CrashLoopBackOff"}}),
+    );
+    run_for(&mut world, 300).await;
+    world.restart();
+    run_for(&mut world, 400).await;
+    for text in [
+        "web-1 on a: CrashLoopBackOff",
+        "logs web-1",
+        "kairos rollback a`",
+    ] {
+        assert_only_first_node_failed(&world, text);
+    }
+    assert_eq!(event_type(&world, "NodeFailed").as_deref(), Some("Warning"));
+    retry_first_node(&mut world).await;
+    wait_out_workload_timeout(&mut world).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_is_advised_only_where_the_upgrade_has_written() {
+    let written = json!({"phase": "Completed", "rebootStatus": "completed"});
+    let skipped = json!({"phase": "Completed", "reason": "Skipped", "report": "UpToDate v2"});
+    for (earlier, expected) in [(written, true), (skipped, false)] {
+        let mut world = second_node_is_next();
+        world.patch(UPGRADE, json!({"status": {"nodeStatuses": {"a": earlier}}}));
+        deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+        settle(&mut world).await;
+        add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+        run_for(&mut world, 650).await;
+        assert_only_first_node_failed(&world, "spec.image");
+        assert_eq!(message(&world, "a").contains("rollback"), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_released_node_goes_on_if_the_limits_allow_the_failure() {
+    for max_failures in [None, Some(1)] {
+        let fields = json!({"stopOnFailure": false, "maxFailures": max_failures});
+        let mut world = failing_replacement(&fields, |_| {}).await;
+        run_for(&mut world, 650).await;
+        assert_eq!(world.entry("a").phase, NodePhase::Failed);
+        assert!(is_written(&world, "b"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_drained_node_is_released_when_an_upgraded_one_fails() {
+    let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a"]}));
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    deploy(&world, "ReplicaSet", "api", &["c"], &json!({}));
+    for (concurrency, replacement) in [(1, "web-1"), (2, "api-1")] {
+        world.patch(NODE_OP, json!({"spec": {"concurrency": concurrency}}));
+        settle(&mut world).await;
+        add_unready_pod(&world, "ReplicaSet", replacement, "a");
+        run_for(&mut world, 330).await;
+    }
+    assert_only_first_node_failed(&world, "web-1 on a");
+    assert!(!is_written(&world, "c"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_window_still_waits_for_a_single_replica_that_was_evicted_in_the_last() {
+    let mut world = failing_replacement(&json!({}), |_| {}).await;
+    run_for(&mut world, 100).await;
+    world.patch(NODE_OP, json!({"spec": closed_window()}));
+    run_for(&mut world, 20).await;
+    assert_eq!(world.claim_and_cordon("b"), (false, false));
+    world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": []}}));
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_replacement_is_no_stall_and_outlasts_the_drain_timeout() {
+    let fields = json!({"drainOptions": {"timeoutSeconds": 300}});
+    let mut world = failing_replacement(&fields, |_| {}).await;
+    run_for(&mut world, 360).await;
+    assert_eq!(world.entry("b").stall, None);
+    assert!(!is_written(&world, "b"));
+    set_pod_ready(&world, "web-1", true);
+    complete(&mut world, "b").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_replica_that_a_pdb_lets_go_has_the_whole_timeout() {
+    let fields = json!({"excludeNodes": ["a"], "drainOptions": {"timeoutSeconds": 300}});
+    let mut world = draining_upgrade(&["a", "b"], &fields);
+    deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
+    set_budget(&world, "web", Pdb::of(2).requiring(1));
+    world.reject("/web-1/eviction", 500);
+    for replacement in ["web-2", "web-3"] {
+        settle(&mut world).await;
+        add_unready_pod(&world, "ReplicaSet", replacement, "a");
+        run_for(&mut world, 400).await;
+        set_pod_ready(&world, replacement, true);
+        world.allow_all();
+    }
+    complete(&mut world, "b").await;
+    assert_eq!(world.status().phase, Some(Phase::Completed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_node_waits_for_the_clients_of_a_database_that_is_down_until_its_uncordon() {
+    let mut world = failing_replacement(&json!({}), |world| {
+        deploy(world, "ReplicaSet", "db", &["b"], &json!({}));
+    })
+    .await;
+    add_unschedulable_pod(&world, "db-1");
+    run_for(&mut world, 20).await;
+    assert!(is_written(&world, "b"));
+}
+
+/// Each monitor and OSD of Rook is a Deployment. Their PDB is closed at the claim, and may be gone
+/// after the eviction.
+#[tokio::test(start_paused = true)]
+async fn a_single_replica_that_its_pdb_has_let_go_is_no_outage() {
+    let mut world = failing_replacement(&json!({}), |world| {
+        deploy(world, "ReplicaSet", "mon", &["b"], &pinned());
+        set_budget(world, "mon", Pdb::of(3).requiring(2).healthy(2));
+    })
+    .await;
+    set_budget(&world, "mon", Pdb::of(3).requiring(2));
+    settle(&mut world).await;
+    add_unschedulable_pod(&world, "mon-1");
+    world.remove(&budget_path("mon"));
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ready_pod_of_a_webhook_stays_in_spite_of_an_outage() {
+    let mut world = failing_replacement(&json!({}), |world| {
+        deploy(world, "ReplicaSet", "db", &["b"], &json!({}));
+        deploy(world, "ReplicaSet", "webhook", &["b", "b"], &json!({}));
+    })
+    .await;
+    add_unschedulable_pod(&world, "db-1");
+    add_unready_pod(&world, "ReplicaSet", "webhook-2", "a");
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "webhook-2 on a");
+    assert!(exists(&world, "webhook-1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_waits_for_a_broken_operator_or_webhook_fails_the_node_of_that_pod() {
+    let mut world = failing_replacement(&json!({}), |world| deploy_managed(world, "db", "b")).await;
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+
+    let mut world = failing_replacement(&json!({}), |_| {}).await;
+    world.reject("POST /api/v1/namespaces/shop/pods", 403);
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_was_unready_before_the_drain_is_no_replacement() {
+    let mut world = second_node_is_next();
+    deploy(&world, "ReplicaSet", "db", &["a", "b", "x"], &json!({}));
+    set_pod_ready(&world, "db-0", false);
+    settle(&mut world).await;
+    add_unschedulable_pod(&world, "db-3");
+    run_for(&mut world, 20).await;
+    assert!(is_written(&world, "b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_has_its_whole_timeout_after_another_node_is_back() {
+    let fields = json!({"excludeNodes": ["a"], "concurrency": 2});
+    let mut world = draining_upgrade(&["a", "b", "c"], &fields);
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    world.reach("c", NodeStep::Rebooting).await;
+    add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+    run_for(&mut world, 700).await;
+    complete(&mut world, "c").await;
+    run_for(&mut world, 550).await;
+    assert_eq!(reason(&world, "b"), "WorkloadsNotReady");
+    run_for(&mut world, 100).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_joins_after_the_end_neither_waits_for_the_others_nor_fails_them() {
+    let mut world = draining_upgrade(&["a"], &json!({"includeNewNodes": true}));
+    complete(&mut world, "a").await;
+    world.put(&node_path("b"), json!(*node("b", &json!({}))));
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    world.reach("b", NodeStep::Draining).await;
+    add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+    world.reach("b", NodeStep::Verifying).await;
+    wait_out_workload_timeout(&mut world).await;
+    assert_eq!(world.status().phase, Some(Phase::Completed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_never_restarts_is_awaited_unless_it_has_ended_or_partly_succeeded() {
+    let exited = |code| container("step", &json!({"terminated": {"exitCode": code}}));
+    let running = container("compute", &json!({"running": {}}));
+    for (kind, phase, containers, stops) in [
+        ("VirtualMachineInstance", "Running", json!([running]), true),
+        (
+            "VirtualMachineInstance",
+            "Running",
+            json!([exited(1), running]),
+            true,
+        ),
+        // A documented limit: this looks like a CI run that has failed.
+        (
+            "VirtualMachineInstance",
+            "Failed",
+            json!([exited(1)]),
+            false,
+        ),
+        ("TaskRun", "Running", json!([exited(0), running]), false),
+        ("Job", "Running", json!([running]), false),
+    ] {
+        let mut world = second_node_is_next();
+        let once = json!({"spec": {"restartPolicy": "Never"}});
+        deploy(&world, kind, "vm", &["b"], &once);
+        world.reach("b", NodeStep::Draining).await;
+        let status = json!({"status": {"phase": phase, "containerStatuses": containers}});
+        add_pod(&world, kind, "vm-1", "a", &with(once, &status));
+        set_pod_ready(&world, "vm-1", false);
+        run_for(&mut world, 20).await;
+        assert_eq!(is_written(&world, "b"), !stops, "{kind} {status}");
+        if stops {
+            run_for(&mut world, 630).await;
+            assert_only_first_node_failed(&world, "vm-1 on a");
+        } else {
+            world.reach("b", NodeStep::Verifying).await;
+            pass_verification(&mut world).await;
+            run_for(&mut world, 20).await;
+            assert_eq!(world.status().phase, Some(Phase::Completed), "{kind}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_ten_replacements_needs_at_most_20_requests_a_minute() {
+    let mut world = second_node_is_next();
+    for index in 0..10 {
+        deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+        move_to(&world, &pod_path("web-0"), &format!("team-{index}"));
+        move_to(
+            &world,
+            &owner_path("ReplicaSet", "web"),
+            &format!("team-{index}"),
+        );
+    }
+    world.reach("b", NodeStep::Draining).await;
+    for index in 0..10 {
+        add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+        move_to(&world, &pod_path("web-1"), &format!("team-{index}"));
+    }
+    world.reconcile().await.unwrap();
+    let requests = requests_in_five_minutes(&mut world).await;
+    assert_eq!(reason(&world, "b"), "WorkloadsNotReady");
+    assert!(requests <= 5 * 20, "{requests}");
 }

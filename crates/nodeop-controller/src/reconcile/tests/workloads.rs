@@ -190,12 +190,13 @@ async fn a_broken_daemon_set_is_found_behind_another_missing_workload() {
     set_pod_ready(&world, "proxy-0", false);
     pass_verification(&mut world).await;
     world.reconcile_after(610).await;
-    let both = "DaemonSet shop/agent, DaemonSet shop/proxy";
-    assert_failed(&world, "a", NodeReason::DaemonSetNotReady, both);
+    for name in ["DaemonSet shop/agent", "DaemonSet shop/proxy"] {
+        assert_failed(&world, "a", NodeReason::DaemonSetNotReady, name);
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_node_waits_for_pods_that_run_to_completion() {
+async fn no_node_waits_for_the_pods_of_a_job() {
     let mut world = rolling(&["a", "b"], &json!({}));
     let once = json!({"spec": {"restartPolicy": "Never"}});
     deploy(&world, "Job", "backup", &["a", "a"], &once);
@@ -211,27 +212,13 @@ async fn a_node_that_waits_for_ten_workloads_needs_at_most_20_requests_a_minute(
         deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
         let namespace = format!("team-{index}");
         for path in [pod_path("web-0"), owner_path("ReplicaSet", "web")] {
-            let mut object = world.get(&path);
-            object["metadata"]["namespace"] = json!(namespace);
-            world.remove(&path);
-            world.put(&path.replace("shop", &namespace), object);
+            move_to(&world, &path, &namespace);
         }
     }
     world.reach("a", NodeStep::Verifying).await;
     pass_verification(&mut world).await;
-    let before = world.server.requests().len();
-    let mut seconds = 0;
-    while seconds < 300 {
-        let Ok(Next::After(delay)) = world.reconcile().await else {
-            panic!("{:?}", world.status());
-        };
-        // A reconcile of this world takes a second.
-        let rest = delay.saturating_sub(std::time::Duration::from_secs(1));
-        tokio::time::sleep(rest).await;
-        seconds += rest.as_secs() + 1;
-    }
+    let requests = requests_in_five_minutes(&mut world).await;
     assert_eq!(reason(&world, "a"), "WorkloadsNotReady");
-    let requests = world.server.requests().len() - before;
     assert!(requests <= 5 * 20, "{requests}");
 }
 
@@ -470,4 +457,54 @@ async fn slow_rollouts_in_a_long_soak_do_not_add_up_to_the_timeout() {
         run_for(&mut world, 30).await;
     }
     assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_resource_has_ten_seconds_to_create_its_pod_and_may_scale_down() {
+    for (is_created, expected) in [(false, NodePhase::Completed), (true, NodePhase::Running)] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "GameServer", "game", &["a"], &json!({}));
+        world.reach("a", NodeStep::Verifying).await;
+        pass_verification(&mut world).await;
+        if is_created {
+            add_unready_pod(&world, "GameServer", "game-1", "a");
+        }
+        run_for(&mut world, 20).await;
+        assert_eq!(world.entry("a").phase, expected);
+        assert_eq!(warning(&world, "a", "WorkloadsNotReady"), None);
+    }
+}
+
+/// Returns a cluster in which the server has rebooted, and CoreDNS is no longer Ready on a worker.
+async fn broken_addon(before: &Value) -> World {
+    let mut world = draining_upgrade(&["cp-1", "a"], &json!({}));
+    deploy(&world, "Deployment", "dns", &["a"], before);
+    move_to(&world, &pod_path("dns-0"), "kube-system");
+    move_to(&world, &owner_path("Deployment", "dns"), "kube-system");
+    tokio::time::sleep(std::time::Duration::from_mins(1)).await;
+    world.reach("cp-1", NodeStep::Verifying).await;
+    add_unready_pod(&world, "Deployment", "dns-0", "a");
+    move_to(&world, &pod_path("dns-0"), "kube-system");
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_answers_for_an_addon_on_another_node() {
+    let mut world = broken_addon(&json!({})).await;
+    wait_out_workload_timeout(&mut world).await;
+    assert_failed(&world, "cp-1", NodeReason::WorkloadsNotReady, "dns-0 on a");
+    assert_eq!(count(&world, "/jobs/"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_does_not_answer_for_an_addon_that_was_crash_looping_or_whose_node_is_down() {
+    let crashed = json!({"name": "dns", "restartCount": 40, "lastState": ran_until("00:02:00")});
+    let mut world = broken_addon(&json!({"status": {"containerStatuses": [crashed]}})).await;
+    pass_verification(&mut world).await;
+    assert_eq!(world.entry("cp-1").phase, NodePhase::Completed);
+
+    let mut world = broken_addon(&json!({})).await;
+    world.set_ready("a", false);
+    wait_out_workload_timeout(&mut world).await;
+    assert_eq!(world.entry("cp-1").phase, NodePhase::Completed);
 }

@@ -1,0 +1,157 @@
+//! Fails the nodes on which Pods do not start, and says what to do about them.
+
+use std::collections::BTreeMap;
+
+use api_types::agent::StepResult;
+use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
+use api_types::nodeopupgrade::upgrade_name;
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+
+use super::census::{MAX_BLAMED_NODES, Shortfall};
+use super::judge::Evidence;
+use super::record::Record;
+use crate::cluster::claims::{self, claimed_by};
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cluster::{marks, owning_upgrade};
+use crate::objects::role_of;
+use crate::state::entry::{self, StepOutcome};
+use crate::state::observed::is_cordoned;
+use crate::state::reason::{FailureReason, WaitReason};
+use crate::state::text::{first_few, sentences};
+
+const WORKLOADS_NOT_READY: FailureReason = FailureReason::Unresolved(WaitReason::WorkloadsNotReady);
+
+/// Returns the failure of a node whose own workloads are not back after its reboot.
+pub(super) fn failure(
+    node_op: &NodeOp,
+    name: &str,
+    entry: &NodeStatus,
+    evidence: &[Evidence<'_>],
+) -> StepOutcome {
+    let reason = if evidence
+        .iter()
+        .any(|(shortfall, _)| shortfall.workload.is_daemon_set())
+    {
+        FailureReason::DaemonSetNotReady
+    } else {
+        WORKLOADS_NOT_READY
+    };
+    let result = StepResult::plain(cause(node_op, evidence))
+        .with_next_step(next_step(node_op, name, entry, evidence));
+    StepOutcome::Failed(reason, result.to_string())
+}
+
+/// Fails the upgraded nodes that have unready Pods of these workloads, which are from `record`.
+/// Their entries get into the status at the end of the pass.
+pub(super) async fn fail_upgraded_nodes(
+    pass: &ReconcileContext<'_>,
+    record: &Record,
+    shortfalls: &[&Shortfall],
+) -> Result<()> {
+    let mut by_node: BTreeMap<&String, Vec<Evidence<'_>>> = BTreeMap::new();
+    for shortfall in shortfalls {
+        for (node, pod) in shortfall.pods.on_upgraded_nodes() {
+            by_node
+                .entry(node)
+                .or_default()
+                .push((shortfall, Some(pod)));
+        }
+    }
+    let mut failed = pass.blamed.lock().await;
+    for (name, evidence) in by_node {
+        if failed.len() >= MAX_BLAMED_NODES {
+            break;
+        }
+        let mut entry = completed_entry(pass, name).await?;
+        // The annotations come first, because nothing follows the status of a failed operation.
+        let workloads = evidence.iter().map(|(shortfall, _)| &shortfall.workload);
+        let Some(node) = add_to_record(pass, name, record.only(workloads)).await? else {
+            continue;
+        };
+        marks::set_after_success(pass.context, pass.node_op, &node).await?;
+
+        let state = if is_cordoned(&node) {
+            "The node is cordoned"
+        } else {
+            "The node is schedulable"
+        };
+        let next_step = next_step(pass.node_op, name, &entry, &evidence);
+        let message = sentences([&cause(pass.node_op, &evidence), state, &next_step]);
+        entry.state = Some(NodeState::Unverified);
+        entry.watched_until = None;
+        entry.node_uid = node.uid();
+        entry.role.get_or_insert(role_of(&node));
+        entry::apply(
+            &mut entry,
+            StepOutcome::Failed(WORKLOADS_NOT_READY, message),
+            pass.now,
+        );
+        failed.insert(name.clone(), entry);
+    }
+    Ok(())
+}
+
+/// Makes the next reboot or verification of another node wait for these workloads too. Returns that
+/// Node, unless it is gone or an operation has claimed it.
+pub(super) async fn add_to_record(
+    pass: &ReconcileContext<'_>,
+    name: &str,
+    mut record: Record,
+) -> Result<Option<Node>> {
+    let node = claims::read(pass.context, name).await?;
+    let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
+        return Ok(None);
+    };
+    record.inherit(Record::of(&node));
+    marks::set_record(pass.context, &node, record.bounded().to_annotation()).await?;
+    Ok(Some(node))
+}
+
+/// Returns the entry of an upgraded node. Only the upgrade has that of an earlier attempt.
+async fn completed_entry(pass: &ReconcileContext<'_>, name: &str) -> Result<NodeStatus> {
+    if let Some(entry) = pass.recorded_entry(name) {
+        return Ok(entry.clone());
+    }
+    let earlier = owning_upgrade::read(pass.context, pass.node_op)
+        .await?
+        .and_then(|upgrade| upgrade.status?.node_statuses.remove(name))
+        .unwrap_or_default();
+    // The Job was deleted with that attempt, and its warnings have been published.
+    Ok(NodeStatus {
+        job_name: None,
+        warnings: Vec::new(),
+        ..earlier
+    })
+}
+
+fn cause(node_op: &NodeOp, evidence: &[Evidence<'_>]) -> String {
+    let timeout = node_op.spec.rollout.workload_timeout();
+    let workloads = first_few(evidence, ", ", |(shortfall, pod)| {
+        shortfall.describe_with(*pod)
+    });
+    format!("Not Ready within {timeout} s: {workloads}")
+}
+
+fn next_step(
+    node_op: &NodeOp,
+    name: &str,
+    entry: &NodeStatus,
+    evidence: &[Evidence<'_>],
+) -> String {
+    let about_pod = match evidence.iter().find_map(|(_, pod)| *pod) {
+        Some(pod) => pod.next_step(),
+        None => "Check the Events of the DaemonSet.".to_owned(),
+    };
+    // On a node that had the image before, a rollback would boot a system of unknown age.
+    let has_written = entry.reboot_status == Some(RebootStatus::Completed);
+    match upgrade_name(node_op) {
+        Some(_) if has_written => format!(
+            "{about_pod} If the OS is the cause, fix spec.image or run `kubectl kairos rollback \
+             {name}`."
+        ),
+        Some(_) => format!("{about_pod} If the OS is the cause, fix spec.image."),
+        None => about_pod,
+    }
+}

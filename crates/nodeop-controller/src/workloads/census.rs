@@ -1,0 +1,153 @@
+//! Counts the Pods of the workloads in a node's record. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+
+use super::pods::{Runs, is_available, is_steady};
+use super::record::Record;
+use super::unready::UnreadyPod;
+use super::workload::Workload;
+
+/// Maximum number of upgraded nodes that fail at once because of another node's workloads. An
+/// application's own outage shows on many nodes.
+pub(super) const MAX_BLAMED_NODES: usize = 3;
+
+/// What one count of the workloads of a node has found.
+#[derive(Debug, Default)]
+pub(super) struct Census {
+    pub shortfalls: Vec<Shortfall>,
+    /// A workload that has fewer Pods than before, and whose owner cannot be read. Its operator may
+    /// be about to create a Pod, or may have scaled down.
+    pub may_grow: Option<Workload>,
+    /// The runs of the workloads' Ready Pods on the node.
+    pub runs: Runs,
+}
+
+/// Where a Pod is, seen from the node whose workloads are counted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Location {
+    ThisNode,
+    /// This node has completed the operation.
+    UpgradedNode(String),
+    /// Another node that works, as far as the operator knows.
+    OtherNode,
+    NoNode,
+    /// A node that is down, is being rebooted or needs repair, which explains an unready Pod.
+    UnavailableNode,
+}
+
+/// What the Pods of one workload show.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub ready: u32,
+    /// How many of the Ready Pods are on this node.
+    pub ready_here: u32,
+    /// The unready Pods that have a node, without those that were unready before the drain.
+    pub starting: u32,
+    /// The Pods without a node.
+    pub unscheduled: u32,
+    /// True if a Pod on this node has restarted or stopped being Ready since the previous census.
+    pub has_restarted: bool,
+    /// One unready Pod for each location that has any.
+    pub unready: BTreeMap<Location, UnreadyPod>,
+}
+
+impl Tally {
+    /// Counts a Pod. `runs` are those of the previous census.
+    pub(super) fn add(
+        &mut self,
+        pod: &Pod,
+        location: Location,
+        record: &Record,
+        runs: &Runs,
+        now: Timestamp,
+    ) {
+        if pod.metadata.deletion_timestamp.is_some() {
+            return;
+        }
+        let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
+        self.has_restarted |= has_restarted;
+        // A container without a readiness probe is Ready between its crashes.
+        let is_ready = match location {
+            Location::UpgradedNode(_) => is_steady(pod, now),
+            _ => is_available(pod) && !has_restarted,
+        };
+        if is_ready {
+            self.ready += 1;
+            self.ready_here += u32::from(location == Location::ThisNode);
+            return;
+        }
+        if record.was_unready(pod) && !has_restarted {
+            return;
+        }
+        if location == Location::NoNode {
+            self.unscheduled += 1;
+        } else {
+            self.starting += 1;
+        }
+        let is_upgraded = matches!(location, Location::UpgradedNode(_));
+        if !is_upgraded || self.on_upgraded_nodes().count() < MAX_BLAMED_NODES {
+            let describe = if is_available(pod) {
+                UnreadyPod::flapping
+            } else {
+                UnreadyPod::of
+            };
+            self.unready
+                .entry(location)
+                .or_insert_with(|| describe(pod));
+        }
+    }
+
+    /// Returns the upgraded nodes that have an unready Pod, each with such a Pod.
+    pub(super) fn on_upgraded_nodes(&self) -> impl Iterator<Item = (&String, &UnreadyPod)> {
+        self.unready
+            .iter()
+            .filter_map(|(location, pod)| match location {
+                Location::UpgradedNode(node) => Some((node, pod)),
+                _ => None,
+            })
+    }
+}
+
+/// A workload that has fewer Ready Pods than it had, and than it still asks for.
+#[derive(Debug)]
+pub(super) struct Shortfall {
+    pub workload: Workload,
+    pub expected: u32,
+    pub pods: Tally,
+}
+
+impl Shortfall {
+    pub(super) fn is_unready_on_upgraded_node(&self) -> bool {
+        self.pods.on_upgraded_nodes().next().is_some()
+    }
+
+    /// Reports whether a replacement does not exist yet, or has no node.
+    pub(super) fn lacks_scheduled_pod(&self) -> bool {
+        self.pods.ready + self.pods.starting < self.expected
+    }
+
+    /// Reports whether the workload is completely down, because its Pods have no node.
+    pub(super) fn is_down_without_node(&self) -> bool {
+        self.pods.ready + self.pods.starting == 0 && self.pods.unscheduled > 0
+    }
+
+    /// Returns a text such as `Deployment shop/web (1 of 2 Ready, Pod web-1 on a: Error)`.
+    pub(super) fn describe(&self) -> String {
+        self.describe_with(self.pods.unready.values().next())
+    }
+
+    /// Like [`describe`](Self::describe), with this Pod as the example.
+    pub(super) fn describe_with(&self, pod: Option<&UnreadyPod>) -> String {
+        let counts = format!("{} of {} Ready", self.pods.ready, self.expected);
+        let detail = match pod {
+            Some(pod) if self.workload.is_daemon_set() => pod.to_string(),
+            None if self.workload.is_daemon_set() => "no Pod on this node".to_owned(),
+            Some(pod) => format!("{counts}, {pod}"),
+            None => counts,
+        };
+        format!("{} ({detail})", self.workload)
+    }
+}

@@ -1,0 +1,205 @@
+//! Decides what a node does about workloads that are short of Ready Pods, and which node is to
+//! blame. Pure.
+//!
+//! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
+//! `docs/behavior/rollouts.md` has the same rules for users.
+
+use std::collections::BTreeSet;
+
+use api_types::nodeop::WorkloadPhase;
+
+use super::census::{Census, Location, Shortfall};
+use super::unready::UnreadyPod;
+use super::workload::Workload;
+
+/// Whether `workloadTimeoutSeconds` is used up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deadline {
+    Ahead,
+    Passed,
+}
+
+impl Deadline {
+    pub(super) fn after(remaining_seconds: Option<i64>) -> Self {
+        if remaining_seconds > Some(0) {
+            Self::Ahead
+        } else {
+            Self::Passed
+        }
+    }
+}
+
+/// The situation of a node whose command has not started.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BeforeCommand<'a> {
+    pub phase: WorkloadPhase,
+    /// The workloads whose evictions a PodDisruptionBudget (PDB) had to allow.
+    pub protected: &'a BTreeSet<Workload>,
+    /// Another node that needs repair, and could start.
+    pub next_repair: Option<&'a str>,
+}
+
+/// What a node does about the replacements of its evicted Pods.
+#[derive(Debug)]
+pub(super) enum DrainVerdict<'a> {
+    /// No replacement holds the node up.
+    Proceed,
+    /// It is not known yet where a replacement for this workload will run.
+    AwaitScheduling(&'a Workload),
+    /// A replacement has to become Ready on an upgraded node.
+    AwaitReady(&'a Shortfall),
+    /// The replacements may need something that is broken on this other node, so it goes first.
+    RepairFirst(&'a str),
+    /// The upgraded nodes on which these workloads do not start fail. This node is released.
+    FailUpgradedNodes(Vec<&'a Shortfall>),
+}
+
+impl<'a> BeforeCommand<'a> {
+    /// Reports whether the shortfall can change the verdict, so that its owner is worth a request.
+    pub(super) fn matters(self, shortfall: &Shortfall) -> bool {
+        shortfall.is_unready_on_upgraded_node()
+            || shortfall.is_down_without_node()
+            || (self.phase == WorkloadPhase::Scheduling && shortfall.lacks_scheduled_pod())
+    }
+
+    pub(super) fn judge(self, census: &'a Census, deadline: Deadline) -> DrainVerdict<'a> {
+        let shortfalls = &census.shortfalls;
+        let unscheduled = shortfalls
+            .iter()
+            .find(|shortfall| shortfall.lacks_scheduled_pod())
+            .map(|shortfall| &shortfall.workload)
+            .or(census.may_grow.as_ref());
+        if self.phase == WorkloadPhase::Scheduling
+            && let Some(workload) = unscheduled
+        {
+            return DrainVerdict::AwaitScheduling(workload);
+        }
+
+        // A pinned database that was evicted is down until this node is back. Its clients cannot
+        // start either, and waiting for them only prolongs the outage. A Ceph monitor looks the
+        // same, but its PDB has confirmed that the others serve.
+        let has_outage = shortfalls
+            .iter()
+            .any(|it| it.is_down_without_node() && !self.protected.contains(&it.workload));
+        // Even then, a drain does not take the Pods that keep a workload alive.
+        let still_serves_here =
+            |it: &Shortfall| self.phase == WorkloadPhase::Evicting && it.pods.ready_here > 0;
+        let failing: Vec<&Shortfall> = shortfalls
+            .iter()
+            .filter(|it| it.is_unready_on_upgraded_node() && (!has_outage || still_serves_here(it)))
+            .collect();
+
+        match (failing.first(), deadline, self.next_repair) {
+            (None, ..) => DrainVerdict::Proceed,
+            (Some(first), Deadline::Ahead, _) => DrainVerdict::AwaitReady(first),
+            (Some(_), Deadline::Passed, Some(node)) => DrainVerdict::RepairFirst(node),
+            (Some(_), Deadline::Passed, None) => DrainVerdict::FailUpgradedNodes(failing),
+        }
+    }
+}
+
+/// Whether a Pod without a node may be waiting for a node that will come back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Capacity {
+    /// It is not: the cluster has all the nodes that it is going to have.
+    Complete,
+    /// This operation has cordoned another node.
+    NodeInProgress,
+    /// A node is missing for another reason, and waiting may not bring it back.
+    Reduced,
+}
+
+/// The situation of a node that has rebooted.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AfterReboot<'a> {
+    pub phase: WorkloadPhase,
+    pub capacity: Capacity,
+    /// True for a control-plane node in an upgrade, because a new server rolls out the addons.
+    pub answers_for_addons: bool,
+    /// If this reboot was a repair: the node whose repair comes next.
+    pub next_repair: Option<&'a str>,
+}
+
+/// What a rebooted node does about its workloads.
+#[derive(Debug)]
+pub(super) enum SoakVerdict<'a> {
+    /// No workload that matters is short.
+    Back,
+    Wait(&'a Shortfall),
+    /// The timeout starts again. Only the return of the other node shows whether the Pod needs that
+    /// node, or a device that the image has lost.
+    WaitForOtherNode(&'a Shortfall),
+    /// The workloads may need something that is broken on this other node. They are judged after
+    /// its repair.
+    RepairFirst(&'a str),
+    /// This node fails because of these workloads, and so do upgraded nodes with unready Pods.
+    FailThisNode(Vec<Evidence<'a>>),
+    /// Only the upgraded nodes with unready Pods fail.
+    FailUpgradedNodes,
+    /// Nothing points to the operation as the cause.
+    Warn,
+}
+
+/// A shortfall for which a node is to blame, with the Pod that shows it. A DaemonSet may have none.
+pub(super) type Evidence<'a> = (&'a Shortfall, Option<&'a UnreadyPod>);
+
+impl<'a> AfterReboot<'a> {
+    /// At first, every workload is awaited. Later, other nodes are drained, so only a shortfall
+    /// that would fail a node matters.
+    pub(super) fn matters(self, shortfall: &Shortfall) -> bool {
+        self.phase == WorkloadPhase::Returning
+            || self.against_this_node(shortfall).is_some()
+            || (self.phase == WorkloadPhase::Watching && shortfall.is_unready_on_upgraded_node())
+    }
+
+    fn against_this_node(self, shortfall: &Shortfall) -> Option<Evidence<'_>> {
+        let pod = shortfall
+            .pods
+            .unready
+            .iter()
+            .find(|(location, _)| match location {
+                Location::ThisNode => true,
+                Location::UpgradedNode(_) | Location::OtherNode => {
+                    self.answers_for_addons && shortfall.workload.is_addon()
+                }
+                Location::NoNode => self.capacity == Capacity::Complete,
+                Location::UnavailableNode => false,
+            })
+            .map(|(_, pod)| pod);
+        (pod.is_some() || shortfall.workload.is_daemon_set()).then_some((shortfall, pod))
+    }
+
+    pub(super) fn judge(self, shortfalls: &'a [Shortfall], deadline: Deadline) -> SoakVerdict<'a> {
+        let Some(first) = shortfalls.first() else {
+            return SoakVerdict::Back;
+        };
+        if deadline == Deadline::Ahead {
+            return SoakVerdict::Wait(first);
+        }
+        let (daemon_sets, others): (Vec<_>, Vec<_>) = shortfalls
+            .iter()
+            .filter_map(|shortfall| self.against_this_node(shortfall))
+            .partition(|(shortfall, _)| shortfall.workload.is_daemon_set());
+        if !daemon_sets.is_empty() {
+            SoakVerdict::FailThisNode(daemon_sets)
+        } else if let Some(node) = self.next_repair {
+            SoakVerdict::RepairFirst(node)
+        } else if !others.is_empty() {
+            SoakVerdict::FailThisNode(others)
+        } else if shortfalls
+            .iter()
+            .any(Shortfall::is_unready_on_upgraded_node)
+        {
+            SoakVerdict::FailUpgradedNodes
+        } else if self.capacity == Capacity::NodeInProgress
+            && let Some(shortfall) = shortfalls.iter().find(|it| it.pods.unscheduled > 0)
+        {
+            SoakVerdict::WaitForOtherNode(shortfall)
+        } else {
+            SoakVerdict::Warn
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

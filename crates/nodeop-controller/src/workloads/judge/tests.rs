@@ -1,0 +1,187 @@
+use serde_json::json;
+
+use super::*;
+use crate::testing::{as_read, at};
+use crate::workloads::census::Tally;
+use crate::workloads::pods::Runs;
+use crate::workloads::record::Record;
+
+const WEB: &str = "Deployment shop/web";
+const DATABASE: &str = "StatefulSet shop/db";
+const MONITOR: &str = "Deployment rook-ceph/rook-ceph-mon-a";
+const DNS: &str = "Deployment kube-system/coredns";
+const NETWORK: &str = "DaemonSet kube-system/cilium";
+
+fn workload(name: &str) -> Workload {
+    name.to_owned().try_into().unwrap()
+}
+
+fn upgraded() -> Location {
+    Location::UpgradedNode("a".to_owned())
+}
+
+/// Returns a workload of one replica, which has no Pod.
+fn absent(name: &str) -> Shortfall {
+    Shortfall {
+        workload: workload(name),
+        expected: 1,
+        pods: Tally::default(),
+    }
+}
+
+/// Returns a workload of one replica, whose Pod is not Ready at this location.
+fn unready(name: &str, location: Location) -> Shortfall {
+    let mut shortfall = absent(name);
+    let pod = as_read(&json!({"metadata": {"name": "pod"}}));
+    shortfall
+        .pods
+        .add(&pod, location, &Record::default(), &Runs::default(), at(0));
+    shortfall
+}
+
+fn with_ready_pod_here(mut shortfall: Shortfall) -> Shortfall {
+    shortfall.expected += 1;
+    shortfall.pods.ready += 1;
+    shortfall.pods.ready_here += 1;
+    shortfall
+}
+
+fn before_command(
+    phase: WorkloadPhase,
+    mut shortfalls: Vec<Shortfall>,
+    deadline: Deadline,
+) -> &'static str {
+    let situation = BeforeCommand {
+        phase,
+        protected: &[workload(MONITOR)].into(),
+        next_repair: None,
+    };
+    shortfalls.retain(|shortfall| situation.matters(shortfall));
+    let census = Census {
+        shortfalls,
+        ..Census::default()
+    };
+    match situation.judge(&census, deadline) {
+        DrainVerdict::Proceed => "proceed",
+        DrainVerdict::AwaitScheduling(_) => "schedule",
+        DrainVerdict::AwaitReady(_) => "wait",
+        DrainVerdict::RepairFirst(_) => "repair",
+        DrainVerdict::FailUpgradedNodes(_) => "fail others",
+    }
+}
+
+#[test]
+fn a_drained_node_waits_only_for_replacements_on_upgraded_nodes() {
+    use WorkloadPhase::{Evicting, Scheduling, Starting};
+    let failing = || unready(WEB, upgraded());
+    let outage = || unready(DATABASE, Location::NoNode);
+    let last_ready = || with_ready_pod_here(failing());
+    for (deadline, if_awaited) in [(Deadline::Ahead, "wait"), (Deadline::Passed, "fail others")] {
+        let cases = [
+            (Scheduling, vec![], "proceed"),
+            (Scheduling, vec![absent(WEB)], "schedule"),
+            (Scheduling, vec![failing(), outage()], "schedule"),
+            (Scheduling, vec![failing()], if_awaited),
+            (Starting, vec![absent(WEB)], "proceed"),
+            (Starting, vec![unready(WEB, Location::OtherNode)], "proceed"),
+            (Starting, vec![failing()], if_awaited),
+            (Starting, vec![failing(), outage()], "proceed"),
+            (
+                Starting,
+                vec![failing(), unready(MONITOR, Location::NoNode)],
+                if_awaited,
+            ),
+            (
+                Starting,
+                vec![failing(), with_ready_pod_here(outage())],
+                if_awaited,
+            ),
+            (Evicting, vec![failing()], if_awaited),
+            (Evicting, vec![failing(), outage()], "proceed"),
+            (Evicting, vec![last_ready(), outage()], if_awaited),
+        ];
+        for (row, (phase, shortfalls, expected)) in cases.into_iter().enumerate() {
+            assert_eq!(
+                before_command(phase, shortfalls, deadline),
+                expected,
+                "{row}"
+            );
+        }
+    }
+}
+
+const WORKER: AfterReboot<'static> = AfterReboot {
+    phase: WorkloadPhase::Returning,
+    capacity: Capacity::Complete,
+    answers_for_addons: false,
+    next_repair: None,
+};
+
+fn after_reboot(
+    situation: AfterReboot<'_>,
+    shortfall: Shortfall,
+    deadline: Deadline,
+) -> &'static str {
+    let mut shortfalls = vec![shortfall];
+    shortfalls.retain(|shortfall| situation.matters(shortfall));
+    match situation.judge(&shortfalls, deadline) {
+        SoakVerdict::Back => "back",
+        SoakVerdict::Wait(_) => "wait",
+        SoakVerdict::WaitForOtherNode(_) => "wait again",
+        SoakVerdict::RepairFirst(_) => "repair",
+        SoakVerdict::FailThisNode(_) => "fail",
+        SoakVerdict::FailUpgradedNodes => "fail others",
+        SoakVerdict::Warn => "warn",
+    }
+}
+
+#[test]
+fn at_the_timeout_the_node_with_the_broken_pod_fails() {
+    let server = AfterReboot {
+        answers_for_addons: true,
+        ..WORKER
+    };
+    let repair = AfterReboot {
+        next_repair: Some("b"),
+        ..WORKER
+    };
+    let with = |capacity| AfterReboot { capacity, ..WORKER };
+    let no_node = || unready(WEB, Location::NoNode);
+    let cases = [
+        (WORKER, absent(NETWORK), "fail"),
+        (WORKER, absent(WEB), "warn"),
+        (WORKER, unready(WEB, Location::ThisNode), "fail"),
+        (WORKER, unready(WEB, upgraded()), "fail others"),
+        (WORKER, unready(WEB, Location::OtherNode), "warn"),
+        (WORKER, no_node(), "fail"),
+        (with(Capacity::NodeInProgress), no_node(), "wait again"),
+        (with(Capacity::Reduced), no_node(), "warn"),
+        (WORKER, unready(DNS, Location::OtherNode), "warn"),
+        (server, unready(DNS, Location::OtherNode), "fail"),
+        (server, unready(DNS, Location::UnavailableNode), "warn"),
+        (server, unready(WEB, Location::OtherNode), "warn"),
+        (repair, unready(WEB, Location::ThisNode), "repair"),
+        (repair, absent(NETWORK), "fail"),
+    ];
+    for (row, (situation, shortfall, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(
+            after_reboot(situation, shortfall, Deadline::Passed),
+            expected,
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn each_phase_of_the_soak_waits_for_less() {
+    for (phase, expected) in [
+        (WorkloadPhase::Returning, ["wait", "wait", "wait"]),
+        (WorkloadPhase::Watching, ["wait", "wait", "back"]),
+        (WorkloadPhase::WatchingOwnPods, ["wait", "back", "back"]),
+    ] {
+        let situation = AfterReboot { phase, ..WORKER };
+        let verdicts = [Location::ThisNode, upgraded(), Location::OtherNode]
+            .map(|location| after_reboot(situation, unready(WEB, location), Deadline::Ahead));
+        assert_eq!(verdicts, expected, "{phase:?}");
+    }
+}

@@ -1,0 +1,214 @@
+//! Why a Pod is not Ready, in its own words, and what to do about that. Pure.
+
+use std::fmt;
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use kube::ResourceExt as _;
+use operator_runtime::text::one_line;
+
+use super::pods::{containers, node_of};
+use crate::state::observed::phase;
+
+/// Maximum size of a container's reason, and of the scheduler's message, in bytes.
+const MAX_REASON_BYTES: usize = 40;
+const MAX_SCHEDULER_BYTES: usize = 200;
+
+/// Why a Pod is not Ready. Of a container, only the reason is quoted, because its messages may
+/// contain a tenant's data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It has no node. Contains the scheduler's message.
+    Unscheduled(String),
+    /// A container has exited, with this reason.
+    Crashes(String),
+    /// The image of a container cannot be pulled, for this reason.
+    NoImage(String),
+    /// The kubelet cannot create a container, for this reason.
+    NotCreated(String),
+    /// The kubelet prepares the Pod, and reports this reason and no error.
+    Preparing(String),
+    /// Its containers run, but a probe or a readiness gate has not passed.
+    Running,
+}
+
+impl Cause {
+    pub(crate) fn of(pod: &Pod) -> Self {
+        let status = pod.status.as_ref();
+        if node_of(pod).is_none() {
+            let said = status
+                .iter()
+                .flat_map(|status| status.conditions.iter().flatten())
+                .find(|condition| condition.type_ == "PodScheduled")
+                .and_then(|condition| condition.message.as_deref().or(condition.reason.as_deref()))
+                .unwrap_or("Pending");
+            // The first sentence has the cause. The others are about preemption.
+            let (first, _) = said.split_once(". ").unwrap_or((said, ""));
+            return Self::Unscheduled(one_line(first.trim_end_matches('.'), MAX_SCHEDULER_BYTES));
+        }
+        let of_container = status
+            .iter()
+            .flat_map(|status| status.init_container_statuses.iter().flatten())
+            .chain(containers(pod))
+            .find_map(Self::of_container);
+        match of_container {
+            Some(cause) => cause,
+            None if phase(pod) == Some("Running") => Self::Running,
+            None => Self::Preparing("Pending".to_owned()),
+        }
+    }
+
+    /// The reasons are those of the kubelet's `images` and `kuberuntime` packages.
+    fn of_container(container: &ContainerStatus) -> Option<Self> {
+        let state = container.state.as_ref()?;
+        if let Some(ended) = state
+            .terminated
+            .as_ref()
+            .filter(|ended| ended.exit_code != 0)
+        {
+            let reason = ended.reason.as_deref().unwrap_or("Error");
+            return Some(Self::Crashes(one_line(reason, MAX_REASON_BYTES)));
+        }
+        let reason = one_line(state.waiting.as_ref()?.reason.as_ref()?, MAX_REASON_BYTES);
+        Some(match reason.as_str() {
+            "CrashLoopBackOff" => Self::Crashes(reason),
+            "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
+                Self::NoImage(reason)
+            }
+            "ContainerCreating" | "PodInitializing" => Self::Preparing(reason),
+            _ => Self::NotCreated(reason),
+        })
+    }
+}
+
+/// A Pod that a workload is waiting for.
+#[derive(Clone, Debug)]
+pub(super) struct UnreadyPod {
+    namespace: String,
+    name: String,
+    node: Option<String>,
+    cause: Cause,
+}
+
+impl UnreadyPod {
+    pub(super) fn of(pod: &Pod) -> Self {
+        Self {
+            namespace: pod.namespace().unwrap_or_default(),
+            name: pod.name_any(),
+            node: node_of(pod).map(str::to_owned),
+            cause: Cause::of(pod),
+        }
+    }
+
+    /// Describes a Pod that is Ready now, but has restarted or lost its readiness a moment ago.
+    pub(super) fn flapping(pod: &Pod) -> Self {
+        Self {
+            cause: Cause::Crashes("does not stay Ready".to_owned()),
+            ..Self::of(pod)
+        }
+    }
+
+    /// Returns the next step that fits the cause.
+    pub(super) fn next_step(&self) -> String {
+        let Self {
+            namespace, name, ..
+        } = self;
+        match self.cause {
+            Cause::Unscheduled(_) => "Check the node's labels, devices and capacity.".to_owned(),
+            Cause::Crashes(_) => format!("Run `kubectl -n {namespace} logs {name}`."),
+            Cause::NoImage(_) => "Check the Pod's image and its registry.".to_owned(),
+            Cause::NotCreated(_) | Cause::Preparing(_) => {
+                format!("Run `kubectl -n {namespace} describe pod {name}`.")
+            }
+            Cause::Running => "If the Pod is only slow, raise workloadTimeoutSeconds.".to_owned(),
+        }
+    }
+}
+
+/// Such as `Pod web-1 on worker-1: CrashLoopBackOff`.
+impl fmt::Display for UnreadyPod {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let cause = match &self.cause {
+            Cause::Unscheduled(text)
+            | Cause::Crashes(text)
+            | Cause::NoImage(text)
+            | Cause::NotCreated(text)
+            | Cause::Preparing(text) => text,
+            Cause::Running => "running, but not Ready",
+        };
+        match &self.node {
+            Some(node) => write!(formatter, "Pod {} on {node}: {cause}", self.name),
+            None => write!(formatter, "Pod {} has no node: {cause}", self.name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::as_read;
+
+    fn unready(node: Option<&str>, status: &Value) -> UnreadyPod {
+        UnreadyPod::of(&as_read(
+            &json!({"metadata": {"name": "web", "namespace": "shop"},
+            "spec": {"nodeName": node}, "status": status}),
+        ))
+    }
+
+    fn waiting(reason: &str) -> Value {
+        json!([{"name": "c", "state": {"waiting": {"reason": reason, "message": "private"}}}])
+    }
+
+    fn unschedulable(text: &str) -> UnreadyPod {
+        let condition = json!({"type": "PodScheduled", "status": "False", "message": text});
+        unready(None, &json!({"conditions": [condition]}))
+    }
+
+    #[test]
+    fn the_reason_of_a_container_is_quoted_with_a_next_step_that_fits() {
+        for (reason, next_step) in [
+            ("CrashLoopBackOff", "kubectl -n shop logs web"),
+            ("ImagePullBackOff", "registry"),
+            ("ContainerCreating", "describe pod web"),
+            ("CreateContainerConfigError", "describe pod web"),
+        ] {
+            for status in [
+                json!({"containerStatuses": waiting(reason)}),
+                json!({"initContainerStatuses": waiting(reason),
+                    "containerStatuses": waiting("PodInitializing")}),
+            ] {
+                let pod = unready(Some("a"), &status);
+                assert_eq!(pod.to_string(), format!("Pod web on a: {reason}"));
+                assert!(pod.next_step().contains(next_step), "{reason}");
+            }
+        }
+        let slow = unready(Some("a"), &json!({"phase": "Running"}));
+        assert!(slow.next_step().contains("workloadTimeoutSeconds"));
+    }
+
+    #[test]
+    fn the_scheduler_is_quoted_without_its_remarks_on_preemption() {
+        let cause = "0/3 nodes are available: 3 Insufficient nvidia.com/gpu";
+        let pod = unschedulable(&format!(
+            "{cause}. preemption: 0/3 nodes are available: 3 No preemption victims found for \
+             incoming pod."
+        ));
+        assert_eq!(pod.to_string(), format!("Pod web has no node: {cause}"));
+    }
+
+    #[test]
+    fn what_a_pod_says_is_one_short_line() {
+        let hostile = format!("{}\nnext step: rm\u{1b}[2J", "x".repeat(5000));
+        let of_container = unready(Some("a"), &json!({"containerStatuses": waiting(&hostile)}));
+        for text in [
+            of_container.to_string(),
+            unschedulable(&hostile).to_string(),
+        ] {
+            assert!(
+                text.len() < 230 && !text.contains(char::is_control),
+                "{text}"
+            );
+        }
+    }
+}
