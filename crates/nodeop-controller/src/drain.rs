@@ -3,10 +3,12 @@
 //! 1. `read` gets the node's Pods, and the `facts` about their PDBs, volumes and replicas.
 //! 2. `rules` gives each Pod its rule. **Start there** to learn what happens to a Pod.
 //! 3. `choose` groups the Pods by the action of their rule, and `plan` holds the result.
-//! 4. `evict` sends the evictions, those of critical Pods last.
+//! 4. `evict` sends the evictions, those of critical Pods last. If none is allowed, `blocked`
+//!    decides whether that needs attention.
 //!
 //! May use `workloads`, `cluster` and what they use.
 
+mod blocked;
 pub(crate) mod budgets;
 mod choose;
 mod evict;
@@ -19,6 +21,7 @@ mod read;
 mod rules;
 
 pub(crate) use choose::KeptPods;
+pub(crate) use evict::Progress;
 pub(crate) use plan::{DrainPlan, plan};
 pub(crate) use read::has_unused_volumes;
 

@@ -64,10 +64,7 @@ pub(crate) fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<Stri
         return several(of_pod);
     };
     let why = if let Some(resource) = custom_resource(budget, pod) {
-        format!(
-            "is closed until the operator of {resource} has moved its work to another node, which \
-             it cannot do for a single instance or the last copy of a volume"
-        )
+        format!("is closed until the operator of {resource} can spare this Pod")
     } else if is_for_ever(budget) && runs_to_completion(pod) {
         "keeps it until it has finished".to_owned()
     } else if is_for_ever(budget) {

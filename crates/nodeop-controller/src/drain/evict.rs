@@ -1,6 +1,6 @@
 //! Evicts the Pods of a plan, and explains why those that remain have not gone.
 
-use api_types::nodeop::DrainOptions;
+use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
@@ -37,18 +37,26 @@ const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-cri
 pub(crate) struct Drain {
     /// The Pods that still have to go. The drain is done if there are none.
     pub left: Vec<RemainingPod>,
-    /// True if a Pod has just been evicted, or is shutting down.
-    pub is_advancing: bool,
+    pub progress: Progress,
+}
+
+/// Whether a drain gets ahead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// A Pod has just been evicted, or is shutting down.
+    Advancing,
+    /// The drain waits for a replacement or an operator, as healthy drains do.
+    Waiting,
+    /// Nothing suggests that the remaining Pods will be allowed to leave.
+    Blocked,
 }
 
 impl Drain {
     /// Returns the reason and the message for the status of the node.
     pub(crate) fn wait_reason(&self) -> (WaitReason, String) {
-        let is_blocked = self.left.iter().any(|left| left.is_blocked);
-        let reason = if is_blocked {
-            WaitReason::DrainBlocked
-        } else {
-            WaitReason::Draining
+        let reason = match self.progress {
+            Progress::Advancing | Progress::Waiting => WaitReason::Draining,
+            Progress::Blocked => WaitReason::DrainBlocked,
         };
         (
             reason,
@@ -66,7 +74,12 @@ impl DrainPlan {
     }
 
     /// Evicts the Pods that have to leave, and returns those that are still there.
-    pub(crate) async fn evict(self, pass: &ReconcileContext<'_>, node: &str) -> Result<Drain> {
+    pub(crate) async fn evict(
+        self,
+        pass: &ReconcileContext<'_>,
+        node: &str,
+        entry: &NodeStatus,
+    ) -> Result<Drain> {
         let context = pass.context;
         let choice = &self.choice;
         // Other nodes may be waiting for the memory of this plan.
@@ -87,7 +100,16 @@ impl DrainPlan {
             left.extend(critical.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
         }
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
-        Ok(Drain { left, is_advancing })
+        let progress = if is_advancing {
+            Progress::Advancing
+        } else if left.iter().any(|left| left.is_blocked)
+            && !self.is_about_to_advance(pass, entry).await?
+        {
+            Progress::Blocked
+        } else {
+            Progress::Waiting
+        };
+        Ok(Drain { left, progress })
     }
 
     async fn evict_one(

@@ -19,7 +19,7 @@ pub(super) const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RemainingPod {
-    /// True if the Pod will not leave without intervention.
+    /// True if the Pod may not leave now, or should be gone already.
     pub is_blocked: bool,
     /// The Pod, as `namespace/name`.
     pub pod: String,

@@ -362,11 +362,11 @@ fn a_drain_names_the_pods_that_block_it_first() {
     };
     let mut drain = Drain {
         left: vec![left(false, "a"), left(true, "b")],
-        is_advancing: false,
+        progress: Progress::Blocked,
     };
     let message = "The drain waits for 2 Pods: b (why), a (why).".to_owned();
     assert_eq!(drain.wait_reason(), (WaitReason::DrainBlocked, message));
-    drain.left.pop();
+    drain.progress = Progress::Waiting;
     assert_eq!(drain.wait_reason().0, WaitReason::Draining);
 }
 

@@ -37,6 +37,13 @@ use crate::workloads::workload::{ReadyCounts, Workload};
 const MAX_WORKLOADS: usize = 2000;
 /// Maximum number of their owners that are read to learn whether they name a node.
 const MAX_OWNERS_READ: usize = 100;
+/// The names of this operator's Deployments, without the prefix that the chart may add.
+const OWN_DEPLOYMENTS: [&str; 4] = [
+    "nodeop-controller",
+    "upgrade-controller",
+    "artifact-controller",
+    "node-labeller",
+];
 /// Number of workloads that one warning names.
 const WORKLOADS_PER_WARNING: usize = 6;
 /// Maximum number of blockers and of warnings in a preview, and of the nodes of each group.
@@ -359,6 +366,14 @@ async fn without_ready_pod<'a>(
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
+    // The controllers keep their state in the cluster, and are made to be interrupted.
+    let own_namespace = &pass.context.requests.lease_namespace;
+    for found in [&mut interrupted, &mut evicted] {
+        found.retain(|it, _| {
+            it.namespace != *own_namespace
+                || !OWN_DEPLOYMENTS.iter().any(|own| it.name.ends_with(own))
+        });
+    }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
     let totals = ready_in_cluster(pass.context, candidates).await?;
     for found in [&mut interrupted, &mut evicted] {

@@ -14,7 +14,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::state::observed::is_schedulable;
 
 /// Time in which the scheduler and operators react to a cordon or an eviction.
-const PATIENCE: SignedDuration = SignedDuration::from_secs(90);
+pub(crate) const PATIENCE: SignedDuration = SignedDuration::from_secs(90);
 
 /// Records that the node waits, with this number of Pods left. The time starts again whenever a Pod
 /// leaves, or another node comes or goes.
@@ -36,12 +36,16 @@ pub(crate) fn observe(
     });
 }
 
+/// Returns for how long nothing has changed for the node.
+pub(crate) fn duration(entry: &NodeStatus, now: Timestamp) -> SignedDuration {
+    entry.stall.as_ref().map_or(SignedDuration::ZERO, |stall| {
+        now.duration_since(stall.since.0)
+    })
+}
+
 /// Reports whether nothing has changed for the node for a while.
 pub(crate) fn is_stalled(entry: &NodeStatus, now: Timestamp) -> bool {
-    entry
-        .stall
-        .as_ref()
-        .is_some_and(|stall| now.duration_since(stall.since.0) >= PATIENCE)
+    duration(entry, now) >= PATIENCE
 }
 
 /// Like [`is_stalled`], but also notices a node that has come or gone since the last [`observe`].

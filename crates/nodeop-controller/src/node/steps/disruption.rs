@@ -16,7 +16,7 @@ use crate::cluster::owning_upgrade::Hold;
 use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::cluster::repair::needs_repair;
 use crate::cluster::{admission, marks};
-use crate::drain::{self, DrainPlan};
+use crate::drain::{self, DrainPlan, Progress};
 use crate::health::Health;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet};
@@ -349,16 +349,16 @@ async fn evict(
     }
     let is_draining = matches!(
         entry.reason,
-        Some(NodeReason::Draining | NodeReason::DrainBlocked)
+        Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
     // A list that follows another write waits up to 100 ms for the API server's cache, and an
     // eviction may need one. So the Event comes second.
-    let evicted = plan.evict(pass, name).await;
+    let evicted = plan.evict(pass, name, entry).await;
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
     let drain = evicted?;
-    if drain.is_advancing {
+    if drain.progress == Progress::Advancing {
         replacements::restart(entry, pass.now);
     }
     let (reason, message) = drain.wait_reason();

@@ -264,6 +264,7 @@ async fn a_finished_pod_is_no_replica_that_a_strict_pdb_could_wait_for() {
         set_budget(&world, "db", Pdb::of(2).requiring(1).healthy(1));
         world.patch(&budget_path("db"), json!({"spec": {"minAvailable": 1}}));
         settle(&mut world).await;
+        world.reconcile_after(600).await;
         assert_eq!(reason(&world, "a") == "DrainBlocked", waits, "{phase}");
         assert_eq!(count(&world, "/jobs/"), usize::from(!waits), "{phase}");
     }
@@ -489,6 +490,7 @@ async fn a_lone_pinned_pod_stays_if_its_eviction_frees_nothing_for_an_operator()
     deploy(&world, "ReplicaSet", "plugin", &["a"], &pinned());
     deploy_with_volume(&world, "local");
     settle(&mut world).await;
+    world.reconcile_after(90).await;
     assert_eq!(reason(&world, "a"), "DrainBlocked");
     assert!(exists(&world, "plugin-0") && exists(&world, "local-0"));
 
@@ -572,6 +574,7 @@ async fn pods_that_their_pdb_can_never_spare_restart_in_place_once_its_other_pod
             Pdb::of(expected).requiring(desired).healthy(expected - 1),
         );
         settle(&mut world).await;
+        world.reconcile_after(600).await;
         assert_eq!(reason(&world, "a"), "DrainBlocked", "{nodes:?}");
 
         set_pod_ready(&world, "mon-0", true);
@@ -655,4 +658,58 @@ async fn replicas_leave_together_if_only_one_node_can_mount_the_volume_that_they
         settle(&mut world).await;
         assert_eq!(exists(&world, "web-1"), stays, "{kind}, {mode}, {attached}");
     }
+}
+
+/// Returns a cluster in which the second of two replicas waits for the replacement of the first.
+async fn second_replica_waits() -> World {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    set_budget(&world, "web", Pdb::of(2).requiring(1));
+    world.reject("/web-1/eviction", 500);
+    settle(&mut world).await;
+    add_unready_pod(&world, "ReplicaSet", "web-2", "b");
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_is_not_blocked_while_a_replacement_is_starting() {
+    let mut world = second_replica_waits().await;
+    run_for(&mut world, 300).await;
+    set_pod_ready(&world, "web-2", true);
+    world.reconcile().await.unwrap();
+    assert_eq!(reason(&world, "a"), "Draining");
+    world.allow_all();
+    world.reach("a", NodeStep::Running).await;
+    for event in world.paths("/events/").iter().map(|path| world.get(path)) {
+        assert_eq!(event["type"], "Normal", "{event}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_is_blocked_if_the_replacement_crashes_or_takes_too_long() {
+    for (cause, seconds) in [("CrashLoopBackOff", 20), ("ContainerCreating", 610)] {
+        let mut world = second_replica_waits().await;
+        set_state(
+            &world,
+            "web-2",
+            "Pending",
+            &json!({"waiting": {"reason": cause}}),
+        );
+        run_for(&mut world, seconds).await;
+        assert_eq!(
+            event_type(&world, "DrainBlocked").as_deref(),
+            Some("Warning"),
+            "{cause}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_has_90_seconds_to_lift_its_pdb_before_the_drain_is_blocked() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "engine", "a");
+    run_for(&mut world, 90).await;
+    assert_eq!(event_type(&world, "DrainBlocked"), None);
+    run_for(&mut world, 30).await;
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
 }

@@ -117,13 +117,14 @@ async fn the_preview_counts_single_replicas_and_names_a_node_that_an_administrat
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_warns_of_a_pdb_that_an_operator_lifts_and_says_when_it_does_not() {
+async fn the_preview_warns_of_a_pdb_that_an_operator_lifts_and_guesses_no_cause() {
     let mut world = rolling(&["a", "b"], &json!({"paused": true}));
     deploy_managed(&world, "engine", "a");
     world.reconcile().await.unwrap();
     assert_previewed(&world, "blockers", &[]);
     let warnings = previewed(&world, "warnings").concat();
-    assert!(warnings.contains("single instance"), "{warnings}");
+    let text = "is closed until the operator of InstanceManager a can spare this Pod).";
+    assert!(warnings.contains(text), "{warnings}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,5 +145,19 @@ async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
             .iter()
             .any(|it| it.message.contains("boots os:v2 next"));
         assert_eq!(is_named, reboots, "{warnings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_does_not_warn_about_our_own_controllers() {
+    for (namespace, warnings) in [("kairos-operator", 0), ("tenant", 1)] {
+        let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+        let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment",
+            "name": "upgrade-controller", "uid": "u", "controller": true});
+        let owned = json!({"metadata": {"ownerReferences": [owner]}});
+        deploy(&world, "Deployment", "ours", &["a"], &owned);
+        move_to(&world, &pod_path("ours-0"), namespace);
+        world.reconcile().await.unwrap();
+        assert_eq!(previewed(&world, "warnings").len(), warnings, "{namespace}");
     }
 }

@@ -1,0 +1,101 @@
+//! Tells a blocked drain from a healthy one. Every drain meets closed PodDisruptionBudgets (PDBs),
+//! so a denied eviction alone is no reason for a warning.
+
+use std::collections::BTreeSet;
+
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::SignedDuration;
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+
+use super::budgets;
+use super::plan::DrainPlan;
+use super::pod::is_late;
+use crate::cluster::reconcile_context::ReconcileContext;
+use crate::state::stall::{self, PATIENCE};
+use crate::workloads::pods::{is_available, readiness_changed_at};
+use crate::workloads::read::{Scope, visit_pods};
+use crate::workloads::unready::Cause;
+use crate::workloads::workload::Workload;
+
+/// Time in which Kubernetes replaces a Pod that is gone, or updates the status of a PDB.
+const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);
+/// Time for which an unready Pod counts as starting, unless `workloadTimeoutSeconds` is longer.
+const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
+
+impl DrainPlan {
+    /// Reports whether a drain in which no Pod may leave now is likely to go on by itself.
+    pub(super) async fn is_about_to_advance(
+        &self,
+        pass: &ReconcileContext<'_>,
+        entry: &NodeStatus,
+    ) -> Result<bool> {
+        let denied = || self.choice.evict.iter().map(|(pod, _)| pod);
+        let needs_operator = denied().any(|pod| {
+            budgets::custom_owner(&pod.metadata).is_some()
+                || budgets::is_managed(&self.budgets, pod)
+        });
+        let patience = match entry.reason {
+            // It stays blocked until a Pod leaves, which saves the requests below.
+            Some(NodeReason::DrainBlocked) => return Ok(false),
+            _ if needs_operator => PATIENCE,
+            Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
+            _ => SignedDuration::ZERO,
+        };
+        if stall::duration(entry, pass.now) < patience {
+            return Ok(true);
+        }
+
+        // A primary waits for a replica that has another PDB, and a Ceph monitor for a Pod of
+        // another Deployment.
+        let workloads: BTreeSet<Workload> = denied().filter_map(Workload::of).collect();
+        let namespaces: BTreeSet<String> = self
+            .budgets
+            .iter()
+            .filter_map(|budget| budget.namespace())
+            .collect();
+        let mut is_any_coming = false;
+        for namespace in &namespaces {
+            let examine = |workload: Workload, pod: &Pod| {
+                let is_awaited = workloads.contains(&workload)
+                    || self
+                        .budgets
+                        .iter()
+                        .any(|budget| budgets::selects(budget, pod));
+                is_any_coming |= is_awaited && is_on_its_way(pass, entry, pod);
+            };
+            visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
+            if is_any_coming {
+                break;
+            }
+        }
+        Ok(is_any_coming)
+    }
+}
+
+/// Reports whether the Pod or its replacement will soon count for its PDB, as far as one can tell.
+fn is_on_its_way(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
+    if pod.metadata.deletion_timestamp.is_some() {
+        return !is_late(pod, pass.now);
+    }
+    let changed = readiness_changed_at(pod).or(pod.creation_timestamp().map(|time| time.0));
+    let has_changed_within =
+        |time| changed.is_some_and(|changed| pass.now.duration_since(changed).abs() < time);
+    if is_available(pod) {
+        // The Pod that the drain was waiting for may have become Ready since the eviction.
+        return entry.reason.is_some() && has_changed_within(REACTION_TIME);
+    }
+    let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
+    match Cause::of(pod) {
+        Cause::Preparing(_) | Cause::Running => has_changed_within(timeout.max(MIN_START_TIME)),
+        // It may fit a node that is ahead of this one.
+        Cause::Unscheduled(_) => {
+            entry.step == Some(NodeStep::Draining)
+                && pass
+                    .recorded_entries()
+                    .any(|other| other.step.is_some_and(NodeStep::is_out_of_service))
+        }
+        Cause::Crashes(_) | Cause::NoImage(_) | Cause::NotCreated(_) => false,
+    }
+}
