@@ -112,9 +112,11 @@ impl World {
     }
 
     pub(crate) fn serving_replicas(&self, app: usize) -> usize {
-        self.members(app)
+        self.pods
             .iter()
-            .filter(|it| self.is_serving(&it.pod))
+            .filter(|(_, state)| state.is_ready && state.replica.is_some_and(|it| it.app == app))
+            .filter_map(|(name, _)| self.pod(name))
+            .filter(|pod| shows_ready(pod) && !pod.is_terminating())
             .count()
     }
 
@@ -158,6 +160,13 @@ impl World {
         name: &str,
         status: &Value,
     ) {
+        let is_current = |known: Object| {
+            let mut fields = status.as_object().unwrap().iter();
+            fields.all(|(field, value)| known["status"][field] == *value)
+        };
+        if self.store.get(kind, name).is_some_and(is_current) {
+            return;
+        }
         let mut object = objects::object(api_version, kind, namespace, name);
         object["status"] = status.clone();
         self.publish(kind, object);

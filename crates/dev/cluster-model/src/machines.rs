@@ -24,7 +24,7 @@ pub(crate) const MONITOR_GRACE: Seconds = 50;
 const LATER: Seconds = 10;
 
 pub(crate) fn is_ready(node: &Object) -> bool {
-    node["status"]["conditions"][0]["status"] == "True"
+    node.is_ready()
 }
 
 pub(crate) fn is_cordoned(node: &Object) -> bool {

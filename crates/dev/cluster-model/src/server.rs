@@ -321,7 +321,7 @@ impl World {
             value["spec"]["nodeReadyTimeoutSeconds"] = json!(crate::scenario::NODE_READY_TIMEOUT);
         }
         let created = self.create(call.kind, value, call.actor());
-        Reply::Json(201, created.to_string())
+        Reply::Json(201, created.json().to_owned())
     }
 
     /// Plays the admission plugins for a Pod of an operation.

@@ -68,6 +68,10 @@ struct Stored {
     value: Value,
     /// Controllers that poll read the same version many times.
     json: OnceLock<String>,
+    // Each tick reads these fields of every Pod several times.
+    name: String,
+    is_terminating: bool,
+    is_ready: bool,
 }
 
 impl Deref for Object {
@@ -94,11 +98,13 @@ impl Object {
     }
 
     pub(crate) fn json(&self) -> &str {
-        self.0.json.get_or_init(|| self.0.value.to_string())
+        self.0
+            .json
+            .get_or_init(|| serde_json::to_string(&self.0.value).unwrap())
     }
 
     pub(crate) fn name(&self) -> &str {
-        text(&self["metadata"]["name"])
+        &self.0.name
     }
 
     pub(crate) fn uid(&self) -> &str {
@@ -114,7 +120,12 @@ impl Object {
     }
 
     pub(crate) fn is_terminating(&self) -> bool {
-        !self["metadata"]["deletionTimestamp"].is_null()
+        self.0.is_terminating
+    }
+
+    /// Reports whether the first condition is true, which is `Ready` for a Pod or a Node.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.0.is_ready
     }
 
     pub(crate) fn finalizers(&self) -> &[Value] {
@@ -173,6 +184,9 @@ impl Store {
     fn versioned(&self, mut value: Value) -> Object {
         value["metadata"]["resourceVersion"] = json!((self.log.len() + 1).to_string());
         Object(Arc::new(Stored {
+            name: text(&value["metadata"]["name"]).to_owned(),
+            is_terminating: !value["metadata"]["deletionTimestamp"].is_null(),
+            is_ready: value["status"]["conditions"][0]["status"] == "True",
             value,
             json: OnceLock::new(),
         }))

@@ -21,7 +21,7 @@ pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
 
 /// Reports whether the API shows the Pod as Ready.
 pub(crate) fn shows_ready(pod: &Object) -> bool {
-    pod["status"]["conditions"][0]["status"] == "True"
+    pod.is_ready()
 }
 
 impl World {

@@ -96,7 +96,11 @@ impl World {
 
     /// Decides as the Eviction API does, with the default policy for unhealthy Pods.
     pub(crate) fn budgets_allow_eviction_of_replica(&self, pod: &Object) -> bool {
-        self.apps.budgets.iter().all(|budget| {
+        let Some(replica) = self.pods[pod.name()].replica else {
+            return true;
+        };
+        let selects = |budget: &&Pdb| budget.apps.contains(&replica.app);
+        self.apps.budgets.iter().filter(selects).all(|budget| {
             let Status {
                 members,
                 desired,
