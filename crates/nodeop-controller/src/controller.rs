@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::names::LABEL_NODEOP;
+use futures::future::LocalBoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, future, stream};
 use k8s_openapi::api::batch::v1::Job;
@@ -40,7 +41,12 @@ const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// Runs the controller until shutdown. A replica that does not lead only keeps its Node cache
 /// filled.
-pub async fn run(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
+pub fn run(runtime: Runtime, args: Args) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    // Each crate that awaits an `async fn` compiles it again, with all that it awaits.
+    Box::pin(watch_and_reconcile(runtime, args))
+}
+
+async fn watch_and_reconcile(runtime: Runtime, mut args: Args) -> anyhow::Result<()> {
     let client = runtime.requests.client_without_retry();
     let metrics = runtime.metrics.register(Metrics::register);
     runtime.readiness.wait_for("caches");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use futures::future::LocalBoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, future};
 
@@ -30,7 +31,12 @@ const WATCH_SKEW: Duration = Duration::from_millis(500);
 const MAX_BATCH: usize = 1000;
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
-pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
+pub fn run(runtime: Runtime, args: Args) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    // Each crate that awaits an `async fn` compiles it again, with all that it awaits.
+    Box::pin(watch_and_reconcile(runtime, args))
+}
+
+async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register(Metrics::register);
     let client = runtime.requests.client_without_retry();
     // The watches start only in `run_controller`, but the metrics need the store now.
