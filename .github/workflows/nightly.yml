@@ -116,9 +116,8 @@ jobs:
       with:
         persist-credentials: false
     - uses: ./.github/actions/setup
-    - run: cargo test --locked -p cluster-model --test guarantees
+    - run: cargo model --locked --test guarantees
       env:
-        CARGO_PROFILE_DEV_OPT_LEVEL: 1
         MODEL_TABLE: full
         MODEL_SHARD: ${{ matrix.shard }}/8
   clusters:
@@ -131,9 +130,8 @@ jobs:
       with:
         persist-credentials: false
     - uses: ./.github/actions/setup
-    - run: cargo test --locked -p cluster-model --test clusters -- --nocapture
+    - run: cargo model --locked --test clusters -- --nocapture
       env:
-        CARGO_PROFILE_DEV_OPT_LEVEL: 1
         MODEL_CLUSTERS: 2000
         MODEL_SEED: ${{ github.run_number }}000000
   mutants:

@@ -27,6 +27,9 @@ const MAX_GROUPS: usize = 2;
 /// Kills a test file that hangs. Its output then names the test, which has been running for over 60
 /// seconds. The longest file takes 20 minutes on a busy machine.
 const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "40m"];
+/// The files for which an optimized build saves more time than it takes, and its arguments.
+const OPTIMIZED_FILES: [&str; 2] = ["clusters", "guarantees"];
+const OPTIMIZE: [&str; 2] = ["--config", ".cargo/model.toml"];
 
 /// What to run, and how.
 pub(super) struct Plan<'a> {
@@ -58,6 +61,9 @@ impl Plan<'_> {
         let mut arguments = Vec::new();
         if !runner.is_empty() {
             arguments.extend(["--config", &config]);
+        }
+        if OPTIMIZED_FILES.contains(&file) {
+            arguments.extend(OPTIMIZE);
         }
         if file == suites::UNIT {
             arguments.extend(["--lib", "--bins"]);
@@ -91,6 +97,15 @@ pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
 
 /// Runs the unit tests, and then the other files, several at once. Returns their rows.
 pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
+    // Later, this build would hold cargo's lock and starve the tests that have deadlines.
+    if plan.files.iter().any(|file| OPTIMIZED_FILES.contains(file)) {
+        let mut cargo = workspace.cargo(["test", "--workspace", "--no-run"]);
+        cargo
+            .args(OPTIMIZE)
+            .args(OPTIMIZED_FILES.map(|file| format!("--test={file}")));
+        // If they do not compile, their rows say so.
+        compile("optimizing the model", cargo)?;
+    }
     let cores = thread::available_parallelism().map_or(1, usize::from);
     schedule(&plan.files, cores, |file| run_file(workspace, plan, file))
 }

@@ -12,6 +12,10 @@ use operator_runtime::metrics::Metrics;
 use operator_runtime::run::Runtime;
 use upgrade_controller::args::Args as UpgradeArgs;
 
+/// The controllers would spend more than a quarter of their time in the allocator of glibc.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[allow(clippy::default_trait_access, reason = "names fewer of their types")]
 fn runtime(name: &'static str, process: &Process) -> Runtime {
     let timeout = Duration::from_secs(30);
@@ -44,12 +48,12 @@ pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
             Controller::NodeOp => {
                 let runtime = runtime("nodeop-controller", &process);
                 let args = NODEOP.with(Clone::clone);
-                Box::pin(nodeop_controller::controller::run(runtime, args)).await
+                nodeop_controller::controller::run(runtime, args).await
             }
             Controller::Upgrade => {
                 let runtime = runtime("upgrade-controller", &process);
                 let args = UPGRADE.with(Clone::clone);
-                Box::pin(upgrade_controller::controller::run(runtime, args)).await
+                upgrade_controller::controller::run(runtime, args).await
             }
         };
         panic!("the {:?} controller ended: {ended:?}", process.controller);
