@@ -3,6 +3,7 @@
 mod budgets;
 mod containers;
 mod controllers;
+mod health;
 mod objects;
 mod scheduler;
 
@@ -12,7 +13,6 @@ use crate::machines::is_cordoned;
 use crate::state::app::{App, Function, Replica, Scale};
 use crate::state::pod::Run;
 use crate::store::{Kind, Object, text};
-use crate::time::Seconds;
 use crate::workloads::shows_ready;
 use crate::world::{Actor, Deletion, World};
 
@@ -78,6 +78,7 @@ impl World {
         for app in 0..self.apps.all.len() {
             self.run_controller(app);
             self.schedule_members(app);
+            self.publish_health(app);
         }
         self.attach_volumes();
         let managed = self.run_operators();
@@ -120,12 +121,13 @@ impl World {
             .count()
     }
 
-    /// Reports whether a serving Pod of the application has been running for this long.
-    pub(crate) fn has_served_for(&self, app: usize, time: Seconds) -> bool {
+    /// Reports whether a storage daemon serves, and its data has caught up since its start.
+    pub(crate) fn has_recovered(&self, app: usize) -> bool {
+        let time = self.apps.storage_recovery;
         self.members(app).iter().any(|it| {
             let run = &self.pods[it.pod.name()].run;
             self.is_serving(&it.pod)
-                && matches!(run, Run::Running { since } if self.is_due(since + time))
+                && matches!(run, Run::Running { since } if *since == 0 || self.is_due(since + time))
         })
     }
 
@@ -133,7 +135,9 @@ impl World {
     pub(crate) fn is_webhook_down(&self, namespace: &str) -> bool {
         self.apps_with(Function::Webhook).into_iter().any(|app| {
             let exempt = ["kube-system", self.apps.all[app].namespace];
-            !exempt.contains(&namespace) && self.serving_replicas(app) == 0
+            !exempt.contains(&namespace)
+                && self.apps.exempt_namespace != Some(namespace)
+                && self.serving_replicas(app) == 0
         })
     }
 

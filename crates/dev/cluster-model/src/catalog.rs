@@ -13,6 +13,8 @@ use serde_json::Value;
 use crate::state::app::{App, Change, Function, Limit, Owner, Pdb, Placement, Startup, Storage};
 use crate::world::World;
 
+const POD_SET: Owner = Owner::Custom(("core.strimzi.io/v1beta2", "StrimziPodSet"));
+
 /// Something that a user installs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Entry {
@@ -43,6 +45,22 @@ pub(crate) enum Entry {
     ///
     /// <https://strimzi.io/docs/operators/latest/configuring.html#type-PodDisruptionBudgetTemplate-reference>
     Brokers(Pods),
+    /// Kafka Connect workers of Strimzi: a custom resource that an autoscaler scales down by one
+    /// Pod during the upgrade.
+    ///
+    /// <https://strimzi.io/docs/operators/latest/configuring.html#type-KafkaConnectSpec-reference>
+    Connectors(Pods),
+    /// Virtual machines of `KubeVirt` with `runStrategy: Always` and without live migration. Each
+    /// has one Pod that never restarts, and gets a new one after an eviction or a crash.
+    ///
+    /// <https://kubevirt.io/user-guide/compute/run_strategies/>,
+    /// <https://kubevirt.io/user-guide/cluster_admin/node_maintenance/>
+    VirtualMachines(Pods),
+    /// A Deployment that exits at its start unless its database answers, as Gitea does after
+    /// `DB_RETRIES` attempts. A Pod that has started stays Ready. The database is a StatefulSet.
+    ///
+    /// <https://docs.gitea.com/administration/config-cheat-sheet#database-database>
+    WithDatabase { client: Pods, database: Pods },
     /// An admission webhook on Pods that fails closed, which is the default. As Kubernetes advises,
     /// it exempts its own namespace and `kube-system`.
     ///
@@ -170,11 +188,31 @@ impl Entry {
                 ..app(pods, "plugin", Owner::Deployment)
             }],
             Self::Brokers(pods) => {
-                let owner = Owner::Custom(("core.strimzi.io/v1beta2", "StrimziPodSet"));
-                let mut brokers = app(pods, "kafka", owner);
+                let mut brokers = app(pods, "kafka", POD_SET);
                 brokers.budget = Some(Limit::MinAvailable(brokers.nodes.len() - 1));
                 vec![brokers]
             }
+            Self::Connectors(pods) => vec![App {
+                change: Some(Change::ScaledDown),
+                ..app(pods, "connect", POD_SET)
+            }],
+            Self::VirtualMachines(pods) => {
+                let owner = Owner::Machine(("kubevirt.io/v1", "VirtualMachineInstance"));
+                let all = app(pods, "vm", owner);
+                let machine = |(index, &node)| App {
+                    name: format!("{}-{index}", all.name),
+                    nodes: vec![node],
+                    ..all.clone()
+                };
+                all.nodes.iter().enumerate().map(machine).collect()
+            }
+            Self::WithDatabase { client, database } => vec![
+                App {
+                    function: Function::Client,
+                    ..app(client, "client", Owner::Deployment)
+                },
+                app(database, "db", Owner::StatefulSet),
+            ],
             Self::Webhook(pods) => vec![App {
                 namespace: "policy",
                 function: Function::Webhook,
@@ -190,17 +228,22 @@ impl Entry {
         }
     }
 
-    pub(crate) fn pods_mut(&mut self) -> Option<&mut Pods> {
+    pub(crate) fn pods_mut(&mut self) -> Vec<&mut Pods> {
         match self {
-            Self::K3s { .. } | Self::K0s { .. } | Self::Longhorn { .. } | Self::Rook { .. } => None,
+            Self::K3s { .. } | Self::K0s { .. } | Self::Longhorn { .. } | Self::Rook { .. } => {
+                Vec::new()
+            }
+            Self::WithDatabase { client, database } => vec![client, database],
             Self::Postgres(pods)
             | Self::PostgresPlugin(pods)
             | Self::Brokers(pods)
+            | Self::Connectors(pods)
+            | Self::VirtualMachines(pods)
             | Self::Webhook(pods)
             | Self::Runners(pods)
             | Self::Job(pods)
             | Self::Deployment(pods)
-            | Self::StatefulSet(pods) => Some(pods),
+            | Self::StatefulSet(pods) => vec![pods],
         }
     }
 

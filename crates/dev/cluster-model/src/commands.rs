@@ -91,7 +91,7 @@ impl World {
     pub(crate) fn run_container(&mut self, pod: &Object, since: Seconds) -> Option<Exit> {
         let state = &self.pods[pod.name()];
         let duration = match state.purpose {
-            Purpose::Workload => return self.run_replica(state.replica?, since),
+            Purpose::Workload => return self.run_replica(state.replica?, &state.node, since),
             Purpose::Reboot => return None,
             Purpose::Preflight | Purpose::Verify => 3,
             Purpose::Command if self.scenario.setting == Setting::SlowCommand => 110,

@@ -8,25 +8,32 @@
 
 mod bad_image;
 mod cluster;
+mod damage;
 mod generate;
 mod good_image;
+mod limit;
 mod reference;
 mod shrink;
 mod upgrade;
 
 use std::fmt;
 
+pub use self::bad_image::{BadImage, DefectKind};
 pub use self::cluster::Cluster;
+use self::limit::KnownLimit;
 pub use self::reference::Verdict;
 use crate::run::Controllers;
+use crate::script::FIRST_OPERATION;
 use crate::time::Seconds;
 use crate::world::World;
 
 /// The image of an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[strum(serialize_all = "lowercase")]
-enum Image {
+pub enum Image {
+    /// It works.
     Good,
+    /// It has the defect of the cluster, and a fix follows it.
     Bad,
 }
 
@@ -37,7 +44,8 @@ pub struct Counterexample {
     pub class: String,
     /// The cluster.
     pub cluster: Cluster,
-    image: Image,
+    /// The image of that upgrade.
+    pub image: Image,
     story: Vec<(Seconds, String)>,
 }
 
@@ -46,8 +54,10 @@ pub struct Counterexample {
 pub struct Comparison {
     /// The result of `kubectl drain`.
     pub reference: Verdict,
-    /// Whether the upgrade with a good image has completed.
-    pub has_completed: bool,
+    /// The seconds that the upgrade with a good image has taken, if it has completed.
+    pub duration: Option<u64>,
+    /// How far the bad image has got, if the cluster has one.
+    pub bad_image: Option<BadImage>,
     /// One for each class of violation in each upgrade.
     pub counterexamples: Vec<Counterexample>,
 }
@@ -56,17 +66,67 @@ pub struct Comparison {
 pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     let reference = reference::run(cluster);
     let good = good_image::run(cluster, &reference, controllers);
-    let has_completed = good.lock().upgrade_result() == Some(upgrade::End::Completed);
-    let mut counterexamples = Counterexample::all(cluster, Image::Good, &good.lock());
-    if cluster.defect.is_some() {
-        let bad = bad_image::run(cluster, has_completed, controllers);
-        counterexamples.extend(Counterexample::all(cluster, Image::Bad, &bad.lock()));
-    }
+    let good = good.lock();
+    let has_completed = good.upgrade_result(cluster) == Some(upgrade::End::Completed);
+    let found = Counterexample::all(cluster, Image::Good, &good);
+    let mut counterexamples = try_remedies(found, &|remedied| {
+        // A remedy that blocks kubectl too must not pass for that reason.
+        let mut reference = reference::run(remedied);
+        reference.verdict = Verdict::Completed;
+        let world = good_image::run(remedied, &reference, controllers);
+        Counterexample::all(remedied, Image::Good, &world.lock())
+    });
+    let run_bad = |cluster: &Cluster| {
+        let (world, result) = bad_image::run(cluster, has_completed, controllers);
+        (
+            Counterexample::all(cluster, Image::Bad, &world.lock()),
+            result,
+        )
+    };
+    let bad_image = cluster.defect.map(|_| {
+        let (found, result) = run_bad(cluster);
+        counterexamples.extend(try_remedies(found, &|remedied| run_bad(remedied).0));
+        result
+    });
     Comparison {
         reference: reference.verdict,
-        has_completed,
+        duration: has_completed.then(|| good.now - FIRST_OPERATION),
+        bad_image,
         counterexamples,
     }
+}
+
+/// Runs the upgrade again with the remedy of each limit that it has met. The limit becomes a
+/// violation if it is met again, or if that run has a new violation.
+fn try_remedies(
+    mut found: Vec<Counterexample>,
+    run: &dyn Fn(&Cluster) -> Vec<Counterexample>,
+) -> Vec<Counterexample> {
+    let reported: Vec<String> = found.iter().map(|it| it.class.clone()).collect();
+    for case in &mut found {
+        let Some(limit) = KnownLimit::of_class(&case.class) else {
+            continue;
+        };
+        if !case.cluster.remedies.contains(&limit) {
+            let Some(failure) = try_remedies(run(&case.cluster.with_remedy(limit)), run)
+                .into_iter()
+                .filter(|it| !it.is_limit() && !reported.contains(&it.class))
+                .min_by_key(Counterexample::may_be_coincidence)
+            else {
+                continue;
+            };
+            if !failure.may_be_coincidence() {
+                *case = failure;
+                continue;
+            }
+            case.story = failure.story;
+        }
+        case.class = match case.image {
+            Image::Good => format!("G6 remedy-fails-{limit}"),
+            Image::Bad => format!("G9 remedy-fails-{limit}"),
+        };
+    }
+    found
 }
 
 impl Counterexample {
@@ -82,6 +142,27 @@ impl Counterexample {
                 story: world.story[..violation.story_length].to_vec(),
             })
             .collect()
+    }
+
+    /// Reports whether it is a documented limit, whose remedy has worked.
+    pub fn is_limit(&self) -> bool {
+        KnownLimit::of_class(&self.class).is_some()
+    }
+
+    /// Reports whether it is a G6 or G9 finding of the comparison, which bad timing can cause. The
+    /// checks that the comparison shares with the table have no such excuse.
+    pub fn may_be_coincidence(&self) -> bool {
+        [
+            "G6 good-image-",
+            "G6 fix-",
+            "G6 remedy-",
+            "G9 bad-image-",
+            "G9 outage",
+            "G9 replica-cut-off",
+            "G9 remedy-",
+        ]
+        .iter()
+        .any(|prefix| self.class.starts_with(prefix))
     }
 
     /// Returns the length of its story.

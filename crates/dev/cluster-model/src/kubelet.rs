@@ -146,7 +146,7 @@ impl World {
                 }
             }
             (&Run::Running { since }, _, Some(replica)) => {
-                self.probe_replica(replica, &state.node, since)
+                self.probe_replica(replica, state, since)
             }
             (Run::Running { .. }, None, None) => Probe::Ready,
             _ => Probe::NotReady,

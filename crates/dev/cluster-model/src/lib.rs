@@ -48,7 +48,9 @@ mod transition;
 mod workloads;
 mod world;
 
-pub use comparison::{Cluster, Comparison, Counterexample, Verdict, compare};
+pub use comparison::{
+    BadImage, Cluster, Comparison, Counterexample, DefectKind, Image, Verdict, compare,
+};
 pub use run::{Controllers, Process};
 pub use scenario::Scenario;
 pub use search::{Finding, SearchResult, in_parallel, search, shrink};

@@ -102,7 +102,8 @@ impl World {
             "status": {"conditions": [self.ready_condition(name, "True")], "nodeInfo": {
                 "bootID": machine.boot_id(), "kubeletVersion": "v1.37.0", "architecture": "amd64",
                 "operatingSystem": "linux", "containerRuntimeVersion": "", "kernelVersion": "",
-                "kubeProxyVersion": "", "machineID": "", "osImage": "", "systemUUID": "",
+                "kubeProxyVersion": "", "machineID": "", "systemUUID": "",
+                "osImage": machine.booted.version(),
             }},
         });
         if self.scenario.selected().contains(&name) || name == NEW_NODE {
@@ -277,7 +278,9 @@ impl World {
         // The version label is the node-labeller's.
         let mut patch = json!({
             "metadata": {"labels": {"version": machine.booted.version()}},
-            "status": {"nodeInfo": {"bootID": machine.boot_id()}},
+            "status": {"nodeInfo": {
+                "bootID": machine.boot_id(), "osImage": machine.booted.version(),
+            }},
         });
         if changes {
             patch["status"]["conditions"] = json!([self.ready_condition(name, ready)]);

@@ -114,6 +114,8 @@ pub(crate) fn run_until(
     controllers: Controllers,
     is_over: &mut dyn FnMut(&mut World) -> bool,
 ) -> Arc<Mutex<World>> {
+    // The back-off of watches takes its jitter from the generator of this thread.
+    fastrand::seed(0);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, drive(world, controllers, is_over))

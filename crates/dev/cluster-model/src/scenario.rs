@@ -12,7 +12,7 @@ use crate::store::Kind;
 use crate::time::Seconds;
 
 /// The namespace of all operations.
-const NAMESPACE: &str = "ops";
+pub(crate) const NAMESPACE: &str = "ops";
 pub(crate) const OLD_IMAGE: &str = "example.com/kairos:v1";
 pub(crate) const NEW_IMAGE: &str = "example.com/kairos:v2";
 const NEXT_IMAGE: &str = "example.com/kairos:v3";

@@ -20,7 +20,8 @@ use serde_json::{Value, json};
 
 use crate::admission;
 use crate::machines::HEARTBEAT_NAMESPACE;
-use crate::state::faults::Fault;
+use crate::state::faults::{Fault, Loss};
+use crate::state::history::is_terminal;
 use crate::state::processes::ProcessId;
 use crate::state::watch::Watch;
 use crate::store::{Filter, Kind, Object, text};
@@ -139,9 +140,9 @@ fn success() -> Reply {
     Reply::Json(200, status.to_string())
 }
 
-/// Lists the custom resources of the catalog, whatever the group.
+/// Lists the resources that health checks read, whatever the group.
 fn discovery(group_version: &str) -> Reply {
-    let resources = [("volumes", "Volume"), ("cephclusters", "CephCluster")].map(|(name, kind)| {
+    let resources = [("volumes", "Volume"), ("cephclusters", "CephCluster"), ("deployments", "Deployment"), ("instancemanagers", "InstanceManager"), ("virtualmachines", "VirtualMachine")].map(|(name, kind)| {
         json!({"name": name, "singularName": "", "kind": kind, "namespaced": true, "verbs": []})
     });
     let list = json!({"groupVersion": group_version, "resources": resources});
@@ -167,6 +168,9 @@ fn meets(object: &Object, preconditions: &Value) -> bool {
 impl World {
     /// Returns the reply that the controller gets, and how long it takes to arrive.
     fn serve_over_network(&mut self, process: ProcessId, call: &Call) -> (Reply, Duration) {
+        if let Some(loss) = self.take_request_fault(process, call) {
+            return (self.lose(loss, process, call), Duration::ZERO);
+        }
         if !self.has_fault(Fault::UnreliableRequests) {
             return (self.serve(process, call), Duration::ZERO);
         }
@@ -180,6 +184,38 @@ impl World {
             2 => (self.serve(process, call), 20 * latency),
             _ => (self.serve(process, call), latency),
         }
+    }
+
+    /// Counts a request, and returns the fault that hits it. Watches and Events are spared.
+    fn take_request_fault(&mut self, process: ProcessId, call: &Call) -> Option<Loss> {
+        let fault = self.request_fault.as_mut()?;
+        let arrives = self.processes.is_running(process) && self.api_up_since.is_some();
+        if !arrives || call.kind == Kind::Empty || call.query.contains_key("watch") {
+            return None;
+        }
+        if call.method != Method::GET && !call.is_dry_run() {
+            fault.write = fault.write.saturating_sub(1);
+        }
+        // An upgrade that ends before that write meets the fault when it records its end.
+        let is_last = is_terminal(&call.body["status"]);
+        Some(
+            self.request_fault
+                .take_if(|it| it.write == 0 || is_last)?
+                .loses,
+        )
+    }
+
+    fn lose(&mut self, loss: Loss, process: ProcessId, call: &Call) -> Reply {
+        self.log(format!("* {loss:?} lost at {} {}", call.method, call.path));
+        self.script.last_disturbance = self.now;
+        if loss != Loss::Request {
+            drop(self.serve(process, call));
+        }
+        if loss == Loss::Controllers {
+            self.crash_controllers();
+            return Reply::Never;
+        }
+        failure(504, "Timeout", "the request timed out")
     }
 
     fn serve(&mut self, process: ProcessId, call: &Call) -> Reply {

@@ -27,7 +27,9 @@ pub(crate) enum Kind {
     VolumeAttachment,
     /// Of Longhorn.
     Volume,
+    InstanceManager,
     CephCluster,
+    VirtualMachine,
     /// The resources of an API group, which a health check looks up.
     Discovery,
     /// Kinds of which the model has no objects. Events are accepted and dropped.
@@ -53,6 +55,8 @@ impl Kind {
             "volumeattachments" => Self::VolumeAttachment,
             "volumes" => Self::Volume,
             "cephclusters" => Self::CephCluster,
+            "instancemanagers" => Self::InstanceManager,
+            "virtualmachines" => Self::VirtualMachine,
             "events" | "version" => Self::Empty,
             other => panic!("the model does not serve {other}; add it to store::Kind"),
         }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::scenario::{Scenario, seeded_by};
 use crate::state::app::Apps;
-use crate::state::faults::Faults;
+use crate::state::faults::{Faults, RequestFault};
 use crate::state::history::History;
 use crate::state::machine::Machine;
 use crate::state::pod::PodState;
@@ -53,6 +53,8 @@ pub(crate) struct World {
     /// How often the tags of the registry have moved to a new digest.
     pub(crate) tag_moves: u32,
     pub(crate) faults: Faults,
+    /// The fault that an upgrade of a generated cluster has yet to meet.
+    pub(crate) request_fault: Option<RequestFault>,
     /// Chooses the requests that are unreliable.
     pub(crate) random: Rng,
     pub(crate) script: Script,
@@ -63,6 +65,8 @@ pub(crate) struct World {
     pub(crate) story: Vec<(Seconds, String)>,
     /// When [`World::tick`] has work next. Skipping idle seconds keeps long timeouts cheap.
     next_tick: Cell<Seconds>,
+    /// When it last had work.
+    pub(crate) last_tick: Seconds,
     next_id: u64,
 }
 
@@ -85,6 +89,7 @@ impl World {
             apps: Apps::default(),
             tag_moves: 0,
             faults: Faults::default(),
+            request_fault: None,
             random: seeded_by(&scenario.to_string()),
             script: Script::new(scenario),
             processes: Processes::default(),
@@ -92,6 +97,7 @@ impl World {
             api_up_since: Some(0),
             story: Vec::new(),
             next_tick: Cell::new(0),
+            last_tick: 0,
             next_id: 0,
         };
         world.start_controllers();
@@ -105,6 +111,7 @@ impl World {
             return;
         }
         self.next_tick.set(Seconds::MAX);
+        self.last_tick = self.now;
         self.run_script();
         self.run_machines();
         self.run_kubelets();

@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::{Member, objects};
-use crate::state::app::{Limit, Pdb};
+use crate::state::app::{Limit, Pdb, UnhealthyPods};
 use crate::store::{Kind, Object};
 use crate::world::World;
 
@@ -94,11 +94,16 @@ impl World {
         }
     }
 
-    /// Decides as the Eviction API does, with the default policy for unhealthy Pods.
+    /// Decides as the Eviction API does.
     pub(crate) fn budgets_allow_eviction_of_replica(&self, pod: &Object) -> bool {
         let Some(replica) = self.pods[pod.name()].replica else {
             return true;
         };
+        if self.apps.all[replica.app].unhealthy_pods == UnhealthyPods::AlwaysAllow
+            && !pod.is_ready()
+        {
+            return true;
+        }
         let selects = |budget: &&Pdb| budget.apps.contains(&replica.app);
         self.apps.budgets.iter().filter(selects).all(|budget| {
             let Status {

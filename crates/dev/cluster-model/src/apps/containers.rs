@@ -2,14 +2,18 @@
 
 use crate::kubelet::Probe;
 use crate::scenario::NEW_IMAGE;
-use crate::state::app::{Harm, Replica, Startup, Storage};
-use crate::state::pod::Exit;
+use crate::state::app::{BrokenPods, Function, Harm, Replica, Startup, Storage};
+use crate::state::pod::{Exit, PodState};
 use crate::state::workload::SLOW_START;
 use crate::time::Seconds;
 use crate::world::World;
 
 /// Time that a Job or a CI runner works.
 const WORK: Seconds = 150;
+/// Time after which a container that does not work exits.
+const CRASH_AFTER: Seconds = 3;
+/// Its exit code.
+pub(super) const CRASHED: i32 = 1;
 
 impl World {
     /// Returns what the bad image does to this replica on this node.
@@ -38,20 +42,61 @@ impl World {
     }
 
     /// Probes a container that has been running since this time.
-    pub(crate) fn probe_replica(&self, replica: Replica, node: &str, since: Seconds) -> Probe {
-        match self.apps.all[replica.app].startup {
-            _ if !self.can_mount(replica, node) || self.is_being_demoted(replica) => {
-                Probe::NotReady
-            }
-            _ if self.harm_on(replica, node).is_some() => Probe::Crashed,
-            Startup::Never => Probe::Crashed,
-            Startup::Slow if !self.is_due(since + SLOW_START) => Probe::NotReady,
-            Startup::Slow | Startup::Fast => Probe::Ready,
+    pub(crate) fn probe_replica(&self, replica: Replica, pod: &PodState, since: Seconds) -> Probe {
+        let app = &self.apps.all[replica.app];
+        if !self.can_mount(replica, &pod.node) || self.is_being_demoted(replica) {
+            return Probe::NotReady;
+        }
+        let broken = if app.owner.restarts_containers() {
+            Probe::Crashed
+        } else {
+            Probe::NotReady
+        };
+        let duration = match app.startup {
+            _ if self.harm_on(replica, &pod.node).is_some() => return broken,
+            Startup::Never => return broken,
+            // The first Pods have started long before the scenario.
+            _ if since == 0 || pod.is_ready => return Probe::Ready,
+            Startup::Fast => 0,
+            Startup::Slow => SLOW_START,
+            Startup::Seconds(seconds) => seconds,
+        };
+        match self.start_of(replica, since) {
+            None => broken,
+            Some(start) if self.is_due(start + duration) => Probe::Ready,
+            Some(_) => Probe::NotReady,
         }
     }
 
-    /// Returns the exit of a container that has done its work.
-    pub(crate) fn run_replica(&self, replica: Replica, since: Seconds) -> Option<Exit> {
+    /// Returns since when a container that runs since this time has had the database that it needs.
+    pub(crate) fn start_of(&self, replica: Replica, since: Seconds) -> Option<Seconds> {
+        match self.database_of(replica.app) {
+            Some(database) => Some(self.apps.scales[database].serving_since?.max(since)),
+            None => Some(since),
+        }
+    }
+
+    /// Returns the application without which this one cannot start.
+    pub(crate) fn database_of(&self, app: usize) -> Option<usize> {
+        (self.apps.all[app].function == Function::Client).then_some(app + 1)
+    }
+
+    /// Reports whether the bad image makes the Pods of this application end `Failed`.
+    pub(crate) fn has_failing_pods(&self, app: usize) -> bool {
+        let app = &self.apps.all[app];
+        self.apps.broken_pods == BrokenPods::Fail
+            && app.harm == Some(Harm::Crash)
+            && !app.owner.restarts_containers()
+            && !app.owner.runs_to_completion()
+    }
+
+    /// Returns the exit of a container that has done its work, or has crashed for good.
+    pub(crate) fn run_replica(&self, replica: Replica, node: &str, since: Seconds) -> Option<Exit> {
+        if self.has_failing_pods(replica.app) && self.harm_on(replica, node).is_some() {
+            return self
+                .is_due(since + CRASH_AFTER)
+                .then(|| Exit::new(CRASHED, "it crashed"));
+        }
         let is_done =
             self.apps.all[replica.app].owner.runs_to_completion() && self.is_due(since + WORK);
         is_done.then(|| Exit::new(0, ""))

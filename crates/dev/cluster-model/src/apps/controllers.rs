@@ -2,30 +2,36 @@
 
 use serde_json::json;
 
+use super::containers::CRASHED;
 use super::{Member, objects};
 use crate::scenario::OLD_IMAGE;
 use crate::state::app::{Change, Owner, Replica};
+use crate::state::pod::Run;
 use crate::store::{Kind, Object};
+use crate::time::Seconds;
 use crate::world::{Actor, World};
 
+/// The time for which a crashed Pod stays before it is replaced grows by this with each crash.
+const BACKOFF: Seconds = 10;
+const MAX_BACKOFF: Seconds = 60;
+
 impl World {
-    /// Changes Deployments when the first node has booted a new image.
+    /// Changes applications when the first node has booted a new image.
     pub(super) fn apply_changes(&mut self) {
-        let apps = &mut self.apps;
-        let Some(image) = self
-            .machines
-            .values()
-            .map(|machine| &machine.booted.image)
-            .find(|image| *image != OLD_IMAGE && !apps.images.contains(image))
-        else {
-            return;
-        };
-        apps.images.push(image.clone());
-        for (app, scale) in apps.all.iter().zip(&mut apps.scales) {
+        for machine in self.machines.values() {
+            let image = &machine.booted.image;
+            if image != OLD_IMAGE && !self.apps.images.contains_key(image) {
+                self.apps.images.insert(image.clone(), self.now);
+            }
+        }
+        for (index, app) in self.apps.all.iter().enumerate() {
+            let is_due = |booted: &&Seconds| self.is_due(**booted + app.change_delay);
+            let images = self.apps.images.values().filter(is_due).count();
+            let scale = &mut self.apps.scales[index];
             match app.change {
                 None => {}
-                Some(Change::Rolled | Change::RolledEagerly) => scale.sets.push(0),
-                Some(Change::ScaledDown) => scale.replicas = app.nodes.len() - 1,
+                Some(Change::Rolled | Change::RolledEagerly) => scale.sets.resize(images + 1, 0),
+                Some(Change::ScaledDown) => scale.replicas = app.nodes.len() - images.min(1),
             }
         }
     }
@@ -57,7 +63,7 @@ impl World {
                 self.publish_controller(app, Kind::DaemonSet, 0, replicas);
                 self.replace_ordinals(app, &members);
             }
-            Owner::Custom(_) | Owner::Ephemeral(_) | Owner::NodeProcess(_) => {
+            Owner::Custom(_) | Owner::Ephemeral(_) | Owner::NodeProcess(_) | Owner::Machine(_) => {
                 self.replace_ordinals(app, &members);
             }
         }
@@ -149,12 +155,25 @@ impl World {
                 ordinal,
                 revision: 0,
             };
-            let member = members.iter().find(|it| it.replica == replica);
+            let mut member = members.iter().find(|it| it.replica == replica);
+            if let Some(crashed) = member
+                && let Some(at) = self.crashed_at(crashed)
+            {
+                let backoff = BACKOFF * (self.apps.scales[app].crashes + 1);
+                if !self.is_due(at + backoff.min(MAX_BACKOFF)) {
+                    continue;
+                }
+                self.apps.scales[app].crashes += 1;
+                self.discard(Kind::Pod, crashed.pod.name());
+                member = None;
+            }
+            let is_wanted = ordinal < self.apps.scales[app].replicas;
             match (member, owner) {
-                (Some(member), _) if member.is_finished() => {
+                (Some(member), _) if member.is_finished() || !is_wanted => {
                     self.discard(Kind::Pod, member.pod.name());
                 }
                 (Some(_), _) => {}
+                (None, _) if !is_wanted => {}
                 (None, Owner::NodeProcess(_)) if self.is_cordoned(node) => {}
                 (None, Owner::NodeProcess(_) | Owner::DaemonSet) => {
                     self.request_member(replica, Some(node));
@@ -164,6 +183,14 @@ impl World {
             if owner == Owner::StatefulSet && !member.is_some_and(Member::is_available) {
                 return;
             }
+        }
+    }
+
+    /// Returns when a Pod has crashed, if the API shows it as `Failed` for that reason.
+    pub(crate) fn crashed_at(&self, member: &Member) -> Option<Seconds> {
+        match &self.pods.get(member.pod.name())?.run {
+            Run::Ended { at, exit } if exit.code == CRASHED && member.is_finished() => Some(*at),
+            _ => None,
         }
     }
 

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::machines::CONTROL_PLANE;
-use crate::state::app::{App, Function, Limit, Owner, Pdb, Placement, Replica, Storage};
+use crate::state::app::{
+    App, Function, Limit, Owner, Pdb, Placement, Replica, Storage, UnhealthyPods,
+};
 use crate::store::Kind;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -68,6 +70,7 @@ pub(super) fn pod(app: &App, replica: Replica, serial: usize) -> Value {
         Owner::DaemonSet => (&unique, ("apps/v1", "DaemonSet"), &app.name),
         Owner::Job => (&unique, ("batch/v1", "Job"), &app.name),
         Owner::Custom(kind) | Owner::NodeProcess(kind) => (&stable, kind, &app.name),
+        Owner::Machine(kind) => (&unique, kind, &app.name),
         Owner::Ephemeral(kind) => (&unique, kind, &unique),
     };
     let mut pod = template(app, replica.ordinal, replica.revision);
@@ -167,6 +170,9 @@ pub(super) fn budget(budget: &Pdb, apps: &[App]) -> Value {
         Limit::MinAvailable(count) => json!({"minAvailable": count}),
         Limit::MinPercent(percent) => json!({"minAvailable": format!("{percent}%")}),
     };
+    if first.unhealthy_pods == UnhealthyPods::AlwaysAllow {
+        object["spec"]["unhealthyPodEvictionPolicy"] = json!(first.unhealthy_pods);
+    }
     let selector = &mut object["spec"]["selector"];
     selector["matchExpressions"] = json!([{"key": "app", "operator": "In", "values": names}]);
     if let Some(role) = budget.role {

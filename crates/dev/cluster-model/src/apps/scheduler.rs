@@ -1,5 +1,7 @@
 //! The scheduler, and the controller that attaches volumes.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 
 use super::{Member, objects};
@@ -18,7 +20,7 @@ impl World {
                 .store
                 .list(Kind::Node)
                 .into_iter()
-                .filter(|node| self.fits(member, node))
+                .filter(|node| self.rejection(member, node).is_none())
                 .min_by_key(|node| {
                     let siblings = self.replicas_on(node.name()).filter(|it| it.app == app);
                     (siblings.count(), node.name() < self.home(app))
@@ -32,13 +34,35 @@ impl World {
                 let binding =
                     json!({"spec": {"nodeName": node.name()}, "status": {"conditions": null}});
                 self.patch(Kind::Pod, name, &binding, Actor::Kubernetes);
-            } else if member.pod["status"]["conditions"].is_null() {
-                let patch = json!({"status": {"conditions": [
-                    {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
-                ]}});
+                continue;
+            }
+            let message = self.explain_pending(member);
+            if member.pod["status"]["conditions"][0]["message"] != message {
+                let patch = json!({"status": {"conditions": [{
+                    "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
+                    "message": message,
+                }]}});
                 self.patch(Kind::Pod, member.pod.name(), &patch, Actor::Kubernetes);
             }
         }
+    }
+
+    /// Returns the scheduler's message for a Pod that fits no node.
+    fn explain_pending(&self, member: &Member) -> String {
+        let nodes = self.store.list(Kind::Node);
+        let mut counts = BTreeMap::<_, usize>::new();
+        for reason in nodes.iter().filter_map(|it| self.rejection(member, it)) {
+            *counts.entry(reason).or_default() += 1;
+        }
+        let reasons: Vec<_> = counts
+            .iter()
+            .map(|(reason, count)| format!("{count} {reason}"))
+            .collect();
+        format!(
+            "0/{} nodes are available: {}.",
+            nodes.len(),
+            reasons.join(", ")
+        )
     }
 
     fn replicas_on(&self, node: &str) -> impl Iterator<Item = Replica> {
@@ -48,24 +72,33 @@ impl World {
             .filter_map(|pod| pod.replica)
     }
 
-    fn fits(&self, member: &Member, node: &Object) -> bool {
+    /// Returns why a Pod does not fit a node, in the scheduler's words.
+    fn rejection(&self, member: &Member, node: &Object) -> Option<&'static str> {
         let name = node.name();
-        let app = &self.apps.all[member.replica.app];
+        let replica = member.replica;
+        let app = &self.apps.all[replica.app];
         let is_large = |it: &Replica| self.apps.all[it.app].placement == Placement::Large;
-        let has_room = match app.placement {
-            Placement::Anywhere | Placement::OneNode => true,
-            Placement::OnePerNode => self
-                .replicas_on(name)
-                .all(|it| it.app != member.replica.app),
-            Placement::Large => {
-                self.replicas_on(name).filter(is_large).count() < self.apps.capacity
+        Some(match app.placement {
+            _ if is_cordoned(node) => "node(s) were unschedulable",
+            _ if app.pin(replica.ordinal).is_some_and(|pin| pin != name) => {
+                "node(s) didn't match Pod's node affinity/selector"
             }
-        };
-        has_room
-            && is_ready(node)
-            && !is_cordoned(node)
-            && self.can_run_on(&member.pod, name)
-            && self.harm_on(member.replica, name) != Some(Harm::NoDevice)
+            _ if !is_ready(node) || !self.can_run_on(&member.pod, name) => {
+                "node(s) had untolerated taint(s)"
+            }
+            _ if self.harm_on(replica, name) == Some(Harm::NoDevice) => {
+                "Insufficient example.com/device"
+            }
+            Placement::OnePerNode if self.replicas_on(name).any(|it| it.app == replica.app) => {
+                "node(s) didn't match pod anti-affinity rules"
+            }
+            Placement::Large
+                if self.replicas_on(name).filter(is_large).count() >= self.apps.capacity =>
+            {
+                "Insufficient cpu"
+            }
+            _ => return None,
+        })
     }
 
     /// Detaches each volume that no Pod on its node uses, and attaches it where one waits for it.

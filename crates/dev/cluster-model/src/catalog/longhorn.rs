@@ -14,13 +14,10 @@ use serde_json::{Value, json};
 
 use crate::state::app::{App, Function, Limit, Owner, Pdb, Placement, Storage};
 use crate::store::Kind;
-use crate::time::Seconds;
 use crate::world::World;
 
 const API_VERSION: &str = "longhorn.io/v1beta2";
 const NAMESPACE: &str = "longhorn-system";
-/// Time from the start of an instance manager until its replicas have caught up.
-const REBUILD: Seconds = 30;
 
 pub(super) fn apps(hosts: &[&'static str]) -> Vec<App> {
     let manager = |&host: &&'static str| App {
@@ -98,7 +95,7 @@ impl World {
     fn robustness(&self, volume: &str, managers: &[usize]) -> &'static str {
         if !self.apps.attachments.contains_key(volume) {
             "unknown"
-        } else if managers.iter().all(|&it| self.has_served_for(it, REBUILD)) {
+        } else if managers.iter().all(|&it| self.has_recovered(it)) {
             "healthy"
         } else {
             "degraded"
@@ -117,8 +114,7 @@ impl World {
             let status = json!({"robustness": self.robustness(volume, managers)});
             self.publish_status(Kind::Volume, API_VERSION, NAMESPACE, volume, &status);
         }
-        let is_safe =
-            |&it: &usize| self.has_served_for(it, REBUILD) && !self.is_cordoned(self.home(it));
+        let is_safe = |&it: &usize| self.has_recovered(it) && !self.is_cordoned(self.home(it));
         let is_protected = |&manager: &usize| {
             let node = self.home(manager);
             let has_budget = self.apps.budgets.iter().any(|it| it.apps == [manager]);

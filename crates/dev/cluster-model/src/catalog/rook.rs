@@ -13,13 +13,10 @@ use serde_json::{Value, json};
 
 use crate::state::app::{App, CustomKind, Function, Limit, Pdb, Placement};
 use crate::store::Kind;
-use crate::time::Seconds;
 use crate::world::World;
 
 const CLUSTER: CustomKind = ("ceph.rook.io/v1", "CephCluster");
 const NAMESPACE: &str = "rook-ceph";
-/// Time from the start of a daemon until Ceph has recovered, and Rook has noticed that.
-const RECOVERY: Seconds = 30;
 
 pub(super) fn apps(osds: usize, hosts: &[&'static str]) -> Vec<App> {
     let mut apps = Vec::new();
@@ -49,7 +46,7 @@ impl World {
     fn have_recovered(&self, daemons: Function) -> bool {
         self.apps_with(daemons)
             .into_iter()
-            .all(|it| self.has_served_for(it, RECOVERY))
+            .all(|it| self.has_recovered(it))
     }
 
     pub(super) fn is_ceph_healthy(&self) -> bool {

@@ -1,24 +1,67 @@
-//! The second promise: a bad image stops early, and its damage does not keep the fix away.
+//! The second promise: a bad image stops early, the status blames the nodes that it has broken, and
+//! its damage does not keep the fix away.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::upgrade::{DRAIN_TIMEOUT, End, WORKLOAD_TIMEOUT};
-use crate::apps::Member;
+use super::cluster::{Cluster, Defect, Fix};
+use super::limit::KnownLimit;
+use super::upgrade::End;
 use crate::run::{Controllers, run_until};
-use crate::scenario::{MAIN, NEW_IMAGE, Operation};
-use crate::state::app::{Function, Harm, Storage};
-use crate::state::history::{entries, track};
+use crate::scenario::{MAIN, OLD_IMAGE, Operation};
+use crate::script::FIRST_OPERATION;
+use crate::state::app::Function;
+use crate::state::history::track;
 use crate::store::Kind;
 use crate::time::Seconds;
-use crate::world::World;
+use crate::world::{Actor, World};
 
-pub(super) const CONCURRENT_ROLLOUT: &str = "limit concurrent-rollout";
-const BROKEN_INSTANCE_MANAGER: &str = "limit broken-instance-manager";
+/// The age up to which the controller uses the result of a health check.
+const HEALTH_CACHE: Seconds = 15;
+/// Time for which a Pod has to be broken before a failure, so that its node must be blamed.
+const EVIDENT: Seconds = 15;
+/// The most nodes that fail at once for their Pods.
+const MAX_BLAMED: usize = 3;
+
+/// How plainly the API shows what a bad image does. The figures are reported for each kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DefectKind {
+    /// The node fails by itself, or a Pod stays unready.
+    #[default]
+    Ordinary,
+    /// Pods get no node, as in a full cluster.
+    LostDevice,
+    /// Pods end `Failed`, and are replaced.
+    FailedPods,
+}
+
+/// How far a bad image has got, whether or not the guarantees allow that.
+#[derive(Clone, Debug, Default)]
+pub struct BadImage {
+    /// What the image does.
+    pub kind: DefectKind,
+    /// The number of nodes that have booted it.
+    pub booted: usize,
+    /// The nodes that the status shows as failed.
+    pub failed: Vec<String>,
+    /// With one node at a time, another node has booted it after the first damage.
+    pub has_spread: bool,
+    /// The upgrade has ended `Completed` with a broken workload.
+    pub has_completed_broken: bool,
+    /// The upgrade has stopped, and a node with a broken Pod is not `Failed`.
+    pub has_unblamed_node: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    BadImage,
+    /// The remedy for a lost device.
+    FixOfUpgradedNodes,
+    Fix,
+}
 
 /// Upgrades to the bad image, and then to its fix. That is expected to get through if `is_passable`
 /// says that a good image does.
@@ -26,227 +69,347 @@ pub(super) fn run(
     cluster: &Cluster,
     is_passable: bool,
     controllers: Controllers,
-) -> Arc<Mutex<World>> {
+) -> (Arc<Mutex<World>>, BadImage) {
+    let world = cluster.world(cluster.defect);
     let mut spread = Spread::default();
-    let mut is_fixed = false;
-    run_until(cluster.world(cluster.defect), controllers, &mut |world| {
+    if cluster.defect == Some(Defect::LosesDevice) {
+        spread.result.kind = DefectKind::LostDevice;
+    } else if (0..world.apps.all.len()).any(|app| world.has_failing_pods(app)) {
+        spread.result.kind = DefectKind::FailedPods;
+    }
+    let mut stage = Stage::BadImage;
+    let world = run_until(world, controllers, &mut |world| {
         world.request_upgrade(cluster);
-        if !is_fixed {
-            spread.check(world, cluster);
+        if stage == Stage::BadImage {
+            spread.follow(world, cluster);
         }
-        match world.upgrade_result() {
-            None => false,
-            Some(End::Completed) => {
-                if let Some(app) = world.damaged_app() {
-                    let class = spread.class("G9 bad-image-completed", app);
-                    world.report_damage(class, app, "the upgrade completes");
+        let Some(end) = world.upgrade_result(cluster) else {
+            return false;
+        };
+        match (stage, end) {
+            (Stage::BadImage, End::Completed) => spread.check_completion(world),
+            (Stage::BadImage, _) => {
+                spread.check_blame(world, cluster, is_passable);
+                if is_passable {
+                    stage = world.request_fix(cluster);
+                    return false;
                 }
-                true
             }
-            Some(_) if !is_passable => true,
-            Some(end) if is_fixed => {
-                let class = match world.limit_of_drain(&end).or(world.limit_of_fix(cluster)) {
-                    Some(limit) => limit.to_owned(),
-                    None => format!("G6 fix-{}", end.name()),
-                };
-                world.violate(class, world.upgrade_message());
-                true
+            (Stage::FixOfUpgradedNodes, End::Completed) => {
+                world.log("* the administrator selects all nodes");
+                world.edit_spec(&json!({"nodeSelector": null}));
+                stage = Stage::Fix;
+                return false;
             }
-            Some(_) => {
-                is_fixed = true;
-                // What it has seen says nothing about the fix.
-                spread = Spread::default();
-                world.log("* the administrator sets a fixed image");
-                world.edit_spec(&json!({"image": Operation::Upgrade.newer_image()}));
-                false
+            (Stage::Fix, End::Completed) => {
+                if let Some(&app) = Damage::of(world, &Damage::default()).apps.first() {
+                    world.violate("G9 fix-leaves-damage", world.describe_shortfall(app));
+                }
+            }
+            (_, end) => {
+                let class = format!("G6 fix-{}", end.name());
+                world.report(
+                    world.limit_of_fix(cluster),
+                    &class,
+                    &world.upgrade_message(),
+                );
             }
         }
-    })
+        true
+    });
+    (world, spread.result)
+}
+
+/// What the bad image has broken at one moment.
+#[derive(Default)]
+struct Damage {
+    apps: BTreeSet<usize>,
+    since: Option<Seconds>,
+    /// Since when each application has had a broken Pod on each node that runs the image.
+    hosts: BTreeMap<(usize, String), Seconds>,
+    /// The damaged applications whose broken Pods all come from their user's rollout.
+    only_rolled: BTreeSet<usize>,
+    /// All applications that are completely down, and have a Pod without a node.
+    down_without_node: BTreeSet<usize>,
+}
+
+impl Damage {
+    fn of(world: &World, before: &Self) -> Self {
+        let mut damage = Self {
+            since: before.since,
+            ..Self::default()
+        };
+        for app in 0..world.apps.all.len() {
+            for member in world.broken_members(app) {
+                if damage.apps.insert(app) && world.is_only_rolled_onto_bad_nodes(app) {
+                    damage.only_rolled.insert(app);
+                }
+                if world.runs_bad_image(member.node()) {
+                    let key = (app, member.node().to_owned());
+                    let since = before.hosts.get(&key).copied().unwrap_or(world.now);
+                    damage.hosts.insert(key, since);
+                }
+            }
+            if world.is_down_without_node(app) {
+                damage.down_without_node.insert(app);
+            }
+        }
+        track(&mut damage.since, !damage.apps.is_empty(), world.now);
+        damage
+    }
+
+    /// Returns an upgraded node on which a Pod of this application is broken.
+    fn host_of(&self, app: usize) -> Option<&str> {
+        Some(&self.hosts.keys().find(|it| it.0 == app)?.1)
+    }
 }
 
 /// Follows the nodes that the bad image reaches.
 #[derive(Default)]
 struct Spread {
-    started: BTreeSet<String>,
-    damaged_since: Option<Seconds>,
+    result: BadImage,
+    claimed: BTreeSet<String>,
+    written: BTreeSet<String>,
+    /// The number of evictions that have been checked.
+    evictions: usize,
+    last_failure: Option<Seconds>,
+    /// The damage at the previous tick. That is what the controller could see when it did what the
+    /// current tick shows.
+    damage: Damage,
+    has_had_damage: bool,
+    /// The applications that had a PDB which requires Pods before the upgrade.
+    protected: BTreeSet<usize>,
     /// The applications that were short because of their user's rollout when a node was claimed,
     /// and have been since. To later nodes, their Pods were unready before the drain.
     short_for_rollout: BTreeSet<usize>,
-    /// The application whose damage came only from such a rollout at the previous check. A claim
-    /// is seen one check later, when its drain has moved Pods already.
-    only_rolled: Option<usize>,
 }
 
 impl Spread {
-    fn class(&self, violation: &'static str, app: usize) -> &'static str {
-        if self.short_for_rollout.contains(&app) || self.only_rolled == Some(app) {
-            CONCURRENT_ROLLOUT
-        } else {
-            violation
+    fn follow(&mut self, world: &mut World, cluster: &Cluster) {
+        if world.now == FIRST_OPERATION {
+            self.protected = world
+                .apps
+                .budgets
+                .iter()
+                .filter(|it| world.budget_status(it).desired > 0)
+                .flat_map(|it| it.apps.clone())
+                .collect();
         }
+        if world.now < FIRST_OPERATION || world.last_tick < world.now {
+            return;
+        }
+        let damage = Damage::of(world, &self.damage);
+        self.check_claims(world, cluster, &damage);
+        let booted = world.machines.values().filter(|it| it.boot > 1).count();
+        if cluster.concurrency.is_none() {
+            self.check_evictions(world);
+            self.check_writes(world);
+            self.result.has_spread |= self.has_had_damage && booted > self.result.booted;
+        }
+        self.result.booted = booted;
+        let failed: Vec<_> = world.failed_nodes().into_keys().collect();
+        if failed != self.result.failed {
+            self.result.failed = failed;
+            self.last_failure = Some(world.now);
+        }
+        self.has_had_damage |= damage.since.is_some();
+        self.damage = damage;
     }
 
-    fn check(&mut self, world: &mut World, cluster: &Cluster) {
-        let Some(request) = world.history.requests.get(MAIN) else {
-            return;
-        };
-        let new: Vec<String> = request
+    /// Checks that no node starts while a workload is broken.
+    fn check_claims(&mut self, world: &mut World, cluster: &Cluster, current: &Damage) {
+        let new: Vec<String> = world.history.requests[MAIN]
             .nodes
             .iter()
-            .filter(|(name, attempt)| attempt.claimed_at > 0 && !self.started.contains(*name))
+            .filter(|(name, attempt)| attempt.claimed_at > 0 && !self.claimed.contains(*name))
             .map(|(name, _)| name.clone())
             .collect();
-        let damaged = world.damaged_app();
-        // Other slots stay open until the node that has lost the workload fails.
-        let grace = match cluster.concurrency {
-            None => 0,
-            Some(_) => DRAIN_TIMEOUT + WORKLOAD_TIMEOUT,
-        };
-        if let (Some(node), Some(app), Some(since)) = (new.first(), damaged, self.damaged_since)
-            && world.now > since + grace
-        {
-            world.report_damage(
-                self.class("G9 bad-image-spreads", app),
-                app,
-                &format!("{node} starts"),
-            );
+        if let (Some(node), Some(since)) = (new.first(), self.damage.since) {
+            for &app in &current.apps {
+                let grace = match cluster.concurrency {
+                    // Other slots stay open until the node that has lost the workload fails.
+                    Some(_) => cluster.timeouts.total(),
+                    None if world.apps.all[app].is_checked => HEALTH_CACHE,
+                    None => 0,
+                };
+                if world.now > since + grace {
+                    self.report(
+                        world,
+                        "G9 bad-image-spreads",
+                        app,
+                        &format!("{node} starts"),
+                    );
+                }
+            }
         }
         self.short_for_rollout.retain(|&app| world.is_short(app));
         for node in &new {
             let down =
                 (0..world.apps.all.len()).filter(|&app| world.is_down_for_rollout(app, node));
-            self.short_for_rollout.extend(down.chain(self.only_rolled));
+            self.short_for_rollout.extend(down);
+            self.short_for_rollout.extend(&self.damage.only_rolled);
         }
-        self.only_rolled = damaged.filter(|&app| world.is_only_rolled_onto_bad_nodes(app));
-        self.started.extend(new);
-        track(&mut self.damaged_since, damaged.is_some(), world.now);
+        self.claimed.extend(new);
+    }
+
+    /// Checks that the last serving replica stays while another is broken on an upgraded node.
+    fn check_evictions(&mut self, world: &mut World) {
+        while let Some(eviction) = world.apps.evictions.get(self.evictions).cloned() {
+            self.evictions += 1;
+            if eviction.serving_here + eviction.serving_elsewhere == 1
+                && let Some(host) = self.damage.host_of(eviction.app)
+            {
+                let event = format!("the last Pod is evicted although one fails on {host}");
+                self.report_unless_checked(
+                    world,
+                    "G9 bad-image-takes-last-pod",
+                    eviction.app,
+                    &event,
+                );
+            }
+        }
+    }
+
+    /// Checks that no node is written while a workload that its drain has evicted is broken on an
+    /// upgraded node.
+    fn check_writes(&mut self, world: &mut World) {
+        let Some(node) = world
+            .history
+            .operations
+            .values()
+            .flat_map(|record| &record.work)
+            .find(|(node, work)| work.jobs > 0 && !self.written.contains(*node))
+            .map(|(node, _)| node.clone())
+        else {
+            return;
+        };
+        let evicted: BTreeSet<usize> = world
+            .apps
+            .evictions
+            .iter()
+            .filter(|it| it.node == node)
+            .map(|it| it.app)
+            .collect();
+        // A wait would prolong an outage, and the replacements may need what is down.
+        let is_exempt = !self.damage.down_without_node.is_subset(&self.protected);
+        for app in evicted {
+            if !is_exempt && let Some(host) = self.damage.host_of(app) {
+                let event = format!("{node} is written although a Pod fails on {host}");
+                self.report_unless_checked(world, "G9 bad-image-written-again", app, &event);
+            }
+        }
+        self.written.insert(node);
+    }
+
+    fn check_completion(&mut self, world: &mut World) {
+        self.result.has_completed_broken = !self.damage.apps.is_empty();
+        for &app in &self.damage.apps {
+            self.report(
+                world,
+                "G9 bad-image-completed",
+                app,
+                "the upgrade completes",
+            );
+        }
+    }
+
+    /// Checks that an upgrade that has stopped blames the nodes with broken Pods, and no node that
+    /// is unchanged.
+    fn check_blame(&mut self, world: &mut World, cluster: &Cluster, is_passable: bool) {
+        let failed = world.failed_nodes();
+        let stopped_at = self.last_failure.unwrap_or(world.now);
+        for ((app, host), since) in &self.damage.hosts {
+            if failed.contains_key(host) {
+                continue;
+            }
+            self.result.has_unblamed_node = true;
+            if failed.len() < MAX_BLAMED && since + EVIDENT <= stopped_at {
+                let event = format!("{host} has not failed although a Pod fails there");
+                self.report_unless_checked(world, "G9 bad-image-not-blamed", *app, &event);
+            }
+        }
+        // A drain may also time out as with a good image, behind a failed node, or for a device.
+        let may_be_blocked = !is_passable
+            || failed.keys().any(|node| world.machines[node].boot > 1)
+            || self.result.kind == DefectKind::LostDevice;
+        for (node, reason) in &failed {
+            if world.machines[node].boot == 1 && (reason == "WorkloadsNotReady" || !may_be_blocked)
+            {
+                let limit = match self.damage.apps.first() {
+                    Some(&app) if world.apps.all[app].is_checked => continue,
+                    Some(&app) => self.limit(world, app),
+                    None => world.limit_of_progress(cluster),
+                };
+                let explanation = format!("{node} fails with {reason}, and has not rebooted");
+                world.report(limit, "G9 bad-image-fails-unchanged-node", &explanation);
+            }
+        }
+    }
+
+    /// Returns the limit that hides the damage of this application from the operator, if one does.
+    fn limit(&self, world: &World, index: usize) -> Option<KnownLimit> {
+        let app = &world.apps.all[index];
+        if app.function == Function::Addon {
+            (app.change_delay > 0).then_some(KnownLimit::BrokenAddon)
+        } else if app.function == Function::Webhook
+            && world.failed_nodes().values().any(|it| it == "PodRejected")
+        {
+            Some(KnownLimit::BrokenWebhook)
+        } else if world.has_failing_pods(index) {
+            Some(KnownLimit::FailedPods)
+        } else {
+            let is_rolled =
+                self.short_for_rollout.contains(&index) || self.damage.only_rolled.contains(&index);
+            is_rolled.then_some(KnownLimit::ConcurrentRollout)
+        }
+    }
+
+    fn report(&self, world: &mut World, class: &str, app: usize, event: &str) {
+        let explanation = format!("{event}, and {}", world.describe_shortfall(app));
+        world.report(self.limit(world, app), class, &explanation);
+    }
+
+    /// A health check, as a remedy, holds back only nodes that have not started, and fails none.
+    fn report_unless_checked(&self, world: &mut World, class: &str, app: usize, event: &str) {
+        if !world.apps.all[app].is_checked {
+            self.report(world, class, app, event);
+        }
     }
 }
 
 impl World {
-    /// Returns an application that is short of a Pod which the bad image keeps from working.
-    fn damaged_app(&self) -> Option<usize> {
-        (0..self.apps.all.len()).find(|&app| {
-            self.apps.all[app].harm.is_some()
-                && self.is_short(app)
-                && self
-                    .members(app)
-                    .iter()
-                    .any(|it| it.is_active() && self.is_harmed(it))
-        })
-    }
-
-    fn is_harmed(&self, member: &Member) -> bool {
-        match member.node() {
-            "" => self.machines.keys().any(|node| {
-                self.harm_on(member.replica, node) == Some(Harm::NoDevice)
-                    && self.can_run_on(&member.pod, node)
-            }),
-            node => self.harm_on(member.replica, node).is_some(),
-        }
-    }
-
-    /// Reports whether a rollout has left no serving Pod, before the image has harmed any.
-    fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
-        let members = self.members(app);
-        self.serving_replicas(app) == 0
-            && !members.iter().any(|it| self.is_harmed(it))
-            && members
-                .iter()
-                .any(|it| it.replica.revision > 0 && it.node() == node)
-    }
-
-    /// Returns the documented limit that keeps the fix away, if one does.
-    fn limit_of_fix(&self, cluster: &Cluster) -> Option<&'static str> {
-        // A drain cannot tell a lost device from a full cluster, so no node is marked for repair.
-        let lacks_device = self
-            .apps
-            .all
-            .iter()
-            .any(|app| app.harm == Some(Harm::NoDevice) && app.budget.is_some());
-        if lacks_device
-            && cluster.concurrency.is_some()
-            && self
-                .upgrade_result()
-                .is_some_and(|end| end.name() == "DrainTimedOut")
-        {
-            return Some("limit lost-device");
-        }
-        let app = self.damaged_app()?;
-        // No node has failed for them, so the health check on volumes holds the fix too.
-        if self.has_only_broken_instance_managers()
-            && self.upgrade_result() == Some(End::Stuck)
-            && !self.is_storage_healthy()
-        {
-            return Some(BROKEN_INSTANCE_MANAGER);
-        }
-        if self.is_volume_held_by_budget(app) {
-            return Some("limit unhealthy-pod-budget");
-        }
-        let is_webhook = self.apps.all[app].function == Function::Webhook;
-        (is_webhook && self.serving_replicas(app) == 0).then_some("limit broken-webhook")
-    }
-
-    /// Reports whether a drain has timed out between two PDBs: the user's keeps a broken Pod on the
-    /// node, and Longhorn's stays closed for the volume of that Pod.
-    fn is_volume_held_by_budget(&self, index: usize) -> bool {
-        let app = &self.apps.all[index];
-        let operations = self.store.list(Kind::NodeOp);
-        let has_timed_out = |node: &str| {
-            operations
-                .iter()
-                .flat_map(entries)
-                .any(|(name, entry)| name == node && entry["reason"] == "DrainTimedOut")
+    fn request_fix(&mut self, cluster: &Cluster) -> Stage {
+        let mut spec = match cluster.fix {
+            Fix::NewerImage => json!({"image": Operation::Upgrade.newer_image()}),
+            Fix::PreviousImage => json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}),
         };
-        self.apps.longhorn_copies.is_some()
-            && app.storage == Some(Storage::Attached)
-            && self.members(index).iter().any(|it| {
-                self.is_harmed(it)
-                    && has_timed_out(it.node())
-                    && !self.budgets_allow_eviction_of_replica(&it.pod)
-            })
+        // The checks of a remedy would hold the fix too, because no node has failed.
+        if self.apps.all.iter().any(|app| app.is_checked) {
+            spec["healthChecks"] = json!(null);
+        }
+        let mut stage = Stage::Fix;
+        if cluster.remedies.contains(&KnownLimit::LostDevice) {
+            stage = Stage::FixOfUpgradedNodes;
+            spec["nodeSelector"] = json!({"matchLabels": {"pool": "upgraded"}});
+            let patch = json!({"metadata": {"labels": {"pool": "upgraded"}}});
+            for node in cluster.nodes() {
+                if self.runs_bad_image(node) {
+                    self.patch(Kind::Node, node, &patch, Actor::Administrator);
+                }
+            }
+        }
+        self.log(format!("* the administrator sets {spec}"));
+        self.edit_spec(&spec);
+        self.request_fault = cluster.fault;
+        stage
     }
 
-    /// Reports whether no upgraded node had a Pod of this application before its user rolled it
-    /// out. The API does not tell such a Pod from one with a bad template.
-    fn is_only_rolled_onto_bad_nodes(&self, app: usize) -> bool {
-        self.apps.all[app]
-            .nodes
-            .iter()
-            .all(|node| self.machines[*node].booted.image != NEW_IMAGE)
-            && self
-                .members(app)
-                .iter()
-                .filter(|it| self.is_harmed(it))
-                .all(|it| it.replica.revision > 0)
-    }
-
-    /// Their Pods never restart, so the API does not tell them from CI runners that have finished.
-    fn has_only_broken_instance_managers(&self) -> bool {
-        self.apps
-            .all
-            .iter()
-            .filter(|app| app.harm.is_some())
-            .all(|app| app.function == Function::InstanceManager)
-    }
-
-    fn report_damage(&mut self, class: &str, app: usize, event: &str) {
-        // Only the distribution knows that it has rolled an addon on a node that was not upgraded.
-        let is_remote =
-            self.apps.all[app].harm == Some(Harm::BadTemplate) && self.machines.len() > 1;
-        let class = if is_remote {
-            "limit broken-addon"
-        } else if self.has_only_broken_instance_managers() {
-            BROKEN_INSTANCE_MANAGER
-        } else {
-            class
-        };
-        let explanation = format!(
-            "{event}, and {} has {} of {} Pods",
+    fn describe_shortfall(&self, app: usize) -> String {
+        format!(
+            "{} has {} of {} Pods",
             self.apps.all[app].name,
             self.serving_replicas(app),
             self.apps.scales[app].replicas
-        );
-        self.violate(class, explanation);
+        )
     }
 }

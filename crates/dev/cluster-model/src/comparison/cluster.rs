@@ -6,12 +6,20 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::limit::KnownLimit;
 use crate::catalog::{Entry, is_default};
-use crate::scenario::{Operation, Role, Scenario, Shape};
+use crate::scenario::{NAMESPACE, Operation, Role, Scenario, Shape};
 use crate::setting::Setting;
-use crate::state::app::{App, Function, Harm, Placement, Shutdown, Storage};
+use crate::state::app::{App, BrokenPods, Function, Harm, Placement, Shutdown, Storage};
+use crate::state::faults::RequestFault;
 use crate::store::Kind;
+use crate::time::Seconds;
 use crate::world::{Actor, World};
+
+/// Time in which storage recovers, unless the cluster says otherwise.
+const STORAGE_RECOVERY: Seconds = 30;
+/// Time from the boot of the first server until a late addon rolls out. Its soak is over by then.
+const ADDON_DELAY: Seconds = 60;
 
 /// Nodes, what runs on them, and how they are upgraded. Its text is one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,12 +47,67 @@ pub struct Cluster {
     /// The seconds by which the clock of a node is ahead after a reboot, as without a battery.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) boot_clock_error: i64,
+    /// Time that Longhorn and Ceph need after a restart, if they are slow.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) storage_recovery: Option<Seconds>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) timeouts: Timeouts,
+    /// Hits the upgrade to each image once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) fault: Option<RequestFault>,
+    /// The limits whose remedies the administrator applies.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) remedies: Vec<KnownLimit>,
     /// Whether a good image has to get through even if `kubectl drain` does not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) must_complete: bool,
     pub(super) entries: Vec<Entry>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) defect: Option<Defect>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) broken_pods: BrokenPods,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) fix: Fix,
+}
+
+/// The timeouts of the upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Timeouts {
+    pub(super) workload: Seconds,
+    pub(super) drain: Seconds,
+}
+
+impl Timeouts {
+    pub(super) fn doubled(self) -> Self {
+        Self {
+            workload: 2 * self.workload,
+            drain: 2 * self.drain,
+        }
+    }
+
+    /// Returns the longest time that a drain and the wait for its replacements can take.
+    pub(super) fn total(self) -> Seconds {
+        self.workload + self.drain
+    }
+}
+
+/// Enough where nothing takes minutes to start. The operator's defaults would cost more polling.
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            workload: 300,
+            drain: 600,
+        }
+    }
+}
+
+/// The image that the administrator sets after a bad one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Fix {
+    #[default]
+    NewerImage,
+    PreviousImage,
 }
 
 /// What is wrong with the bad image.
@@ -60,6 +123,8 @@ pub(super) enum Defect {
     LosesDevice,
     /// Its version of CoreDNS does not start.
     BreaksAddon,
+    /// The same, and it rolls out only after the soak of the first server.
+    BreaksLateAddon,
     /// Longhorn's instance managers crash on it, and its DaemonSet does not.
     BreaksInstanceManagers,
 }
@@ -71,7 +136,9 @@ impl Defect {
             Self::BreaksVolumes if has_network_volume => Some(Harm::NoMount),
             Self::BreaksFirstEntry if entry == 0 => Some(Harm::Crash),
             Self::LosesDevice if entry == 0 => Some(Harm::NoDevice),
-            Self::BreaksAddon if app.name == "coredns" => Some(Harm::BadTemplate),
+            Self::BreaksAddon | Self::BreaksLateAddon if app.name == "coredns" => {
+                Some(Harm::BadTemplate)
+            }
             Self::BreaksInstanceManagers if app.function == Function::InstanceManager => {
                 Some(Harm::Crash)
             }
@@ -113,6 +180,12 @@ impl Cluster {
         world.script.may_fail_a_node = true;
         world.apps.shutdown = self.shutdown;
         world.apps.boot_clock_error = self.boot_clock_error;
+        world.apps.storage_recovery = self.storage_recovery.unwrap_or(STORAGE_RECOVERY);
+        world.apps.broken_pods = self.broken_pods;
+        world.apps.exempt_namespace = self
+            .remedies
+            .contains(&KnownLimit::BrokenWebhook)
+            .then_some(NAMESPACE);
         let hosts = self.shape().untainted();
         let mut large = Vec::new();
         for (index, entry) in self.entries.iter().enumerate() {
@@ -121,6 +194,12 @@ impl Cluster {
             }
             for mut app in entry.apps(index, &self.nodes(), &hosts) {
                 app.harm = defect.and_then(|defect| defect.harm(index, &app));
+                if app.harm.is_some() && defect == Some(Defect::BreaksLateAddon) {
+                    app.change_delay = ADDON_DELAY;
+                }
+                for limit in &self.remedies {
+                    limit.apply_remedy(&mut app, &hosts);
+                }
                 world.log(format!("{} runs on {}", app.name, app.nodes.join(", ")));
                 world.add_app(&app);
                 if app.placement == Placement::Large {

@@ -2,14 +2,20 @@
 
 use fastrand::Rng;
 
-use super::cluster::{Cluster, Defect};
+use super::cluster::{Cluster, Defect, Fix, Timeouts};
 use crate::catalog::{Entry, Pods};
-use crate::state::app::{Change, Limit, Placement, Shutdown, Startup, Storage};
+use crate::state::app::{BrokenPods, Change, Limit, Placement, Shutdown, Startup, Storage};
+use crate::state::faults::{Loss, RequestFault};
+
+/// A little less than the number of writes with which the controllers upgrade an empty node.
+const WRITES_PER_NODE: usize = 18;
 
 struct Generator {
     rng: Rng,
     /// The number of nodes without a taint.
     hosts: usize,
+    /// Whether storage and some Pods need longer than the 90 seconds of a stalled drain.
+    is_slow: bool,
 }
 
 impl Cluster {
@@ -18,12 +24,14 @@ impl Cluster {
         let mut random = Generator {
             rng: Rng::with_seed(seed),
             hosts: 0,
+            is_slow: false,
         };
         let nodes = random.pick([1, 1, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6]);
         let control_plane = if nodes < 3 { 1 } else { random.pick([1, 1, 3]) };
         let workers = nodes - control_plane;
         let tainted = workers > 0 && random.one_in(3);
         random.hosts = if tainted { workers } else { nodes };
+        random.is_slow = random.one_in(4);
         let entries = random.entries();
         let has_storage = entries.iter().any(|it| it.health_check().is_some());
         Self {
@@ -36,6 +44,24 @@ impl Cluster {
             concurrency: (workers > 1 && random.one_in(2)).then(|| random.pick([2, 2, 3, 0])),
             health_checks: has_storage && !random.one_in(3),
             boot_clock_error: 0,
+            storage_recovery: (has_storage && random.is_slow).then_some(120),
+            timeouts: if random.is_slow {
+                Timeouts::default().doubled()
+            } else {
+                Timeouts::default()
+            },
+            fault: Some(RequestFault {
+                loses: random.pick([
+                    Loss::Controllers,
+                    Loss::Controllers,
+                    Loss::Request,
+                    Loss::Response,
+                ]),
+                write: random.rng.usize(1..=nodes * WRITES_PER_NODE),
+            }),
+            remedies: Vec::new(),
+            broken_pods: random.pick([BrokenPods::StayUnready, BrokenPods::Fail]),
+            fix: Fix::NewerImage,
             must_complete: false,
             defect: Some(random.defect(&entries)),
             entries,
@@ -87,7 +113,7 @@ impl Generator {
 
     fn application(&mut self) -> Entry {
         use Storage::{Attached, EmptyDir, Local, Nfs};
-        match self.rng.u32(..15) {
+        match self.rng.u32(..19) {
             0 => Entry::Runners(Pods {
                 storage: Some(EmptyDir),
                 ..self.pods(2)
@@ -112,6 +138,25 @@ impl Generator {
                 storage: Some(self.pick([Local, Attached])),
                 ..self.pods(3)
             }),
+            15 => {
+                let machines = self.pick([1, 2, 3]);
+                Entry::VirtualMachines(Pods {
+                    storage: Some(self.pick([Local, Attached, Nfs])),
+                    ..self.pods(machines)
+                })
+            }
+            16 => {
+                let workers = self.pick([2, 3]);
+                Entry::Connectors(self.pods(workers))
+            }
+            17 | 18 => Entry::WithDatabase {
+                client: self.replicated(),
+                database: Pods {
+                    storage: Some(self.pick([Local, Attached, Attached])),
+                    placement: self.pick([Placement::Anywhere, Placement::OneNode]),
+                    ..self.pods(1)
+                },
+            },
             // One Pod with its data, which often needs a device of its node.
             9 | 10 => Entry::Deployment(Pods {
                 storage: Some(self.pick([Local, Attached, Attached, Nfs])),
@@ -144,7 +189,11 @@ impl Generator {
         }
         Pods {
             hosts: hosts.into_iter().cycle().take(replicas).collect(),
-            startup: self.pick([Startup::Fast, Startup::Fast, Startup::Slow]),
+            startup: if self.is_slow {
+                self.pick([Startup::Fast, Startup::Seconds(100), Startup::Seconds(150)])
+            } else {
+                self.pick([Startup::Fast, Startup::Fast, Startup::Slow])
+            },
             ..Pods::default()
         }
     }

@@ -4,16 +4,21 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::bad_image::CONCURRENT_ROLLOUT;
 use super::cluster::Cluster;
+use super::limit::{KnownLimit, is_single_and_rolled};
 use super::reference::{Reference, Verdict};
-use super::upgrade::{End, WORKLOAD_TIMEOUT};
+use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::MAIN;
-use crate::state::app::Change;
+use crate::state::app::{Function, Startup};
+use crate::state::pod::Run;
 use crate::store::Kind;
+use crate::time::Seconds;
 use crate::world::World;
+
+/// Time in which a node moves on after the last slow Pod has become Ready.
+const REACTION: Seconds = 60;
 
 pub(super) fn run(
     cluster: &Cluster,
@@ -27,27 +32,24 @@ pub(super) fn run(
     run_until(cluster.world(None), controllers, &mut |world| {
         world.request_upgrade(cluster);
         if long_wait.is_none() {
-            long_wait = world.expired_wait();
+            long_wait = world.expired_wait(cluster);
         }
         if is_comparable && cluster.concurrency.is_none() {
             world.check_availability(reference);
         }
-        let Some(end) = world.upgrade_result() else {
+        let Some(end) = world.upgrade_result(cluster) else {
             return false;
         };
-        if is_comparable
-            && !cluster.must_complete
-            && let Some(limit) = world.limit_of_drain(&end)
-        {
-            world.violate(limit, world.upgrade_message());
-        } else if is_promised && end != End::Completed {
-            world.violate(
-                format!("G6 good-image-{}", end.name()),
-                world.upgrade_message(),
-            );
-        } else if is_promised && let Some(explanation) = &long_wait {
-            world.violate("G6 good-image-waits-out-timeout", explanation);
-        }
+        let (class, explanation) = match (end, &long_wait) {
+            _ if !is_promised => return true,
+            (End::Completed, None) => return true,
+            (End::Completed, Some(wait)) => ("waits-out-timeout".to_owned(), wait.clone()),
+            (end, _) => (end.name().to_owned(), world.upgrade_message()),
+        };
+        let limit = world
+            .limit_of_progress(cluster)
+            .filter(|_| !cluster.must_complete);
+        world.report(limit, &format!("G6 good-image-{class}"), &explanation);
         true
     })
 }
@@ -55,7 +57,7 @@ pub(super) fn run(
 impl World {
     /// Describes a node that has waited as long as it may for a workload: since its claim without
     /// a command, or since its boot without a release.
-    fn expired_wait(&self) -> Option<String> {
+    fn expired_wait(&self, cluster: &Cluster) -> Option<String> {
         self.store.list(Kind::Node).iter().find_map(|node| {
             let name = node.name();
             let work = &self.history.operations[claimant(node)?].work[name];
@@ -67,9 +69,32 @@ impl World {
             } else {
                 return None;
             };
-            (self.now >= since + WORKLOAD_TIMEOUT)
+            (self.now >= since + cluster.timeouts.workload && !self.has_slow_start(cluster))
                 .then(|| format!("{name} has waited since {since} s"))
         })
+    }
+
+    /// Reports whether something that takes minutes is starting, or has just started. Several such
+    /// starts in a row may add up to more than a timeout, although none has passed.
+    fn has_slow_start(&self, cluster: &Cluster) -> bool {
+        self.pods
+            .values()
+            .filter_map(|pod| {
+                let (replica, &Run::Running { since: since @ 1.. }) = (pod.replica?, &pod.run)
+                else {
+                    return None;
+                };
+                let app = &self.apps.all[replica.app];
+                let duration = match (app.startup, app.function) {
+                    (Startup::Seconds(seconds), _) => seconds,
+                    (_, Function::InstanceManager | Function::Monitor | Function::Osd) => {
+                        cluster.storage_recovery?
+                    }
+                    _ => return None,
+                };
+                Some(self.start_of(replica, since)? + duration)
+            })
+            .any(|ready_at| self.now < ready_at + REACTION)
     }
 
     fn check_availability(&mut self, reference: &Reference) {
@@ -81,19 +106,11 @@ impl World {
             .filter(|it| !reference.outages.contains(it))
             .collect();
         for app in outages {
-            // Any drain takes a single replica down, unless it happens to meet the second Pod of a
-            // rolling update. Ours has no such excuse while the old Pod exists.
-            let is_chance = self.apps.all[app].nodes.len() == 1
-                && self.apps.all[app].change == Some(Change::Rolled)
-                && self.members(app).iter().all(|it| it.replica.revision > 0);
-            let class = if is_chance {
-                CONCURRENT_ROLLOUT
-            } else {
-                "G9 outage"
-            };
+            let limit =
+                is_single_and_rolled(&self.apps.all[app]).then_some(KnownLimit::SingleReplica);
             let name = &self.apps.all[app].name;
             let explanation = format!("{name} has no serving Pod, and always had one with kubectl");
-            self.violate(class, explanation);
+            self.report(limit, "G9 outage", &explanation);
         }
         if let Some(&app) = self.apps.cut_off.first() {
             let explanation = format!("a replica of {} was not evicted", self.apps.all[app].name);

@@ -16,7 +16,7 @@ use crate::world::{Actor, World};
 /// Interval at which kubectl repeats an eviction that a PDB has denied.
 const RETRY: Seconds = 5;
 /// Longer than any wait that ends.
-const PATIENCE: Seconds = 400;
+const PATIENCE: Seconds = 900;
 
 /// How far the reference gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

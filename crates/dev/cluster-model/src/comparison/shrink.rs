@@ -4,7 +4,9 @@ use super::cluster::Cluster;
 use crate::catalog::Pods;
 use crate::state::app::{Placement, Shutdown, Startup};
 
-const OF_CLUSTER: [fn(&mut Cluster); 9] = [
+const OF_CLUSTER: [fn(&mut Cluster); 11] = [
+    |it| it.fault = None,
+    |it| it.storage_recovery = None,
     |it| it.workers = it.workers.saturating_sub(1),
     |it| it.control_plane = 1,
     |it| (it.control_plane, it.workers) = (1, it.workers + it.control_plane - 1),

@@ -2,7 +2,9 @@
 
 use crate::apps::Member;
 use crate::script::FIRST_OPERATION;
-use crate::state::app::{Owner, Startup};
+use crate::state::app::{Eviction, Owner, Replica, Startup};
+use crate::state::history::track;
+use crate::store::Object;
 use crate::world::World;
 
 impl World {
@@ -21,13 +23,27 @@ impl World {
     }
 
     pub(crate) fn observe_apps(&mut self) {
-        if self.now < FIRST_OPERATION {
-            return;
-        }
-        for app in self.short_apps() {
-            if self.serving_replicas(app) == 0 {
+        for app in 0..self.apps.all.len() {
+            let serves = self.serving_replicas(app) > 0;
+            track(&mut self.apps.scales[app].serving_since, serves, self.now);
+            if !serves && self.now >= FIRST_OPERATION && self.is_short(app) {
                 self.apps.outages.entry(app).or_insert(self.now);
             }
+        }
+    }
+
+    /// Records that the operator evicts a Pod, if that is a serving Pod of an application.
+    pub(super) fn note_eviction(&mut self, pod: &Object, node: &str) {
+        if let Some(Replica { app, .. }) = self.pods[pod.name()].replica
+            && self.is_serving(pod)
+        {
+            let (serving_here, serving_elsewhere) = self.count_serving(&self.members(app), node);
+            self.apps.evictions.push(Eviction {
+                app,
+                node: node.to_owned(),
+                serving_here,
+                serving_elsewhere,
+            });
         }
     }
 

@@ -48,6 +48,7 @@ impl World {
             self.check_needed(operation, node, "drained");
             self.check_disruption(operation, pod);
         }
+        self.note_eviction(pod, node);
         self.check_evictable(pod);
     }
 

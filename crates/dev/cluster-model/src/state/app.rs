@@ -26,6 +26,8 @@ pub(crate) enum Owner {
     Ephemeral(CustomKind),
     /// Binds a Pod that never restarts to its node, and replaces it unless the node is cordoned.
     NodeProcess(CustomKind),
+    /// Keeps one Pod that never restarts, and replaces it when it has ended.
+    Machine(CustomKind),
 }
 
 impl Owner {
@@ -34,7 +36,7 @@ impl Owner {
     }
 
     pub(crate) fn restarts_containers(self) -> bool {
-        !self.runs_to_completion() && !matches!(self, Self::NodeProcess(_))
+        !self.runs_to_completion() && !matches!(self, Self::NodeProcess(_) | Self::Machine(_))
     }
 }
 
@@ -76,11 +78,13 @@ pub(crate) enum Startup {
     Fast,
     /// Takes longer than the reboot of a worker.
     Slow,
+    /// Takes this long. A drain counts as stalled after 90 seconds.
+    Seconds(Seconds),
     /// They crash, also before the upgrade.
     Never,
 }
 
-/// What happens to a Deployment when the first node has booted a new image.
+/// What happens to an application when the first node has booted a new image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
     /// It gets a new template, and has the default strategy.
@@ -106,6 +110,35 @@ pub(crate) enum Function {
     PostgresPlugin,
     Monitor,
     Osd,
+    /// Cannot start while its database, which is the next application, has no serving Pod.
+    Client,
+}
+
+/// Whether a PDB lets a Pod go that is running but not Ready: its `unhealthyPodEvictionPolicy`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) enum UnhealthyPods {
+    #[default]
+    IfHealthyBudget,
+    AlwaysAllow,
+}
+
+/// What becomes of a Pod that is meant to keep running, never restarts, and does not work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum BrokenPods {
+    #[default]
+    StayUnready,
+    /// It ends `Failed`, and its owner replaces it after a back-off.
+    Fail,
+}
+
+/// The eviction of a serving Pod.
+#[derive(Clone, Debug)]
+pub(crate) struct Eviction {
+    pub(crate) app: usize,
+    pub(crate) node: String,
+    /// The serving Pods of the application on that node, including this one.
+    pub(crate) serving_here: usize,
+    pub(crate) serving_elsewhere: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -120,8 +153,13 @@ pub(crate) struct App {
     pub(crate) storage: Option<Storage>,
     /// The PDB that its user has written.
     pub(crate) budget: Option<Limit>,
+    pub(crate) unhealthy_pods: UnhealthyPods,
     pub(crate) startup: Startup,
     pub(crate) change: Option<Change>,
+    /// Time from the first boot of an image until that change.
+    pub(crate) change_delay: Seconds,
+    /// Whether the upgrade has a health check on its owner.
+    pub(crate) is_checked: bool,
     /// What the bad image does to it.
     pub(crate) harm: Option<Harm>,
 }
@@ -195,6 +233,10 @@ pub(crate) struct Scale {
     pub(crate) sets: Vec<usize>,
     /// The number of Pods that it has created.
     pub(crate) created: usize,
+    /// The number of Pods that it has replaced because they had crashed.
+    pub(crate) crashes: Seconds,
+    /// Since when it has had a serving Pod.
+    pub(crate) serving_since: Option<Seconds>,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
     /// The ordinal of its previous primary, and when that is a replica.
@@ -226,11 +268,18 @@ pub(crate) struct Apps {
     pub(crate) longhorn_copies: Option<usize>,
     /// The node whose OSDs Rook lets go down.
     pub(crate) draining_host: Option<&'static str>,
+    /// Time from the start of a storage daemon until its data has caught up.
+    pub(crate) storage_recovery: Seconds,
+    /// A further namespace that needs no webhook.
+    pub(crate) exempt_namespace: Option<&'static str>,
+    pub(crate) broken_pods: BrokenPods,
     pub(crate) shutdown: Shutdown,
     /// The seconds by which each reboot advances the clock of its node.
     pub(crate) boot_clock_error: i64,
-    /// The new images that any node has booted, in that order.
-    pub(crate) images: Vec<String>,
+    /// The new images that any node has booted, each with the time of its first boot.
+    pub(crate) images: BTreeMap<String, Seconds>,
+    /// The operator's evictions, in their order.
+    pub(crate) evictions: Vec<Eviction>,
     /// When each application first had no serving Pod, after the upgrade had been requested.
     pub(crate) outages: BTreeMap<usize, Seconds>,
     /// The applications that were healthy on several nodes when a reboot ended one of their Pods.

@@ -1,5 +1,7 @@
 //! Faults: the conditions that disturbances leave behind.
 
+use serde::{Deserialize, Serialize};
+
 use crate::state::pod::Purpose;
 use crate::store::Kind;
 use crate::time::Seconds;
@@ -23,6 +25,23 @@ pub(crate) enum Fault {
     CrashAfterWrite,
     ApiOutage,
     StaleCache(Kind),
+}
+
+/// A fault that hits a single request of a controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RequestFault {
+    pub(crate) loses: Loss,
+    /// The number of the write that it hits. With 0, it hits the next read or write.
+    pub(crate) write: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Loss {
+    Request,
+    Response,
+    /// Both controllers crash before the response arrives.
+    Controllers,
 }
 
 /// Faults with their start and end.

@@ -111,6 +111,7 @@ impl PodState {
         let timestamp = |at| local_timestamp(at, clock_error);
         let main = match self.purpose {
             Purpose::Reboot => AGENT_CONTAINER,
+            Purpose::Workload => "app",
             _ => CONTAINER_NAME,
         };
         let container = |name: &str, state: Value| {
@@ -159,11 +160,20 @@ impl PodState {
             containers[0]["restartCount"] = json!(self.restarts + 1);
             if phase == "Running" {
                 containers[0]["state"] = waiting("CrashLoopBackOff");
+                if self.purpose == Purpose::Workload {
+                    containers[0]["state"]["waiting"]["message"] =
+                        json!("back-off 10s restarting failed container=app");
+                }
             }
         }
         let sidecar_runs = self.has_sidecar && phase == "Succeeded" && !is_terminating;
         if sidecar_runs {
             containers.push(container("sidecar", json!({"running": {}})));
+        }
+        let mut ready = ready.clone();
+        if self.purpose == Purpose::Workload && !self.is_ready && !self.has_finished() {
+            ready["reason"] = json!("ContainersNotReady");
+            ready["message"] = json!("containers with unready status: [app]");
         }
         json!({
             "phase": if sidecar_runs { "Running" } else { phase },

@@ -6,11 +6,11 @@
 mod controllers;
 #[path = "../guarantees/environment.rs"]
 mod environment;
+mod figures;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
-use cluster_model::{Cluster, Comparison, Counterexample, Verdict, compare, in_parallel};
+use cluster_model::{Cluster, Comparison, Counterexample, compare, in_parallel};
 
 use crate::controllers::controllers;
 use crate::environment::{number, variable};
@@ -22,82 +22,168 @@ const POD_START_SECONDS: u32 = 300;
 const REGRESSIONS: &str = include_str!("clusters.txt");
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 40;
-/// The start of the classes that `docs/guarantees.md` lists as limits. They are only counted.
-const LIMIT: &str = "limit ";
+const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
+/// Of 1,000 new seeds, this many may meet a coincidence; see `docs/decisions/cluster-model.md`.
+const COINCIDENCES_PER_1000: usize = 7;
 
-fn parse(lines: &str) -> Vec<Cluster> {
-    lines
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .map(|line| line.parse().unwrap())
+struct Case {
+    name: String,
+    cluster: Cluster,
+    expected: Expected,
+}
+
+/// The coincidences that a cluster may show.
+enum Expected {
+    /// Exactly these classes.
+    Listed(Vec<String>),
+    /// Any, as long as few clusters do. Nobody has seen this seed.
+    Rare,
+}
+
+/// Returns the lines that are neither empty nor comments, with their numbers.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Parses lines of the form `[CLASS] [CLASS] JSON`, with any number of classes.
+fn parse(text: &str) -> Vec<Case> {
+    lines(text)
+        .map(|(number, line)| {
+            let (classes, json) = line.split_at(line.find('{').unwrap());
+            let classes = classes.split(['[', ']']).skip(1).step_by(2);
+            Case {
+                name: format!("line {number}"),
+                cluster: json.parse().unwrap(),
+                expected: Expected::Listed(classes.map(str::to_owned).collect()),
+            }
+        })
         .collect()
 }
 
-fn clusters() -> Vec<Cluster> {
+fn cases(is_fixed: bool) -> Vec<Case> {
     if let Some(lines) = variable("CLUSTER") {
         return parse(&lines);
     }
     let first = number("SEED").unwrap_or(0);
-    let generated = |count| (first..first + count).map(Cluster::generate);
+    let generated = |count| {
+        (first..first + count).map(|seed| Case {
+            name: format!("seed {seed}"),
+            cluster: Cluster::generate(seed),
+            expected: if is_fixed {
+                Expected::Listed(Vec::new())
+            } else {
+                Expected::Rare
+            },
+        })
+    };
     match number("CLUSTERS") {
         Some(count) => generated(count).collect(),
         None => generated(SAMPLE).chain(parse(REGRESSIONS)).collect(),
     }
 }
 
-fn print_totals(comparisons: &[Comparison]) {
-    println!(
-        "{} clusters. With a good image, this gets through:",
-        comparisons.len()
-    );
-    for (label, results) in [
-        ("both", (true, true)),
-        ("only the operator", (true, false)),
-        ("only kubectl drain", (false, true)),
-        ("neither", (false, false)),
-    ] {
-        let count = comparisons
+/// Returns the findings that fail the run.
+fn failures<'a>(
+    results: impl Iterator<Item = (&'a Case, &'a Comparison)>,
+) -> Vec<&'a Counterexample> {
+    let mut failures = Vec::new();
+    let mut of_new_seeds = Vec::new();
+    for (case, comparison) in results {
+        let (coincidences, others): (Vec<_>, Vec<_>) = comparison
+            .counterexamples
             .iter()
-            .filter(|it| (it.has_completed, it.reference == Verdict::Completed) == results)
-            .count();
-        println!("{count:>6}  {label}");
+            .filter(|it| !it.is_limit() && lines(KNOWN_VIOLATIONS).all(|known| known.1 != it.class))
+            .partition(|it| it.may_be_coincidence());
+        failures.extend(others);
+        match &case.expected {
+            Expected::Listed(classes) => {
+                failures.extend(
+                    coincidences
+                        .into_iter()
+                        .filter(|it| !classes.contains(&it.class)),
+                );
+            }
+            Expected::Rare => of_new_seeds.push(coincidences),
+        }
     }
+    let tolerated = (of_new_seeds.len() * COINCIDENCES_PER_1000).div_ceil(1000);
+    let affected = of_new_seeds.iter().filter(|it| !it.is_empty()).count();
+    println!("{affected} new seeds may have met a coincidence, and {tolerated} are tolerated.");
+    for found in of_new_seeds.into_iter().flatten() {
+        println!("[{}] {}", found.class, found.cluster);
+        failures.extend((affected > tolerated).then_some(found));
+    }
+    failures
+}
+
+/// Returns the smallest cluster of each class with its story, or all stories if that is requested.
+fn stories(failures: Vec<&Counterexample>) -> Vec<String> {
+    if variable("NO_SHRINK").is_some() {
+        return failures.iter().map(ToString::to_string).collect();
+    }
+    let mut classes = BTreeMap::<&str, Vec<&Counterexample>>::new();
+    for found in failures {
+        classes.entry(&found.class).or_default().push(found);
+    }
+    in_parallel(&classes.into_values().collect::<Vec<_>>(), |all| {
+        let shortest = all.iter().copied().min_by_key(|it| it.size()).unwrap();
+        shortest.clone().shrink(controllers).to_string()
+    })
 }
 
 #[test]
 fn a_good_image_gets_through_and_a_bad_one_stops_early() {
-    let comparisons = in_parallel(&clusters(), |cluster| {
+    let is_fixed = ["CLUSTER", "CLUSTERS", "SEED"]
+        .iter()
+        .all(|it| variable(it).is_none());
+    let cases = cases(is_fixed);
+    let comparisons = in_parallel(&cases, |Case { name, cluster, .. }| {
         let comparison = compare(cluster, controllers);
+        if variable("LINES").is_some() {
+            println!("{name}: {}", figures::line(&comparison));
+        }
         for found in &comparison.counterexamples {
-            println!("{}\n    {cluster}", found.explanation());
+            println!("{} ({name})\n    {cluster}", found.explanation());
         }
         comparison
     });
-    print_totals(&comparisons);
+    let results = || cases.iter().zip(&comparisons);
+    let counts = figures::counts(&comparisons);
+    print!("{counts}");
+    if let Some(seconds) = figures::seconds_per_node(results().map(|it| (&it.0.cluster, it.1))) {
+        println!("A good image takes {seconds} s for each node.");
+    }
 
-    let mut classes = BTreeMap::<&str, Vec<&Counterexample>>::new();
-    for found in comparisons.iter().flat_map(|it| &it.counterexamples) {
-        classes.entry(&found.class).or_default().push(found);
-    }
-    for (class, all) in &classes {
-        println!("{:>6}  {class}", all.len());
-    }
-    let prefix = variable("GUARANTEE");
-    classes.retain(|class, _| match &prefix {
-        Some(prefix) => class.starts_with(prefix),
-        None => !class.starts_with(LIMIT),
+    let all = || comparisons.iter().flat_map(|it| &it.counterexamples);
+    let mut report = stories(match variable("GUARANTEE") {
+        Some(prefix) => all().filter(|it| it.class.starts_with(&prefix)).collect(),
+        None => failures(results()),
     });
-    let reported: Vec<Counterexample> = if variable("NO_SHRINK").is_some() {
-        classes.into_values().flatten().cloned().collect()
-    } else {
-        in_parallel(&classes.into_values().collect::<Vec<_>>(), |all| {
-            let shortest = all.iter().copied().min_by_key(|it| it.size()).unwrap();
-            shortest.clone().shrink(controllers)
-        })
-    };
-    let mut report = String::new();
-    for found in reported {
-        writeln!(report, "{found}").unwrap();
+    for (case, comparison) in results() {
+        let Expected::Listed(classes) = &case.expected else {
+            continue;
+        };
+        for class in classes {
+            if comparison
+                .counterexamples
+                .iter()
+                .all(|it| it.class != *class)
+            {
+                report.push(format!("{} no longer shows {class}", case.name));
+            }
+        }
     }
-    assert!(report.is_empty(), "\n{report}");
+    for (_, known) in lines(KNOWN_VIOLATIONS) {
+        if is_fixed && all().all(|it| it.class != known) {
+            report.push(format!(
+                "{known} no longer occurs; remove it from known-violations.txt"
+            ));
+        }
+    }
+    assert!(report.is_empty(), "\n{}", report.join("\n"));
+    if is_fixed {
+        insta::assert_snapshot!("counts", counts);
+    }
 }

@@ -1,0 +1,66 @@
+//! What a bad image has broken, by the model's own facts.
+
+use crate::apps::Member;
+use crate::scenario::NEW_IMAGE;
+use crate::state::app::Harm;
+use crate::world::World;
+
+impl World {
+    /// Returns the Pods that the bad image keeps from working, if their application is short.
+    pub(super) fn broken_members(&self, app: usize) -> Vec<Member> {
+        if self.apps.all[app].harm.is_none() || !self.is_short(app) {
+            return Vec::new();
+        }
+        let mut members = self.members(app);
+        members
+            .retain(|it| (it.is_active() || self.crashed_at(it).is_some()) && self.is_harmed(it));
+        members
+    }
+
+    fn is_harmed(&self, member: &Member) -> bool {
+        match member.node() {
+            "" => self.machines.keys().any(|node| {
+                self.harm_on(member.replica, node) == Some(Harm::NoDevice)
+                    && self.can_run_on(&member.pod, node)
+            }),
+            node => self.harm_on(member.replica, node).is_some(),
+        }
+    }
+
+    pub(super) fn runs_bad_image(&self, node: &str) -> bool {
+        self.machines
+            .get(node)
+            .is_some_and(|it| it.booted.image == NEW_IMAGE)
+    }
+
+    /// Reports whether an application has no serving Pod, and a Pod without a node.
+    pub(super) fn is_down_without_node(&self, app: usize) -> bool {
+        self.apps.scales[app].serving_since.is_none()
+            && self.is_short(app)
+            && self.members(app).iter().any(|it| it.node().is_empty())
+    }
+
+    /// Reports whether a rollout has left no serving Pod, before the image has harmed any.
+    pub(super) fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
+        let members = self.members(app);
+        self.serving_replicas(app) == 0
+            && !members.iter().any(|it| self.is_harmed(it))
+            && members
+                .iter()
+                .any(|it| it.replica.revision > 0 && it.node() == node)
+    }
+
+    /// Reports whether no upgraded node had a Pod of this application before its user rolled it
+    /// out. The API does not tell such a Pod from one with a bad template.
+    pub(super) fn is_only_rolled_onto_bad_nodes(&self, app: usize) -> bool {
+        !self.apps.all[app]
+            .nodes
+            .iter()
+            .any(|node| self.runs_bad_image(node))
+            && self
+                .members(app)
+                .iter()
+                .filter(|it| self.is_harmed(it))
+                .all(|it| it.replica.revision > 0)
+    }
+}

@@ -1,0 +1,194 @@
+//! The documented limits of the guarantees, and their remedies.
+
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+use super::cluster::Cluster;
+use crate::state::app::{
+    App, Change, Function, Harm, Owner, Placement, Startup, Storage, UnhealthyPods,
+};
+use crate::world::World;
+
+/// A case in which `docs/guarantees.md` promises less. It counts only if its remedy works.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub(super) enum KnownLimit {
+    /// A broken addon rolls out after the soak of the first server.
+    BrokenAddon,
+    /// The image breaks every replica of a webhook that has to admit the Pods of the fix.
+    BrokenWebhook,
+    /// The broken Pods come from their user's rollout.
+    ConcurrentRollout,
+    /// All replicas of an application share a node with the pinned database that they need.
+    CrowdedClients,
+    /// A node has two of three local Postgres instances, whose PDBs never spare two.
+    CrowdedPostgres,
+    /// The broken Pods end `Failed`, like those that have done their work badly.
+    FailedPods,
+    /// A drain cannot tell a lost device from a full cluster, so no node is marked for repair.
+    LostDevice,
+    /// A drain spares a single replica only if it meets the second Pod of a rolling update.
+    SingleReplica,
+    /// The Pods of an ordered StatefulSet together need longer than the timeout.
+    SlowStatefulSet,
+    /// The user's PDB keeps a broken Pod on its node, and Longhorn's stays closed for its volume.
+    UnhealthyPodBudget,
+}
+
+impl KnownLimit {
+    pub(super) fn class(self) -> String {
+        format!("limit {self}")
+    }
+
+    pub(super) fn of_class(class: &str) -> Option<Self> {
+        Self::VARIANTS
+            .iter()
+            .copied()
+            .find(|it| it.class() == class)
+    }
+
+    /// Changes an application as the remedy says. `hosts` are the nodes without a taint.
+    pub(super) fn apply_remedy(self, app: &mut App, hosts: &[&'static str]) {
+        match self {
+            Self::BrokenAddon | Self::ConcurrentRollout => {
+                app.is_checked |= app.owner == Owner::Deployment && app.harm.is_some();
+            }
+            Self::FailedPods => {
+                app.is_checked |= matches!(app.owner, Owner::NodeProcess(_) | Owner::Machine(_));
+            }
+            Self::CrowdedClients if app.function == Function::Client => spread(app, hosts),
+            Self::CrowdedPostgres if app.function == Function::Postgres => spread(app, hosts),
+            Self::SingleReplica if is_single_and_rolled(app) => {
+                app.nodes.push(app.nodes[0]);
+                if app.placement == Placement::OnePerNode {
+                    spread(app, hosts);
+                }
+            }
+            Self::UnhealthyPodBudget if app.budget.is_some() => {
+                app.unhealthy_pods = UnhealthyPods::AlwaysAllow;
+            }
+            // The other remedies change the cluster or the upgrade.
+            _ => {}
+        }
+    }
+}
+
+/// Gives each replica its own node.
+fn spread(app: &mut App, hosts: &[&'static str]) {
+    app.placement = Placement::OnePerNode;
+    app.nodes = hosts.iter().copied().take(app.nodes.len()).collect();
+}
+
+pub(super) fn is_single_and_rolled(app: &App) -> bool {
+    app.nodes.len() == 1 && app.change == Some(Change::Rolled)
+}
+
+impl Cluster {
+    pub(super) fn with_remedy(&self, limit: KnownLimit) -> Self {
+        let mut cluster = self.clone();
+        cluster.remedies.push(limit);
+        if limit == KnownLimit::SlowStatefulSet {
+            cluster.timeouts = self.timeouts.doubled();
+        }
+        cluster
+    }
+}
+
+impl World {
+    /// Reports a broken promise: as the limit that explains it, or else as a violation.
+    pub(super) fn report(&mut self, limit: Option<KnownLimit>, class: &str, explanation: &str) {
+        self.violate(
+            limit.map_or_else(|| class.to_owned(), KnownLimit::class),
+            explanation,
+        );
+    }
+
+    /// Returns the limit that may have stopped or delayed an upgrade, whatever its image.
+    pub(super) fn limit_of_progress(&self, cluster: &Cluster) -> Option<KnownLimit> {
+        let is_crowded = |app: &App| {
+            let has_two = |node| app.nodes.iter().filter(|it| *it == node).count() == 2;
+            app.function == Function::Postgres
+                && app.storage == Some(Storage::Local)
+                && app.nodes.len() == 3
+                && app
+                    .nodes
+                    .iter()
+                    .any(|node| has_two(node) && self.has_drain_timed_out(node))
+        };
+        let is_too_slow = |app: &App| {
+            let replicas = app.nodes.len() as u64;
+            app.owner == Owner::StatefulSet
+                && matches!(app.startup, Startup::Seconds(each) if each * replicas >= cluster.timeouts.workload)
+        };
+        if self.apps.all.iter().any(is_crowded) {
+            Some(KnownLimit::CrowdedPostgres)
+        } else if (0..self.apps.all.len()).any(|app| self.was_crowded_with_database(app)) {
+            Some(KnownLimit::CrowdedClients)
+        } else {
+            self.apps
+                .all
+                .iter()
+                .any(is_too_slow)
+                .then_some(KnownLimit::SlowStatefulSet)
+        }
+    }
+
+    /// Reports whether a drain has met all of several replicas on the only node of their database.
+    fn was_crowded_with_database(&self, app: usize) -> bool {
+        let pin = self
+            .database_of(app)
+            .and_then(|it| self.apps.all[it].pin(0));
+        self.apps.evictions.iter().any(|it| {
+            it.app == app
+                && pin == Some(&it.node)
+                && it.serving_here > 1
+                && it.serving_elsewhere == 0
+        })
+    }
+
+    fn has_drain_timed_out(&self, node: &str) -> bool {
+        self.failed_nodes()
+            .get(node)
+            .is_some_and(|reason| reason == "DrainTimedOut")
+    }
+
+    /// Returns the limit that may have kept the fix away.
+    pub(super) fn limit_of_fix(&self, cluster: &Cluster) -> Option<KnownLimit> {
+        (0..self.apps.all.len())
+            .find_map(|app| self.limit_of_repair(app, cluster))
+            .or_else(|| self.limit_of_progress(cluster))
+    }
+
+    fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimit> {
+        let app = &self.apps.all[index];
+        if app.harm? == Harm::NoDevice
+            && app.budget.is_some()
+            && cluster.concurrency.is_some()
+            && self.machines.keys().any(|it| self.has_drain_timed_out(it))
+        {
+            return Some(KnownLimit::LostDevice);
+        }
+        let broken = self.broken_members(index);
+        let is_held = broken.iter().any(|it| {
+            self.has_drain_timed_out(it.node()) && !self.budgets_allow_eviction_of_replica(&it.pod)
+        });
+        if broken.is_empty() {
+            None
+        } else if self.has_failing_pods(index) {
+            // No node has failed for them, so a health check holds the fix too.
+            self.failed_nodes()
+                .is_empty()
+                .then_some(KnownLimit::FailedPods)
+        } else if is_held
+            && self.apps.longhorn_copies.is_some()
+            && app.storage == Some(Storage::Attached)
+        {
+            Some(KnownLimit::UnhealthyPodBudget)
+        } else {
+            (app.function == Function::Webhook && self.serving_replicas(index) == 0)
+                .then_some(KnownLimit::BrokenWebhook)
+        }
+    }
+}
