@@ -15,11 +15,13 @@
 //! | [`boot`] | detects which image the host has booted |
 //! | [`boot_loader`] | reads and changes which image boots next |
 //! | [`commands`] | finds and runs external commands |
+//! | [`output`] | reads the output of a running command |
 
 pub mod boot;
 pub mod boot_loader;
 pub mod commands;
 pub mod digest;
+pub mod output;
 pub mod release;
 pub mod root;
 pub mod version;

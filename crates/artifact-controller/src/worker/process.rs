@@ -2,26 +2,19 @@
 
 use std::env;
 use std::ffi::{OsStr, OsString};
-use std::io::{self, BufRead, BufReader, PipeReader, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Command, ExitStatus};
 
 use anyhow::{Result, anyhow};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use kairos_host::output::{ToolOutput, read_line};
 
 use super::last_error::Tail;
 use super::redact::Redactor;
 use crate::plan::paths;
 
-/// A longer line is dropped. It cannot be forwarded in parts, which might split a secret.
-const MAX_LINE_BYTES: u64 = 1 << 20;
 /// A shell reports a process that a signal has killed as this plus the signal's number.
 const SIGNAL_EXIT_BASE: i32 = 128;
-/// How long to wait for output before checking whether the tool has exited.
-const POLL_INTERVAL: Timespec = Timespec {
-    tv_sec: 0,
-    tv_nsec: 200_000_000,
-};
 
 /// A tool has failed.
 #[derive(Debug, thiserror::Error)]
@@ -75,33 +68,6 @@ pub(super) fn capture_stdout<S: AsRef<OsStr>>(
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The output of a tool. It ends when the tool has exited, even if a daemon that a Dockerfile has
-/// started keeps the pipe open.
-struct ToolOutput<'a> {
-    pipe: PipeReader,
-    tool: &'a mut Child,
-}
-
-impl Read for ToolOutput<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let has_exited = self.tool.try_wait()?.is_some();
-            let timeout = if has_exited {
-                Timespec::default()
-            } else {
-                POLL_INTERVAL
-            };
-            let mut pipe = [PollFd::new(&self.pipe, PollFlags::IN)];
-            if poll(&mut pipe, Some(&timeout))? > 0 {
-                return self.pipe.read(buffer);
-            }
-            if has_exited {
-                return Ok(0);
-            }
-        }
-    }
-}
-
 /// Copies the output to the log line by line. Returns the last error in it.
 fn forward(
     output: impl Read,
@@ -119,20 +85,6 @@ fn forward(
         }
     }
     Ok(tail.cause(redactor.instruction))
-}
-
-/// Returns the next line without its newline, or `None` at the end of the output.
-fn read_line(output: &mut impl BufRead) -> io::Result<Option<String>> {
-    let mut line = Vec::new();
-    let mut limited = output.take(MAX_LINE_BYTES);
-    if limited.read_until(b'\n', &mut line)? == 0 {
-        return Ok(None);
-    }
-    if line.pop_if(|last| *last == b'\n').is_none() && limited.limit() == 0 {
-        output.skip_until(b'\n')?;
-        return Ok(Some("[a line of more than 1 MiB was omitted]".to_owned()));
-    }
-    Ok(Some(String::from_utf8_lossy(&line).into_owned()))
 }
 
 /// Returns the command for a tool. Our own executables come first in its `PATH`.
