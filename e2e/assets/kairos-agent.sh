@@ -64,7 +64,13 @@ works)
     [ ! -e /etc/upgrade-seconds ] || sleep "$(cat /etc/upgrade-seconds)"
     ;;
 falls-back) broken=yes ;;
-fails) fail "failed to write the $system system: no space left on device" ;;
+fails)
+    # The real one logs the output of rsync, and ends with no more than its exit status.
+    echo "2026-12-30T04:00:00Z ERR rsync finished with errors: exit status 11, sending incremental file list"
+    echo 'rsync: [receiver] write failed on "/run/cos/transition/usr/bin/k3s": No space left on device (28)'
+    printf '1 error occurred:\n\t* exit status 11\n\n'
+    exit 1
+    ;;
 *) fail "no behavior in /etc/stand-in" ;;
 esac
 if [ "$system" = active ]; then

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
+
+use crate::output::{ToolOutput, read_line};
 
 /// The environment in which commands run. They have no timeout of their own, because the Pod that
 /// runs them has a deadline.
@@ -69,10 +71,41 @@ impl Commands {
         status.with_context(|| format!("failed to run {binary}"))
     }
 
-    /// Runs a command that must succeed.
+    /// Like [`Self::status`], and passes each line of the command's output to `inspect`.
+    pub fn follow(
+        &self,
+        binary: &str,
+        args: &[&dyn AsRef<OsStr>],
+        mut inspect: impl FnMut(&str),
+    ) -> anyhow::Result<ExitStatus> {
+        let failed = || format!("failed to run {binary}");
+        let (pipe, writer) = io::pipe().with_context(failed)?;
+        let mut child = self
+            .command(binary, args)?
+            .stdout(writer.try_clone()?)
+            .stderr(writer)
+            .spawn()
+            .with_context(failed)?;
+        let mut output = BufReader::new(ToolOutput {
+            pipe,
+            tool: &mut child,
+        });
+        while let Some(line) = read_line(&mut output).with_context(failed)? {
+            self.log(&line);
+            inspect(&line);
+        }
+        child.wait().with_context(failed)
+    }
+
+    /// Runs a command that must succeed. The error quotes its first line, which is where commands
+    /// such as `mount` give the cause.
     pub fn run(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<()> {
-        let status = self.status(binary, args)?;
-        ensure!(status.success(), "{binary} failed with {status}");
+        let mut cause = None;
+        let status = self.follow(binary, args, |line| {
+            cause.get_or_insert_with(|| format!(": {:.200}", line.trim_end_matches('.')));
+        })?;
+        let cause = cause.unwrap_or_default();
+        ensure!(status.success(), "{binary} failed with {status}{cause}");
         Ok(())
     }
 

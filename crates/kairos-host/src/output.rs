@@ -1,4 +1,4 @@
-//! Reads the output of a running command line by line.
+//! Reads the output of a running command line by line, and recognizes disk errors in it.
 
 use std::io::{self, BufRead, PipeReader, Read};
 use std::process::Child;
@@ -55,4 +55,31 @@ pub fn read_line(output: &mut impl BufRead) -> io::Result<Option<String>> {
         return Ok(Some("[a line of more than 1 MiB was omitted]".to_owned()));
     }
     Ok(Some(String::from_utf8_lossy(&line).into_owned()))
+}
+
+/// Returns the error of a disk that a text mentions, in the words of the C library. Go prints the
+/// same words in lowercase.
+pub fn disk_error(text: &str) -> Option<&'static str> {
+    let text = text.to_lowercase();
+    [
+        "No space left on device",
+        "Disk quota exceeded",
+        "Input/output error",
+        "Read-only file system",
+    ]
+    .into_iter()
+    .find(|error| text.contains(&error.to_lowercase()))
+}
+
+/// Removes the middle of a long line, because Go errors start with the action and end with the
+/// cause.
+pub fn shorten(line: &str, max_bytes: usize) -> String {
+    const ELLIPSIS: &str = " … ";
+    if line.len() <= max_bytes {
+        return line.to_owned();
+    }
+    let kept = (max_bytes - ELLIPSIS.len()) / 2;
+    let head = &line[..line.floor_char_boundary(kept)];
+    let tail = &line[line.ceil_char_boundary(line.len() - kept)..];
+    format!("{head}{ELLIPSIS}{tail}")
 }

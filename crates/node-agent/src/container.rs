@@ -15,6 +15,8 @@ use api_types::names::ENV_HOST_DIR;
 use kairos_host::commands::Commands;
 use walkdir::WalkDir;
 
+use crate::cause::disk_error_first;
+
 /// The file from which the kubelet reads the termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";
 
@@ -159,9 +161,8 @@ impl Exit {
 
 impl From<anyhow::Error> for Exit {
     fn from(error: anyhow::Error) -> Self {
-        Self::failure(StepResult::plain(format!(
-            "The node agent stopped: {error:#}."
-        )))
+        let text = disk_error_first(format!("The node agent stopped: {error:#}."));
+        Self::failure(StepResult::plain(text))
     }
 }
 

@@ -15,12 +15,14 @@
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
 //! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
+//! | `cause` | finds the cause of a failed write |
 //! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
 //!
 //! Release files, the boot state and the boot loader are accessed through [`kairos_host`]. See
 //! `docs/decisions/nodeop.md` and `docs/decisions/upgrades.md` for the design.
 
 pub mod boot;
+mod cause;
 mod chroot;
 pub mod container;
 mod enter;

@@ -112,7 +112,10 @@ async fn a_failing_agent_stops_after_the_first_node(fixture: &Fixture) {
         (NodePhase::Failed, Some(RebootStatus::Cancelled))
     );
     let message = entry.message.as_ref().unwrap();
-    assert!(message.contains("no space left on device"), "{message}");
+    assert!(
+        message.starts_with("No space left on device. "),
+        "{message}"
+    );
     fixture.cordons([true, false, false]).await;
     assert_eq!(fixture.boots(), [1, 1, 1]);
     assert_eq!(fixture.release(NODES[0]), release("v3.5.0"));

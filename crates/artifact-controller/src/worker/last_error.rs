@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use console::strip_ansi_codes;
+use kairos_host::output::shorten;
 
 /// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
 /// equal share of 12 KiB, which is about 870 bytes for the largest build.
@@ -11,7 +12,6 @@ const MAX_BYTES: usize = 600;
 const MAX_PART_BYTES: usize = 200;
 /// Enough lines to reach an error that a usage text follows.
 const MAX_LINES: usize = 200;
-const ELLIPSIS: &str = " … ";
 const SEPARATOR: &str = " | ";
 /// What precedes the instruction in buildah's error.
 const FAILED_INSTRUCTION: &str = "building at STEP \"";
@@ -87,18 +87,6 @@ pub(crate) fn last_error(output: &str) -> Option<String> {
         .map(str::trim)
         .rfind(|line| says_anything(line))?;
     Some(shorten(line, MAX_BYTES))
-}
-
-/// Removes the middle of a long line, because Go errors start with the action and end with the
-/// cause.
-fn shorten(line: &str, max_bytes: usize) -> String {
-    if line.len() <= max_bytes {
-        return line.to_owned();
-    }
-    let kept = (max_bytes - ELLIPSIS.len()) / 2;
-    let head = &line[..line.floor_char_boundary(kept)];
-    let tail = &line[line.ceil_char_boundary(line.len() - kept)..];
-    format!("{head}{ELLIPSIS}{tail}")
 }
 
 /// Reports whether the line has more than an exit status, which buildah repeats around its error.

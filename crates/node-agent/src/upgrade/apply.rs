@@ -4,7 +4,6 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::ExitStatus;
 
 use anyhow::Context as _;
 use api_types::agent::{StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker};
@@ -15,11 +14,12 @@ use kairos_host::digest;
 use super::checks::CheckResult;
 use super::files::write_atomically;
 use super::installed::{self, Before, Outcome, Written};
-use super::kairos_agent::{self, Installer};
+use super::kairos_agent::{self, Failure, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
 use super::signed_files::{self, SignedFiles};
 use super::target::{Target, WRITTEN_RECORD};
 use super::{cloud_config, probes, space, watchdog};
+use crate::cause::disk_error_first;
 use crate::container::Exit;
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
@@ -121,7 +121,7 @@ fn install_signed_files(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     let outcome = files.install(target).unwrap_or_else(|error| {
         let cause = format!("The installation stopped: {error:#}. The running system is kept.");
-        let result = StepResult::plain(cause)
+        let result = StepResult::plain(disk_error_first(cause))
             .with_next_step("Check the EFI partition of the node, and retry.");
         Outcome::Failed(Exit::failure(result))
     });
@@ -143,15 +143,6 @@ fn prerequisites(target: &Target<'_>) -> CheckResult {
         space::mounted_recovery_partition(target)?;
     }
     probes::excluded_paths(target)
-}
-
-/// Exits without a termination message, so that the kubelet reports kairos-agent's last output.
-fn agent_failure(status: ExitStatus) -> Exit {
-    let code = status.code().and_then(|code| u8::try_from(code).ok());
-    Exit {
-        code: code.unwrap_or(1),
-        result: None,
-    }
 }
 
 /// Exposes the node's devices in the container, and prepares the directory that kairos-agent
@@ -237,7 +228,7 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
     if loader.has_fallen_back()? && loader.next_boot()? == Slot::Passive {
         fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_RECORD}"))?;
     }
-    let status = installer.upgrade(Slot::Recovery)?;
+    let failure = installer.upgrade(Slot::Recovery)?;
     // The stage `after-upgrade` clears the mark of a failed active system (kairos#4459).
     if record.exists() && !loader.has_fallen_back()? {
         loader
@@ -245,8 +236,8 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
             .context("failed to restore the rollback, so the node boots its active system next")?;
     }
     remove_file(&record)?;
-    if !status.success() {
-        return Ok(Outcome::Failed(agent_failure(status)));
+    if let Some(failure) = failure {
+        return Ok(Outcome::Failed(failure.into()));
     }
     let findings = installed::recovery_system(target, &before);
     Ok(installed::conclude(target, &before, findings))
@@ -264,9 +255,8 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         Written::Earlier
     } else {
         remove_file(&record_path)?;
-        let status = write_active(target, installer, &before)?;
-        if !status.success() {
-            return Ok(Outcome::Failed(agent_failure(status)));
+        if let Some(failure) = write_active(target, installer, &before)? {
+            return Ok(Outcome::Failed(failure.into()));
         }
         Written::Now
     };
@@ -283,12 +273,12 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     Ok(outcome)
 }
 
-/// Runs kairos-agent for the active system, and returns its exit status.
+/// Runs kairos-agent for the active system, and returns its failure, if there is one.
 fn write_active(
     target: &Target<'_>,
     installer: &Installer,
     before: &Before,
-) -> anyhow::Result<ExitStatus> {
+) -> anyhow::Result<Option<Failure>> {
     let commands = target.commands;
     // Expose only this file of /oem, because kairos-agent would otherwise run the node's hooks and
     // copy them into the new system. It writes the next boot entry to the file and keeps the other
@@ -317,12 +307,7 @@ fn write_active(
     }
 
     let rollback_advice = target.rollback_advice();
-    let status = installer.upgrade(Slot::Active)?;
-    if !status.success() {
-        // The log tail becomes the node's status message. kairos-agent may reject an older image.
-        if let Some(advice) = rollback_advice {
-            commands.log(&advice);
-        }
+    if let Some(mut failure) = installer.upgrade(Slot::Active)? {
         // An earlier Pod of the Job may have got further than this one.
         let is_replaced = has_replaced_active(target)
             || target.boot_loader().image_id(Slot::Active) != before.active;
@@ -332,9 +317,12 @@ fn write_active(
             ActiveImage::Unchanged
         };
         if let Some(warning) = next_boot_warning(target, active) {
-            commands.log(&warning);
+            failure.result.text = format!("{} {warning}", failure.result.text);
+        } else if let Some(advice) = rollback_advice {
+            // kairos-agent may reject an older image.
+            failure.result.next_step = Some(advice);
         }
-        return Ok(status);
+        return Ok(Some(failure));
     }
     if let Err(error) = copy_file(&of_agent, &of_node) {
         commands.log(&format!(
@@ -342,7 +330,7 @@ fn write_active(
              boots its usual entry"
         ));
     }
-    Ok(status)
+    Ok(None)
 }
 
 /// Reports whether an upgrade in this boot has replaced the active system that the node runs.
@@ -366,7 +354,7 @@ fn next_boot_warning(target: &Target<'_>, active: ActiveImage) -> Option<String>
     match next_boot {
         Slot::Active if is_replaced => Some(
             "A new system is installed despite the failure, and the node boots it next, without \
-             the rollback watchdog. Retry the upgrade, or run kubectl kairos rollback."
+             the rollback watchdog. To undo that, run kubectl kairos rollback."
                 .to_owned(),
         ),
         Slot::Active if !runs_active => Some(format!(

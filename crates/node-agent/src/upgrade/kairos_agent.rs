@@ -4,12 +4,14 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::ExitStatus;
 
 use anyhow::Context as _;
-use api_types::agent::UpgradeOptions;
+use api_types::agent::{StepResult, UpgradeOptions};
 use kairos_host::boot_loader::Slot;
 use kairos_host::commands::Commands;
+
+use crate::cause::AgentOutput;
+use crate::container::Exit;
 
 const BINARY: &str = "kairos-agent";
 /// The directory that the agent copies: the root of the container without the mounts in it.
@@ -79,8 +81,8 @@ impl Installer {
         })
     }
 
-    /// Writes the image to the active or the recovery slot.
-    pub(super) fn upgrade(&self, slot: Slot) -> anyhow::Result<ExitStatus> {
+    /// Writes the image to the active or the recovery slot. Returns the failure, if there is one.
+    pub(super) fn upgrade(&self, slot: Slot) -> anyhow::Result<Option<Failure>> {
         self.commands.log(&format!("upgrading the {slot} system"));
         let source = format!("dir:{SOURCE}");
         let mut args: Vec<&dyn AsRef<OsStr>> = Vec::new();
@@ -96,7 +98,34 @@ impl Installer {
         for argument in &self.exclusions {
             args.push(argument);
         }
-        self.commands.status(BINARY, &args)
+        let mut output = AgentOutput::default();
+        let status = self
+            .commands
+            .follow(BINARY, &args, |line| output.push(line))?;
+        Ok((!status.success()).then(|| Failure {
+            code: status
+                .code()
+                .and_then(|code| code.try_into().ok())
+                .unwrap_or(1),
+            result: StepResult::plain(output.explain(status))
+                .with_next_step("Fix the cause, and retry."),
+        }))
+    }
+}
+
+/// kairos-agent has failed.
+pub(super) struct Failure {
+    code: u8,
+    /// Starts with the cause.
+    pub(super) result: StepResult,
+}
+
+impl From<Failure> for Exit {
+    fn from(failure: Failure) -> Self {
+        Self {
+            code: failure.code,
+            result: Some(failure.result),
+        }
     }
 }
 

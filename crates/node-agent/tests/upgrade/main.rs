@@ -192,7 +192,10 @@ fn a_retry_that_fails_earlier_still_says_that_a_new_system_is_installed() {
     );
     node.agent_fails();
     let agent_fails = node.run(&["run", "before-recovery", "--"]);
-    assert!(agent_fails.output.contains(boots_new), "{agent_fails:?}");
+    assert!(
+        agent_fails.termination.contains(boots_new),
+        "{agent_fails:?}"
+    );
     node.remove("bin/kairos-agent");
     let check_fails = node.run(&["run", "active", "--"]);
     assert!(
@@ -324,16 +327,74 @@ fn a_failure_of_the_agent_fails_the_job_with_the_message_of_the_agent() {
         "{}",
         outcome.output
     );
-    // The message is empty, so that the kubelet uses the log tail.
-    assert_eq!(outcome.termination, "");
+    assert!(
+        outcome.termination.starts_with("No space left on device. "),
+        "{outcome:?}"
+    );
     // kairos-agent rejects some older images.
     node.fake_command("debugfs", "#!/bin/sh\necho KAIROS_VERSION=v2\n");
     node.fake_command("e2fsck", "#!/bin/sh\n");
     let outcome = node.run(&["run", "active", "--"]);
-    let advice = "no space left on device\nThe node's previous image has this version. To boot \
-        it, run kubectl kairos rollback NODE.\n";
+    let advice = "no space left on device.\nnext step: The node's previous image has this \
+        version. To boot it, run kubectl kairos rollback NODE.";
     assert_eq!(outcome.status, 7);
-    assert!(outcome.output.ends_with(advice), "{}", outcome.output);
+    assert!(outcome.termination.ends_with(advice), "{outcome:?}");
+}
+
+#[test]
+fn a_failed_write_starts_with_its_cause() {
+    // The log format of kairos-agent v2.31, around what rsync prints on a full disk.
+    let logged = "\x1b[90m2026-12-30T04:00:00Z\x1b[0m \x1b[31mERR\x1b[0m";
+    let rsync = format!(
+        "{logged} rsync finished with errors: exit status 11, sending incremental file list\n\
+         rsync: [sender] write error: Broken pipe (32)\n\
+         \r  32.77K   1%    0.00kB/s    0:00:00  rsync: [receiver] write failed on \"{}\": \
+         No space left on device (28)\n\
+         rsync error: error in file IO (code 11) at receiver.c(657) [receiver=3.5.0]\n\n",
+        "/long".repeat(100)
+    );
+    let end = format!(
+        "{logged} Failed deploying image: exit status 11\n1 error occurred:\n\t* exit status 11\n\n"
+    );
+    for (output, ending, expected) in [
+        (rsync + &end, "exit 1", "No space left on device. "),
+        (end, "exit 1", "Failed deploying image"),
+        (
+            format!("{logged} harmless\nno partition\n"),
+            "exit 1",
+            "no partition (",
+        ),
+        (
+            "passwd: horse\n".to_owned(),
+            "kill -9 $$",
+            "kairos-agent was killed",
+        ),
+    ] {
+        let node = TestNode::new();
+        node.write("fake/printed", &output);
+        let agent = format!("#!/bin/sh\ncat $FAKE/printed\n{ending}\n");
+        node.fake_command("kairos-agent", &agent);
+        for stage in ["active", "recovery"] {
+            let outcome = node.run(&["run", stage, "--"]);
+            assert!(outcome.termination.starts_with(expected), "{outcome:?}");
+            assert!(outcome.termination.len() < 300, "{outcome:?}");
+            assert!(outcome.output.contains(&output), "{outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_mount_has_the_error_of_the_command() {
+    let node = TestNode::new();
+    node.fake_command(
+        "mount",
+        "#!/bin/sh\necho 'mount: permission denied.' >&2\nexit 32\n",
+    );
+    let outcome = node.run(&["run", "active", "--"]);
+    assert!(
+        outcome.termination.ends_with("mount: permission denied."),
+        "{outcome:?}"
+    );
 }
 
 #[test]
@@ -521,8 +582,9 @@ fn an_agent_that_fails_after_it_has_written_the_system_is_followed_by_what_boots
         );
         node.fake_command("kairos-agent", &agent);
         let outcome = node.run(&["run", "active", "--"]);
-        assert_eq!((outcome.status, &*outcome.termination), (3, ""));
-        let last = outcome.output.lines().last().unwrap();
-        assert!(last.contains(expected), "{written} {files:?}: {last}");
+        assert_eq!(outcome.status, 3);
+        let text = outcome.termination.lines().next().unwrap();
+        let last = text.split_once("). ").map_or(text, |(_, warning)| warning);
+        assert!(last.contains(expected), "{written} {files:?}: {text}");
     }
 }

@@ -58,6 +58,7 @@ const SITUATIONS: &[Situation] = &[
         node.write("host/usr/local/grubenv", "saved_entry=fallback\n");
     }),
     ("a full state partition", PREFLIGHT, space::fill),
+    ("the write fails", APPLY, TestNode::agent_fails),
     ("nothing was written", APPLY, |node| node.write("fake/fault", "nothing")),
     ("a part of the image is missing", APPLY, |node| node.write("fake/fault", "hole")),
     ("the running system is lost", APPLY, |node| node.write("fake/fault", "no-backup")),
