@@ -8,6 +8,7 @@ mod auth;
 mod build_args;
 mod cloud_config;
 mod collect;
+mod command_errors;
 mod customize;
 mod disk;
 mod encode;

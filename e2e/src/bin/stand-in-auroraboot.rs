@@ -74,6 +74,19 @@ fn run<S: AsRef<OsStr>>(
     Ok(())
 }
 
+/// Treats the result of a command as the real binary does: logs its error after `label` only at the
+/// level debug, and fails with an exit status.
+fn quietly(call: &Checked, label: &str, result: anyhow::Result<()>) -> anyhow::Result<()> {
+    let Err(error) = result else {
+        return Ok(());
+    };
+    if flag(call, "--loglevel") == Some("debug") {
+        println!("2026-12-30T04:00:00Z DBG {label} {error:#}");
+    }
+    println!("2026-12-30T04:00:00Z ERR Failed creating ISO image: exit status 1");
+    bail!("1 error occurred:\n\t* exit status 1\n")
+}
+
 fn root_of(source: &str) -> anyhow::Result<PathBuf> {
     let path = source
         .strip_prefix("dir:")
@@ -165,7 +178,7 @@ fn build_iso(call: &Checked) -> anyhow::Result<()> {
     let name = flag(call, "--override-name").unwrap_or("kairos");
     let tree = output.join("tree");
     fs::create_dir_all(tree.join("boot/grub2"))?;
-    run(
+    let squashed = run(
         "mksquashfs",
         [
             root.as_os_str(),
@@ -173,7 +186,8 @@ fn build_iso(call: &Checked) -> anyhow::Result<()> {
             "-noappend".as_ref(),
             "-quiet".as_ref(),
         ],
-    )?;
+    );
+    quietly(call, "Error running squashfs creation, stdout:", squashed)?;
     for (from, to) in [
         ("boot/vmlinuz", "boot/kernel"),
         ("boot/initrd", "boot/initrd"),
@@ -203,7 +217,7 @@ fn build_iso(call: &Checked) -> anyhow::Result<()> {
     let iso = iso.to_string_lossy();
     let from = tree.to_string_lossy();
     make.extend(["-o", &iso, &from]);
-    run("xorriso", make)?;
+    quietly(call, "Xorriso:", run("xorriso", make))?;
     fs::remove_dir_all(&tree)?;
     Ok(())
 }

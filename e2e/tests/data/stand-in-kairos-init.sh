@@ -17,7 +17,7 @@ is_version() {
 case ${1-} in
   validate|steps-info|version) [ $# -eq 1 ] || reject "$1 takes nothing"; exit 0 ;;
 esac
-stage=all version='' model=generic
+stage=all version='' model=generic level=info
 while [ $# -gt 0 ]; do
   flag=${1%%=*}
   case $1 in
@@ -43,6 +43,7 @@ while [ $# -gt 0 ]; do
         generic|rpi3|rpi4|nvidia-jetson-agx-orin|nvidia-jetson-orin-nx) model=$value ;;
         *) reject "model $value" ;;
       esac ;;
+    -l) case $value in ''|-*) reject "$flag has no value" ;; *) level=$value ;; esac ;;
     -t) case $value in true|1) ;; *) reject "-t is true or 1, not '$value'" ;; esac ;;
     --version) is_version "$value" || reject "--version needs a semantic version, not '$value'"; version=$value ;;
     *) case $value in ''|-*) reject "$flag has no value" ;; esac ;;
@@ -50,6 +51,22 @@ while [ $# -gt 0 ]; do
 done
 [ -n "$version" ] || reject "--version is missing"
 root=${STAND_IN_ROOT-}
+log() { printf '\033[90m2026-12-30T04:00:00Z\033[0m %s [%s] %s\n' "$1" $$ "$2"; }
+# Like the real one, it prints the package manager's output only at the level debug, and follows a
+# failure with its whole configuration.
+if [ "$stage" != init ] && [ -e "$root/stand-in-apt-get" ]; then
+  log INF "Processing stage step 'Install base packages'."
+  for command in update install; do
+    status=0
+    output=$(sh "$root/stand-in-apt-get" $command 2>&1) || status=$?
+    log INF "Still running stage 'Install base packages'"
+    [ "$level" != debug ] || log DBG "Command output: $output"
+    [ $status != 0 ] || continue
+    log ERR "Error on file stages: $(seq 1000)"
+    printf 'Error: 1 error occurred:\n\t* failed to run apt-get %s: exit status %s\n\n' $command $status
+    exit 1
+  done
+fi
 mkdir -p "$root/etc" "$root/boot"
 case $stage in
   install|all) echo kernel > "$root/boot/vmlinuz" ;;

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use console::strip_ansi_codes;
 use kairos_host::output::shorten;
 
+use super::command_errors::CommandErrors;
+
 /// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
 /// equal share of 12 KiB, which is about 870 bytes for the largest build.
 const MAX_BYTES: usize = 600;
@@ -12,6 +14,7 @@ const MAX_BYTES: usize = 600;
 const MAX_PART_BYTES: usize = 200;
 /// Enough lines to reach an error that a usage text follows.
 const MAX_LINES: usize = 200;
+const BEFORE_OUTPUT: &str = ", after the output: ";
 const SEPARATOR: &str = " | ";
 /// What precedes the instruction in buildah's error.
 const FAILED_INSTRUCTION: &str = "building at STEP \"";
@@ -27,29 +30,37 @@ pub(crate) enum Instruction {
 
 /// The last lines of a tool's output that say anything, since the current instruction began.
 #[derive(Debug, Default)]
-pub(crate) struct Tail(VecDeque<String>);
+pub(crate) struct Tail {
+    lines: VecDeque<String>,
+    command_errors: CommandErrors,
+}
 
 impl Tail {
     /// Adds a line of the output.
     pub(crate) fn push(&mut self, line: &str) {
         let line = strip_ansi_codes(line);
+        for part in line.split('\r') {
+            self.command_errors.push(part);
+        }
         // A progress bar overwrites its line.
         let Some(line) = line.rsplit('\r').find(|part| says_anything(part.trim())) else {
             return;
         };
         if begins_instruction(line) {
-            return self.0.clear();
+            *self = Self::default();
+            return;
         }
-        if self.0.len() == MAX_LINES {
-            self.0.pop_front();
+        if self.lines.len() == MAX_LINES {
+            self.lines.pop_front();
         }
-        self.0.push_back(shorten(line.trim_end(), MAX_BYTES));
+        self.lines.push_back(shorten(line.trim_end(), MAX_BYTES));
     }
 
     /// Returns the cause of the tool's failure as one line: its last line, followed by the output
     /// before it if a command within the tool has failed. The tool then knows only its exit status.
+    /// If the tool has logged the errors of that command, they come first.
     pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
-        let error = self.0.pop_back()?;
+        let error = self.lines.pop_back()?;
         let error = error.trim_start();
         let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
             (None, _) if !is_about_another_failure(error) => return Some(error.to_owned()),
@@ -59,12 +70,15 @@ impl Tail {
             }
             _ => error.to_owned(),
         };
-        let lines = without_usage(&self.0);
+        let lines = without_usage(&self.lines);
         if lines.is_empty() {
             return Some(error);
         }
-        let error = shorten(&error, MAX_PART_BYTES) + ", after the output: ";
-        let mut length = error.len();
+        let error = shorten(&error, MAX_PART_BYTES);
+        let error = [self.command_errors.lines(), vec![&error]]
+            .concat()
+            .join(SEPARATOR);
+        let mut length = error.len() + BEFORE_OUTPUT.len();
         let mut last: Vec<String> = lines
             .iter()
             .rev()
@@ -74,8 +88,11 @@ impl Tail {
                 length <= MAX_BYTES
             })
             .collect();
+        if last.is_empty() {
+            return Some(error);
+        }
         last.reverse();
-        Some(error + &last.join(SEPARATOR))
+        Some(error + BEFORE_OUTPUT + &last.join(SEPARATOR))
     }
 }
 

@@ -731,6 +731,44 @@ fn the_error_of_a_failed_instruction_has_its_own_output_without_the_usage_text()
 }
 
 #[test]
+fn a_failed_conversion_starts_with_the_errors_of_the_package_manager_without_secrets() {
+    // What apt 2.6 prints without a network. The update succeeds.
+    let apt = r#"if [ $1 = update ]; then
+  echo "Err:1 http://mirror/horse trixie InRelease"
+  echo "W: Failed to fetch http://mirror/horse/InRelease  Temporary failure resolving 'mirror'"
+  exit
+fi
+echo "Reading package lists..."
+echo "E: Unable to locate package dracut"
+echo "E: Unable to locate package grub2"
+exit 100"#;
+    let files = [
+        ("/stand-in-apt-get", apt),
+        ("/kairos/build-secrets/token", "horse"),
+    ];
+    let sandbox = Sandbox::new(&files).prepared("baseImageName: a");
+    let root = format!("STAND_IN_ROOT={}", sandbox.layout.path("/").display());
+    let options = api_types::osartifact::BuildOptions {
+        version: "v3.6.0".into(),
+        ..Default::default()
+    };
+    let call = crate::plan::tools::kairos_init::convert("install", &options);
+    let script = include_str!("../../../../e2e/tests/data/stand-in-kairos-init.sh");
+    let args: Vec<&str> = ["run", "--", "env", &root, "sh", "-c", script]
+        .into_iter()
+        .chain(call.iter().map(String::as_str))
+        .collect();
+    let (error, log) = sandbox.run_logged(&args);
+    let cause = "W: Failed to fetch http://mirror/[the value of token]/InRelease  Temporary \
+        failure resolving 'mirror' | E: Unable to locate package dracut | ";
+    assert!(error.starts_with(cause), "{error}");
+    assert!(
+        log.contains("package grub2") && !log.contains("horse"),
+        "{log}"
+    );
+}
+
+#[test]
 fn an_inline_dockerfile_is_a_template_and_its_secrets_are_redacted() {
     let sandbox = Sandbox::new(&[("/kairos/build-secrets/token", "correct horse\n")]).prepared(
         "image: {ociSpec: {inline: 'FROM {{ .Base }}', templateValues: {Base: a},

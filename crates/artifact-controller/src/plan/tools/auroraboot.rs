@@ -36,6 +36,8 @@ pub(crate) fn build_iso(
     arch: Option<&str>,
 ) -> Argv {
     CommandLine::new(&["auroraboot", "build-iso"])
+        // At any other level, it discards the errors of mksquashfs and xorriso.
+        .flag("--loglevel", "debug")
         .flag("--override-name", paths::ISO_NAME)
         .flag("--output", paths::ISO)
         .flag_if("--cloud-config", cloud_config)

@@ -13,6 +13,8 @@ pub(crate) fn convert(stage: &str, options: &BuildOptions) -> Argv {
     let distro = options.kubernetes_distro.as_deref();
     let mut call = CommandLine::new(&[BINARY])
         .flag("-s", stage)
+        // At any other level, it discards the output of the package manager, even after a failure.
+        .flag("-l", "debug")
         .flag("-m", options.model.as_deref().unwrap_or("generic"))
         .flag_if("-t", options.trusted_boot.then_some("true"))
         .switch_if("--fips", options.fips)
