@@ -274,7 +274,7 @@ pub struct OSArtifactSpec {
     pub os_release: Option<String>,
 
     /// Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the
-    /// KAIROS_VERSION. Legacy form of artifacts.kairosRelease.
+    /// KAIROS_VERSION and KAIROS_RELEASE. Legacy form of artifacts.kairosRelease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kairos_release: Option<String>,
 

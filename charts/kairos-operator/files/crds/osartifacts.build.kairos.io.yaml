@@ -507,7 +507,7 @@ spec:
            description: "Build an ISO: NAME.iso."
            type: boolean
           kairosRelease:
-           description: "Changes to /etc/kairos-release of the images: lines of KEY=value, which leave other keys unchanged, or one word, which becomes the KAIROS_VERSION."
+           description: "Changes to /etc/kairos-release of the images: lines of KEY=value, which leave other keys unchanged, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE."
            type: string
           netboot:
            description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs."
@@ -5284,7 +5284,7 @@ spec:
          description: "Build an ISO: NAME.iso. Legacy form of artifacts.iso."
          type: boolean
         kairosRelease:
-         description: "Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the KAIROS_VERSION. Legacy form of artifacts.kairosRelease."
+         description: "Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE. Legacy form of artifacts.kairosRelease."
          type: string
         nameOverride:
          description: "Names of the built files without their extension, by format. If not set: the name of the OSArtifact."

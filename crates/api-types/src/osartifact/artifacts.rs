@@ -75,7 +75,7 @@ pub struct ArtifactsSpec {
     pub os_release: Option<String>,
 
     /// Changes to /etc/kairos-release of the images: lines of KEY=value, which leave other keys
-    /// unchanged, or one word, which becomes the KAIROS_VERSION.
+    /// unchanged, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kairos_release: Option<String>,
 

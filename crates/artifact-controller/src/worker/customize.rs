@@ -28,11 +28,12 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
         written.extend(copy_tree(&overlay, &root, Path::new(""))?);
     }
     let files = &plan.files;
-    for (name, key, text) in [
-        ("etc/os-release", "IMAGE_ID", &files.os_release),
+    for (name, keys, text) in [
+        ("etc/os-release", &["IMAGE_ID"][..], &files.os_release),
         (
             "etc/kairos-release",
-            "KAIROS_VERSION",
+            // kairos-init gives both the same value. The node's label shows the second.
+            &["KAIROS_VERSION", "KAIROS_RELEASE"],
             &files.kairos_release,
         ),
     ] {
@@ -40,7 +41,10 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
             None => continue,
             Some(text) if text.contains('=') => text.clone(),
             // The plan allows only words without characters that a shell would interpret.
-            Some(word) => format!("{key}=\"{}\"", word.trim()),
+            Some(word) => keys
+                .iter()
+                .flat_map(|key| [key, "=\"", word.trim(), "\"\n"])
+                .collect(),
         };
         let before = file("read", &path.join(name), root.read(name))?.unwrap_or_default();
         let text = with_keys(&String::from_utf8_lossy(&before), &changes);

@@ -769,6 +769,21 @@ exit 100"#;
 }
 
 #[test]
+fn one_word_sets_the_version_and_the_release_that_labels_the_node() {
+    let path = "/build/rootfs/etc/kairos-release";
+    let sandbox = Sandbox::new(&[(path, "KAIROS_RELEASE=v3.6.0\nKAIROS_VERSION=v3.6.0\n")]);
+    customize(
+        &sandbox.layout,
+        &plan("{imageName: a, kairosRelease: v9.0.0}"),
+    )
+    .unwrap();
+    assert_eq!(
+        sandbox.read(path),
+        "KAIROS_VERSION=\"v9.0.0\"\nKAIROS_RELEASE=\"v9.0.0\"\n"
+    );
+}
+
+#[test]
 fn an_inline_dockerfile_is_a_template_and_its_secrets_are_redacted() {
     let sandbox = Sandbox::new(&[("/kairos/build-secrets/token", "correct horse\n")]).prepared(
         "image: {ociSpec: {inline: 'FROM {{ .Base }}', templateValues: {Base: a},
