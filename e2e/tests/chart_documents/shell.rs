@@ -16,6 +16,7 @@ use crate::fixture::{self, Fixture};
 /// command succeeds if the API server knows the Pod, or has just deleted it.
 const KUBECTL: &str = r#"#!/bin/sh
 case " $* " in
+*" kairos logs osartifact/"*" --follow "*) set -- "$@" --help ;;
 *" logs "*)
   output=$("$REAL_KUBECTL" "$@" 2>&1) && { echo "$output"; echo "lease: failed"; exit 0; }
   case "$output" in
