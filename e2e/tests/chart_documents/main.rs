@@ -8,6 +8,7 @@
 
 #[path = "../chart_cluster/fixture.rs"]
 mod fixture;
+mod gitops;
 mod migration;
 mod pages;
 mod shell;

@@ -17,6 +17,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::fixture::Fixture;
+use crate::gitops::assert_flux_keeps;
 use crate::pages::{Piece, pieces};
 use crate::shell::Shell;
 
@@ -56,6 +57,8 @@ async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twic
     );
     shell.run("setup", &install).await;
     objects(&fixture).await;
+    // A failed operation has left this cordon.
+    shell.run("setup", "kubectl cordon simulated-0").await;
 
     let mut running: Vec<ProcessHandle> = Vec::new();
     for piece in read(FROM_GO_OPERATOR) {
@@ -73,12 +76,22 @@ async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twic
                 process.kill().unwrap();
             }
         }
-        let for_this_cluster = commands.replace("node NODE", "node simulated-0").replace(
-            " kairos-operator/kairos-operator",
-            &format!(" {}", chart.display()),
-        );
+        let for_this_cluster = commands
+            .replace("NODE", "simulated-0")
+            .replace(
+                "NAMESPACE patch nodeopupgrade NAME",
+                "default patch nodeopupgrade up",
+            )
+            .replace(
+                " kairos-operator/kairos-operator",
+                &format!(" {}", chart.display()),
+            );
+        let installs = commands.contains("helm install kairos-operator charts/");
+        if installs {
+            is_ready_for_this_operator(&fixture, &shell).await;
+        }
         shell.run(FROM_GO_OPERATOR, &for_this_cluster).await;
-        if commands.contains("helm install kairos-operator charts/") {
+        if installs {
             for (name, argument) in CONTROLLERS {
                 running.push(fixture.start(name, &[argument]).await);
             }
@@ -97,6 +110,28 @@ async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twic
     shell.run(FROM_GO_OPERATOR, REMOVE).await;
     only_the_artifact_is_left(&shell).await;
     shell.run(FROM_GO_OPERATOR, kustomize).await;
+}
+
+/// Checks what the steps before the installation promise.
+async fn is_ready_for_this_operator(fixture: &Fixture, shell: &Shell) {
+    for object in [
+        "crd/nodeops.operator.kairos.io",
+        "crd/nodeopupgrades.operator.kairos.io",
+        "crd/osartifacts.build.kairos.io",
+        "namespace/operator-system",
+    ] {
+        let field = [
+            "metadata",
+            "annotations",
+            "kustomize.toolkit.fluxcd.io/prune",
+        ];
+        assert_flux_keeps(shell, object, &field, "disabled").await;
+    }
+    assert!(!fixture.is_cordoned().await);
+    let bindings = "kubectl get clusterrolebindings --selector=of=go-operator -o name";
+    assert_eq!(shell.run("check", bindings).await.trim(), "");
+    let concurrency = "kubectl get nodeopupgrade up -o jsonpath={.spec.concurrency}";
+    assert_eq!(shell.run("check", concurrency).await.trim(), "1");
 }
 
 async fn only_the_artifact_is_left(shell: &Shell) {

@@ -132,8 +132,10 @@ fn adopt(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Plan, phas
         decision.status.claim_name = claim::name(observed.artifact);
         decision.set_phase(ArtifactPhase::Ready, BuildReason::Adopted, "");
     } else {
-        let cause = decision.status.message.clone().unwrap_or_default();
-        let message = format!("The build failed under the Go operator: {cause}.");
+        let message = match decision.status.message.as_deref() {
+            None | Some("") => "The build failed under the Go operator.".to_owned(),
+            Some(cause) => format!("The build failed under the Go operator: {cause}."),
+        };
         decision.fail(BuildReason::Adopted, &message);
     }
     decision.status.builder_pod = Some(name);

@@ -1,8 +1,9 @@
-# The workloads of the Go operator, as its install.yaml and its controller create them.
+# The workloads and bindings of the Go operator, as its install.yaml and its controller create them.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: operator-system
+  labels: {app.kubernetes.io/name: kairos-operator}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -35,3 +36,27 @@ spec:
       containers:
       - name: node-labeler
         image: quay.io/kairos/operator-node-labeler:v0.3.0
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: operator-kairos-operator-rolebinding, labels: {of: go-operator}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: operator-manager-role}
+subjects: [{kind: ServiceAccount, name: operator-kairos-operator, namespace: operator-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: operator-metrics-auth-rolebinding, labels: {of: go-operator}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: operator-metrics-auth-role}
+subjects: [{kind: ServiceAccount, name: operator-kairos-operator, namespace: operator-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: kairos-node-labeler, labels: {of: go-operator}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: kairos-node-labeler}
+subjects: [{kind: ServiceAccount, name: kairos-node-labeler, namespace: operator-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: nodeop-reboot-done, labels: {of: go-operator}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: nodeop-reboot}
+subjects: [{kind: ServiceAccount, name: done-reboot, namespace: default}]
