@@ -4,7 +4,7 @@ kind: GitRepository
 metadata: {name: ring, namespace: flux-system}
 spec:
   interval: 10m
-  url: https://git.example.com/clusters.git
+  url: https://git.example.com/clusters.git  # as in the GitRepository flux-system, whose Secret may be for ssh://
   ref: {branch: ring-2}  # the ring of this cluster
   secretRef: {name: flux-system}
 ---
@@ -32,6 +32,7 @@ kind: Kustomization
 metadata: {name: upgrades, namespace: flux-system}
 spec:
   interval: 10m
-  path: ./upgrades
+  retryInterval: 1m  # the first attempts fail, until the chart has installed the CRDs
+  path: ./upgrades   # keep a file .gitkeep there, or deleting the last manifest cancels nothing
   prune: true
   sourceRef: {kind: GitRepository, name: ring}

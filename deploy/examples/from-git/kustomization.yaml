@@ -1,6 +1,7 @@
 # A NodeOp whose name ends in a hash of its script. See docs/nodeop.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
+namespace: default
 resources: [nodeop.yaml]
 configMapGenerator:
 - name: tune

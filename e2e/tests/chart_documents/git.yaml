@@ -58,6 +58,7 @@ spec:
               interval: {type: string}
               path: {type: string}
               prune: {type: boolean}
+              retryInterval: {type: string}
               sourceRef:
                 type: object
                 required: [kind, name]

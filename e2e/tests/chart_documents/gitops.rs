@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
+use crate::fixture::Fixture;
 use crate::shell::Shell;
+use crate::{commands_with, filled, objects};
 
 /// Panics unless a field has this value, and keeps it although the manifest in Git lacks it.
 ///
@@ -38,4 +40,57 @@ pub(crate) async fn assert_flux_keeps(
             .any(|manager| !manager.starts_with("kubectl")),
         "Flux removes {path:?} of {name}, whose managers are {managers:?}"
     );
+}
+
+/// Returns a shell for a cluster with all CRDs that the examples need.
+async fn with_crds(fixture: &Fixture) -> Shell {
+    fixture
+        .cluster
+        .apply_yaml(include_str!("git.yaml"))
+        .await
+        .unwrap();
+    let shell = Shell::new(fixture);
+    let install = "kubectl apply -f deploy/crds\n\
+        kubectl wait crd --all --for=condition=Established --timeout=3m";
+    shell.run("setup", install).await;
+    shell
+}
+
+#[tokio::test]
+async fn flux_undoes_neither_the_pause_of_the_runbook_nor_the_protection_of_built_files() {
+    let fixture = Fixture::new().await;
+    let shell = with_crds(&fixture).await;
+    objects(&shell).await;
+    for (page, word) in [
+        ("docs/runbooks/upgrade.md", "paused"),
+        ("docs/osartifacts.md", "retain"),
+    ] {
+        shell
+            .run(page, &filled(&fixture, &commands_with(page, word)).await)
+            .await;
+    }
+    assert_flux_keeps(&shell, "nodeopupgrade/kairos", &["spec", "paused"], true).await;
+    let retain = ["metadata", "annotations", "build.kairos.io/retain"];
+    assert_flux_keeps(&shell, "osartifact/my-artifact", &retain, "true").await;
+}
+
+/// Flux has no default namespace, and that of our Argo CD example is the operator's own.
+#[tokio::test]
+async fn every_example_applies_on_the_server_without_a_default_namespace() {
+    let fixture = Fixture::new().await;
+    let script = r#"kubectl config view --raw --flatten > kubeconfig
+export KUBECONFIG=kubeconfig
+kubectl config set-context --current --namespace=missing
+for example in deploy/examples/*; do
+  case $example in
+    */argo-cd-health.yaml) continue ;; # a part of Argo CD's own ConfigMap
+    *.yaml) flag=--filename ;;
+    *) flag=--kustomize ;;
+  esac
+  kubectl apply --server-side --dry-run=server $flag "$example"
+done"#;
+    with_crds(&fixture)
+        .await
+        .run("deploy/examples", script)
+        .await;
 }

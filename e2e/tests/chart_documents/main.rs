@@ -144,13 +144,7 @@ async fn every_command_and_manifest_of_the_documents_works() {
         fixture.cluster.apply_yaml(crds).await.unwrap();
     }
     let shell = Shell::new(&fixture);
-    let install = read("README.md")
-        .into_iter()
-        .find_map(|piece| match piece {
-            Piece::Commands(commands) if commands.starts_with("helm install") => Some(commands),
-            _ => None,
-        })
-        .unwrap();
+    let install = commands_with("README.md", "helm install");
     let notes = shell.run("README.md", &install).await;
     shell.run("README.md", WAIT_FOR_SCHEMAS).await;
     // The Pods of simulated nodes run nothing, so the controllers run as processes.
@@ -250,6 +244,17 @@ async fn reboot_for_ever(client: Client) {
 
 fn read(page: &str) -> Vec<Piece> {
     pieces(&std::fs::read_to_string(chart::root().join(page)).unwrap())
+}
+
+/// Returns the first commands of a page that contain this text.
+fn commands_with(page: &str, text: &str) -> String {
+    read(page)
+        .into_iter()
+        .find_map(|piece| match piece {
+            Piece::Commands(commands) if commands.contains(text) => Some(commands),
+            _ => None,
+        })
+        .unwrap_or_else(|| panic!("{page} has no command with {text}"))
 }
 
 /// Starts the controllers as processes.

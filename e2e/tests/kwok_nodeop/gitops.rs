@@ -124,7 +124,11 @@ async fn the_example_for_git_runs_again_only_when_its_script_changes() {
     let directory = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(e2e::chart::root().join("deploy/examples/from-git")).unwrap() {
         let entry = entry.unwrap();
-        fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
+        let text = fs::read_to_string(entry.path()).unwrap().replace(
+            "namespace: default",
+            &format!("namespace: {}", world.name()),
+        );
+        fs::write(directory.path().join(entry.file_name()), text).unwrap();
     }
     let commit = async |file: &str, old: &str, new: &str| {
         let path = directory.path().join(file);
