@@ -90,7 +90,11 @@ const OTHER_PAGES: &[&str] = &[
     "docs/reference/osartifact.md",
 ];
 /// Commands that would break later commands: the prefix of each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 8] = [
+const ELSEWHERE: [(&str, &str); 9] = [
+    (
+        "helm install kairos-operator charts/kairos-operator --set artifact.enabled=false",
+        "the_readme_installs_the_crds_and_three_controllers_that_kube_prometheus_stack_finds",
+    ),
     (
         "kubectl apply -f deploy/crds",
         "the_chart_installs_beside_crds_that_were_applied_as_plain_files",
@@ -218,6 +222,30 @@ async fn every_command_and_manifest_of_the_documents_works() {
         PAGES.len()
     );
     assert!(tried > 80, "only {tried} pieces were found");
+}
+
+#[tokio::test]
+async fn the_readme_installs_the_crds_and_three_controllers_that_kube_prometheus_stack_finds() {
+    let fixture = Fixture::new().await;
+    let monitoring = include_str!("../chart_cluster/monitoring.yaml");
+    fixture.cluster.apply_yaml(monitoring).await.unwrap();
+    let shell = Shell::new(&fixture);
+    let crds = commands_with("README.md", "deploy/crds");
+    let install = commands_with("README.md", "artifact.enabled=false");
+    let both = format!("{crds}{} --set crds.install=false", install.trim_end());
+    shell.run("README.md", &both).await;
+    // The selectors are the defaults of that chart.
+    for objects in [
+        "deployments",
+        "servicemonitors -l release=kube-prometheus-stack",
+        "prometheusrules -l release=kube-prometheus-stack",
+        "configmaps -l grafana_dashboard=1",
+    ] {
+        let get = format!("kubectl get {objects} -n kairos-operator -o name");
+        let names = shell.run("README.md", &get).await;
+        let found = ["nodeop", "upgrade", "labeller", "artifact"].map(|name| names.contains(name));
+        assert_eq!(found, [true, true, true, false], "{objects}: {names}");
+    }
 }
 
 /// Simulates a reboot of each node that has a reboot Pod. Otherwise the documented upgrades would
@@ -421,7 +449,7 @@ fn no_page_is_left_out() {
 #[test]
 fn each_command_that_another_test_runs_names_an_existing_test() {
     let mut sources = include_str!("../node_release.rs").to_owned();
-    for directory in ["chart_cluster", "kwok_nodeop"] {
+    for directory in ["chart_cluster", "chart_documents", "kwok_nodeop"] {
         for entry in std::fs::read_dir(chart::root().join("e2e/tests").join(directory)).unwrap() {
             let path = entry.unwrap().path();
             if path.is_file() {
