@@ -1,5 +1,6 @@
 //! Assigns test files to the six suites, by their names.
 
+use assets::requirements::Requirement;
 use cargo_metadata::TargetKind;
 
 use crate::workspace::{Workspace, targets};
@@ -41,6 +42,12 @@ const ON_REQUEST: [&str; 3] = ["api_recipes", "kairos_build", "kwok_bench"];
 /// The unit tests of all crates, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
 
+/// The files of the suite `unit` that start a binary which a minimal system lacks.
+pub(crate) const UNIT_REQUIREMENTS: [(&str, Requirement); 2] = [
+    ("process", ("kill", "procps")),
+    ("upgrade", ("mke2fs", "e2fsprogs")),
+];
+
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
 pub(crate) struct OptIn {
     pub(crate) binary: &'static str,
@@ -80,6 +87,11 @@ impl Suite {
     /// The suites that run if none is selected.
     pub(crate) const DEFAULT: [Self; 5] =
         [Self::Unit, Self::Model, Self::Api, Self::Kwok, Self::Nodes];
+
+    /// Reports whether the suite starts an API server and other downloaded binaries.
+    pub(crate) fn needs_cluster(self) -> bool {
+        !matches!(self, Self::Unit | Self::Model)
+    }
 
     /// Reports whether the suite starts kubelets, which not every machine allows.
     pub(crate) fn needs_real_nodes(self) -> bool {

@@ -9,6 +9,7 @@ use std::{path::PathBuf, process::ExitCode, time::Instant};
 
 use anyhow::{bail, ensure};
 use assets::{KairosTools, requirements};
+use clap::ValueEnum as _;
 
 use crate::{
     agent, inputs,
@@ -33,7 +34,7 @@ pub(crate) struct Arguments {
     /// `kairos_build`, run only if they are named here.
     #[arg(long, value_name = "FILE", requires = "suites")]
     only: Vec<String>,
-    /// Fail if a default suite cannot run on this machine, instead of reporting it as not run.
+    /// Fail if a suite or a file cannot run on this machine, instead of reporting it as not run.
     #[arg(long)]
     strict: bool,
     /// Build and use this Kubernetes version instead of the pinned one, for example v1.33.5, or
@@ -97,41 +98,21 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     inputs::check_k3s_user(arguments.k3s.as_deref())?;
     let mut selected = if all { Suite::DEFAULT.into() } else { named };
     let mut report = Report::default();
-    // These suites need nothing else, and do not fail if another one does not compile.
-    let only_unit = selected
-        .iter()
-        .all(|suite| matches!(suite, Suite::Unit | Suite::Model));
-    if only_unit {
-        requirements::check_platform()?;
-    } else {
-        requirements::check_for_clusters()?;
-        ensure!(
-            assets::has_apt(),
-            "tests with a cluster need Debian or Ubuntu: run `cargo xtask test unit model` here"
-        );
+    requirements::check_platform()?;
+    let (root, skipped) = keep_possible(&mut selected);
+    if !skipped.is_empty() && (!all || arguments.strict) {
+        report.required_but_not_run = skipped;
+        return Ok(report.print());
     }
+    for what in &skipped {
+        println!("continuing without {what}");
+    }
+    report.not_run = skipped;
 
-    let needs_root = selected.iter().any(|suite| suite.needs_real_nodes());
-    let root = match needs_root.then(Root::obtain).transpose() {
-        Ok(root) => root,
-        Err(reason) => {
-            let what = format!("the tests with real nodes: {reason:#}");
-            if !all || arguments.strict {
-                report.required_but_not_run.push(what);
-                return Ok(report.print());
-            }
-            println!("continuing without {what}");
-            report.not_run.push(what);
-            selected.retain(|suite| !suite.needs_real_nodes());
-            None
-        }
-    };
-    // Only now, because root installs them.
-    requirements::check(&requirements::TESTS)?;
-
-    if !only_unit {
+    // The other suites need nothing else, and do not fail if another one does not compile.
+    if selected.iter().any(|suite| suite.needs_cluster()) {
         let get = || {
-            if all {
+            if all || arguments.strict {
                 report_and_continue(get_assets(root.as_ref()));
             }
             Ok(())
@@ -150,6 +131,12 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let requests = Requests::create()?;
     let mut plan = plan(workspace, arguments, &selected, root.as_ref())?;
     plan.environment.push(requests.variable());
+    let skipped = keep_files_with_tools(&mut plan.files);
+    if arguments.strict || !arguments.only.is_empty() {
+        report.required_but_not_run.extend(skipped);
+    } else {
+        report.not_run.extend(skipped);
+    }
     report.tests = runner::run_files(workspace, &plan)?;
     let all_passed = all && root.is_some() && report.tests.iter().all(Row::is_good);
     report.checks.extend(requests.row(workspace, all_passed)?);
@@ -158,6 +145,51 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         format!("opt-in tests in {file} with the real {binary}; supply it with --kairos-tools")
     }));
     Ok(report.print())
+}
+
+/// Removes the suites that this machine cannot run. Returns root if a remaining suite needs it, and
+/// what was removed and why.
+fn keep_possible(selected: &mut Vec<Suite>) -> (Option<Root>, Vec<String>) {
+    let mut skipped = Vec::new();
+    let mut require = |needs: fn(Suite) -> bool, check: &mut dyn FnMut() -> anyhow::Result<()>| {
+        if selected.iter().copied().any(needs)
+            && let Err(reason) = check()
+        {
+            let names: Vec<String> = selected
+                .extract_if(.., |suite| needs(*suite))
+                .filter_map(|suite| Some(suite.to_possible_value()?.get_name().to_owned()))
+                .collect();
+            skipped.push(format!("the tests of {}: {reason:#}", names.join(", ")));
+        }
+    };
+    require(Suite::needs_cluster, &mut || {
+        ensure!(assets::has_apt(), "they need apt, so Debian or Ubuntu");
+        requirements::check_for_clusters()
+    });
+    let mut root = None;
+    require(Suite::needs_real_nodes, &mut || {
+        root = Some(Root::obtain()?);
+        Ok(())
+    });
+    // Only now, because root installs them.
+    require(Suite::needs_cluster, &mut || {
+        requirements::check(&requirements::TESTS)
+    });
+    (root, skipped)
+}
+
+/// Removes the test files that start a binary which is missing. Returns what was removed and why.
+fn keep_files_with_tools(files: &mut Vec<&str>) -> Vec<String> {
+    let mut skipped = Vec::new();
+    for (file, requirement) in suites::UNIT_REQUIREMENTS {
+        if files.contains(&file)
+            && let Err(reason) = requirements::check(&[requirement])
+        {
+            files.retain(|other| *other != file);
+            skipped.push(format!("the test file {file}: {reason:#}"));
+        }
+    }
+    skipped
 }
 
 /// Decides which files and tests run.
