@@ -32,7 +32,7 @@ pub(crate) fn build(workspace: &Workspace) -> anyhow::Result<()> {
 ///
 /// Only the linking differs from an ordinary build, so this calls rustc for the binary. `cargo
 /// rustc` selects features for one package alone, and would compile kube again for minutes.
-pub(crate) fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
+fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
     let library = library(workspace)?;
     let directory = workspace.static_binaries();
     let failed = || format!("failed to write to {}", directory.display());

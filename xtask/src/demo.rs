@@ -4,10 +4,8 @@ mod recording;
 
 use std::{
     fs,
-    io::Write as _,
     path::PathBuf,
-    process::{ChildStdin, Command, ExitCode, ExitStatus, Stdio},
-    thread,
+    process::{Command, ExitCode, ExitStatus, Stdio},
 };
 
 use anyhow::{Context, ensure};
@@ -16,21 +14,22 @@ use assets::Tool;
 use crate::{
     agent, inputs, output,
     root::{Preparation, Root},
-    workspace::{self, PLUGIN, Workspace},
+    workspace::{self, AGENT, PLUGIN, Workspace},
 };
 
-/// The demo, and the binaries of its first step. The others are compiled while the demo runs, so
-/// that its first result appears sooner.
-const FIRST_STEP: [&str; 4] = [
+/// The binaries of every form of the demo.
+const BINARIES: [&str; 5] = [
     "demo",
     "e2e-server",
+    PLUGIN,
+    "nodeop-controller",
+    "upgrade-controller",
+];
+/// The binaries that only real nodes run.
+const ON_NODES: [&str; 6] = [
+    AGENT,
     "node-labeller",
     "node-labeller-detect",
-];
-/// The binaries that show upgrades and commands, besides the node agent.
-const OPERATIONS: [&str; 3] = [PLUGIN, "nodeop-controller", "upgrade-controller"];
-/// The binaries of its last step.
-const LAST_STEP: [&str; 3] = [
     "artifact-controller",
     "artifact-worker",
     "stand-in-auroraboot",
@@ -82,7 +81,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     inputs::check_k3s_user(arguments.k3s.as_deref())?;
     let root = match Root::authorize() {
-        Ok(root) => prepare_first_step(workspace, &root)?.map(|()| root),
+        Ok(root) => prepare(workspace, &root)?.map(|()| root),
         Err(reason) => Err(reason),
     };
     match root {
@@ -96,10 +95,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 }
 
 fn without_root(workspace: &Workspace) -> anyhow::Result<ExitCode> {
-    let binaries = [&FIRST_STEP[..], &OPERATIONS].concat();
     assets::concurrently(
         || assets::get(&API_SERVER),
-        || compile(workspace, &binaries),
+        || compile(workspace, &BINARIES),
     )?;
     run_to_end(
         workspace
@@ -109,9 +107,9 @@ fn without_root(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     )
 }
 
-/// Prepares real nodes while the first binaries compile. The inner error says why this host cannot
+/// Prepares real nodes while the binaries compile. The inner error says why this host cannot
 /// run real nodes.
-fn prepare_first_step(workspace: &Workspace, root: &Root) -> anyhow::Result<anyhow::Result<()>> {
+fn prepare(workspace: &Workspace, root: &Root) -> anyhow::Result<anyhow::Result<()>> {
     let tools = [
         &assets::CONTROL_PLANE[..],
         &assets::NODE,
@@ -130,7 +128,8 @@ fn prepare_first_step(workspace: &Workspace, root: &Root) -> anyhow::Result<anyh
         assets::buildah_files()?;
         root.prepare(Preparation::NodeFileSystem)
     };
-    assets::concurrently(get, || compile(workspace, &FIRST_STEP))?;
+    let binaries = [&BINARIES[..], &ON_NODES].concat();
+    assets::concurrently(get, || compile(workspace, &binaries))?;
     Ok(host)
 }
 
@@ -139,6 +138,7 @@ fn with_real_nodes(
     arguments: &Arguments,
     root: &Root,
 ) -> anyhow::Result<ExitCode> {
+    agent::build(workspace)?;
     let mut environment = workspace.cluster_variables();
     environment.extend(
         arguments
@@ -152,38 +152,20 @@ fn with_real_nodes(
     environment.push(elapsed_variable());
     let mut demo = root.command(&workspace.binaries().join("demo"), &environment);
     if arguments.kairos_vm.is_some() {
-        compile(workspace, &OPERATIONS)?;
-        agent::build(workspace)?;
         return run_to_end(demo.arg("machine"));
     }
     demo.arg(if arguments.keep { "keep" } else { "all" });
-    if arguments.record.is_some() {
-        demo.stdout(Stdio::piped());
-    }
+    let Some(path) = &arguments.record else {
+        return run_to_end(&mut demo);
+    };
     let mut child = demo
-        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
         .spawn()
         .context("failed to start the demo")?;
-    let output = child.stdout.take();
-    let recorder = output.map(|output| thread::spawn(|| recording::record(output)));
-    let pipe = child.stdin.take().context("the demo has no input")?;
-    let status = thread::scope(|scope| {
-        let compiler = scope.spawn(|| compile_later_steps(workspace, pipe));
-        let status = child.wait().context("failed to wait for the demo")?;
-        if !status.success() && !compiler.is_finished() {
-            println!("the demo has failed; waiting for the compiler, which Ctrl-C stops");
-        }
-        let result = compiler.join().ok().context("failed to run the compiler")?;
-        result.map(|()| status)
-    })?;
-    if let Some((path, recorder)) = arguments.record.as_ref().zip(recorder)
-        && status.success()
-    {
-        let lines = recorder
-            .join()
-            .ok()
-            .context("failed to record the demo")??;
-        fs::write(path, recording::svg(&lines)?)
+    let lines = recording::record(child.stdout.take().context("the demo has no output")?);
+    let status = child.wait().context("failed to wait for the demo")?;
+    if status.success() {
+        fs::write(path, recording::svg(&lines?)?)
             .with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok(exit_code(status))
@@ -209,38 +191,10 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     }
 }
 
-/// Writes a line to the demo whenever the binaries of its next step are ready. The demo fails if
-/// the pipe closes first.
-fn compile_later_steps(workspace: &Workspace, mut pipe: ChildStdin) -> anyhow::Result<()> {
-    compile_in_background(workspace, &OPERATIONS)?;
-    agent::build_silently(workspace)?;
-    // If the demo has exited, its exit code reports the failure.
-    if writeln!(pipe, "compiled").is_ok() {
-        compile_in_background(workspace, &LAST_STEP)?;
-        writeln!(pipe, "compiled").ok();
-    }
-    Ok(())
-}
-
-/// Compiles at low priority, so that the running demo gets the CPU first.
-fn compile_in_background(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
-    let cargo = workspace.build_binaries(binaries.iter().copied());
-    let mut nice = workspace.command("nice");
-    nice.args(["-n", "19"])
-        .arg(cargo.get_program())
-        .args(cargo.get_args())
-        .arg("--quiet");
-    ensure_compiled(output::passes(nice)?)
-}
-
 fn compile(workspace: &Workspace, binaries: &[&str]) -> anyhow::Result<()> {
     let cargo = workspace.build_binaries(binaries.iter().copied());
-    ensure_compiled(workspace::compile("compiling the demo", cargo)?)
-}
-
-fn ensure_compiled(has_compiled: bool) -> anyhow::Result<()> {
     ensure!(
-        has_compiled,
+        workspace::compile("compiling the demo", cargo)?,
         "failed to build the demo; see the compiler errors above"
     );
     Ok(())

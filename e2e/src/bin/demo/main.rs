@@ -7,13 +7,11 @@ mod readme;
 mod stand_in;
 
 use std::env;
-use std::io::stdin;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use e2e::assets::root_file_system::{self, BUILD_TOOLS};
 use e2e::assets::{self, Progress, Tool, Visibility};
 use e2e::chart;
 use e2e::cluster::Cluster;
@@ -25,20 +23,13 @@ use tokio::process::Command;
 use tokio::task::{block_in_place, spawn_blocking};
 
 const INSTALL: &str = "helm install kairos-operator charts/kairos-operator --create-namespace \
-    -f e2e/src/bin/demo/values.yaml";
-const START_CONTROLLERS: &str = "helm upgrade kairos-operator charts/kairos-operator \
-    --reuse-values --set nodeop.enabled=true,upgrade.enabled=true";
-/// The options of every helm command.
-const HELM_OPTIONS: &str = "-n kairos-operator --wait --hide-notes";
+    -f e2e/src/bin/demo/values.yaml -n kairos-operator --wait --hide-notes";
 /// The boot state is the last label that a node receives.
 const LABELED: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/boot-state}'=active --timeout 3m";
 const LABELED_AGAIN: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/release}'=v4.1.3 --timeout 3m";
 const NODES: &str = "kubectl get nodes -L kairos.io/release,kairos.io/boot-state";
-const ARTIFACT_CONTROLLER: &str = "artifact-controller";
-const START_ARTIFACT_CONTROLLER: &str = "helm upgrade kairos-operator charts/kairos-operator \
-    --reuse-values --set artifact.enabled=true";
 const BUILD: &str = "kubectl apply -f e2e/src/bin/demo/osartifact.yaml";
 const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --timeout 5m";
 const ARTIFACT: &str = "kubectl get osartifact demo";
@@ -200,10 +191,10 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     )?;
     heading(
         "Install the operator and label the nodes",
-        "Each controller is a Deployment. The node labeller starts first, next to two workloads, \
-         and reads each node's Kairos release.",
+        "Each controller is a Deployment. The node labeller reads each node's Kairos release. Two \
+         workloads run next to them.",
     );
-    shell.helm(INSTALL).await?;
+    shell.run(INSTALL).await?;
     shell
         .run("kubectl apply -f e2e/src/bin/demo/workloads")
         .await?;
@@ -211,21 +202,8 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
     shell.run(NODES).await?;
     shell.run(WORKLOADS_RUN).await?;
 
-    between_steps(
-        "compiling the next controllers",
-        spawn_blocking(wait_for_compiler),
-    )
-    .await??;
-    for controller in ["nodeop-controller", "upgrade-controller"] {
-        block_in_place(|| store_controller(nodes.images(), controller))?;
-    }
     let images = nodes.images().clone();
     let last_step = spawn_blocking(move || prepare_last_step(&images));
-    heading(
-        "Start the controllers for upgrades",
-        "The upgrade-controller turns an upgrade into a NodeOp, which the nodeop-controller runs.",
-    );
-    shell.helm(START_CONTROLLERS).await?;
     show_upgrade(&shell, &cluster).await?;
     heading(
         "Run a command on all nodes",
@@ -237,7 +215,6 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
         "Build an ISO and download it",
         "An OSArtifact builds it in a Pod, here with a stand-in for AuroraBoot.",
     );
-    shell.helm(START_ARTIFACT_CONTROLLER).await?;
     shell.run(BUILD).await?;
     shell.run(BUILT).await?;
     shell.run(ARTIFACT).await?;
@@ -343,9 +320,11 @@ fn heading(title: &str, introduction: &str) {
     println!("\n== {title} ==\n{introduction}");
 }
 
-/// Serves the image of the node labeller, and the Kairos images.
+/// Serves the images of the controllers, and the Kairos images.
 fn store_images(nodes: &RealNodes) -> anyhow::Result<()> {
-    store_controller(nodes.images(), "node-labeller")?;
+    for name in operator::CONTROLLERS {
+        store_controller(nodes.images(), name)?;
+    }
     for (name, version, upgrade) in [
         (KAIROS, "v4.1.2", Upgrade::FallsBackOn(UNLUCKY)),
         (FIXED, "v4.1.3", Upgrade::Works),
@@ -369,24 +348,10 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
 
 /// Prepares what only the OSArtifact build needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
-    let debian = || root_file_system::unpacked(&assets::cache_directory()?, BUILD_TOOLS);
-    assets::concurrently(|| debian().map(drop), wait_for_compiler)?;
-    store_controller(images, ARTIFACT_CONTROLLER)?;
     let tools = operator::with_current_buildah(operator::build_tools()?)?.finish()?;
     for name in TOOLS {
         images.put_blobs(name, &tools)?;
     }
-    Ok(())
-}
-
-/// Waits until `cargo xtask demo` has compiled the binaries of the next step, which it reports with
-/// a line on stdin. The demo cannot compile them itself, because it may run under sudo.
-fn wait_for_compiler() -> anyhow::Result<()> {
-    let length = stdin().read_line(&mut String::new())?;
-    ensure!(
-        length > 0,
-        "failed to compile the next controllers; see the compiler errors above"
-    );
     Ok(())
 }
 
@@ -434,10 +399,6 @@ impl Shell {
         let has_succeeded = self.show(command).await?;
         ensure!(has_succeeded, "{command} failed");
         Ok(())
-    }
-
-    async fn helm(&self, command: &str) -> anyhow::Result<()> {
-        self.run(&format!("{command} {HELM_OPTIONS}")).await
     }
 
     /// Shows a command and its output, and reports whether the command has succeeded.
@@ -505,17 +466,7 @@ fn the_recording_has_the_commands_of_the_demo_and_the_output_in_the_readme() {
         .join("\n");
     let mut rest = &recording[..];
     for command in [
-        INSTALL,
-        LABELED,
-        NODES,
-        START_CONTROLLERS,
-        PREVIEW,
-        UPGRADE,
-        STATUS,
-        REPAIR,
-        COMMAND,
-        BUILD,
-        DOWNLOAD,
+        INSTALL, LABELED, NODES, PREVIEW, UPGRADE, STATUS, REPAIR, COMMAND, BUILD, DOWNLOAD,
     ] {
         // The recording wraps long lines.
         let found = rest.find(&format!("$ {command:.110}"));
