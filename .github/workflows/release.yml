@@ -31,7 +31,7 @@ jobs:
     - uses: ./.github/actions/setup
       with:
         cache: false
-    - run: cargo xtask image --output images --tag "${GITHUB_REF_NAME#v}"
+    - run: cargo xtask image --check-size --output images --tag "${GITHUB_REF_NAME#v}"
     - name: start each program once
       run: |
         cd "target/static/$(uname -m)-unknown-linux-gnu/release"

@@ -71,7 +71,7 @@ jobs:
     - uses: ./.github/actions/setup
       with:
         cache: ${{ !inputs.release }}
-    - run: cargo xtask image --tag ci
+    - run: cargo xtask image --check-size --tag ci
     - uses: helm/kind-action@a1b0e391336a6ee6713a0583f8c6240d70863de3 # v1.12.0
       with:
         cluster_name: kind

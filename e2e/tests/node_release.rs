@@ -8,10 +8,12 @@
 )]
 
 use std::fs;
-use std::net::TcpStream;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 
 use api_types::nodeop::{NodeOp, Phase};
 use e2e::assets::{self, Tool};
@@ -86,6 +88,36 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
         "wait deployment --all --for=condition=Available --namespace={NAMESPACE} --timeout=3m"
     ));
     runs_a_node_op(&world, "by-manifest").await;
+}
+
+#[test]
+fn a_missing_login_fails_before_the_images_are_compiled() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let registry = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        let denial = "HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"r\"\r\n\
+            Content-Length: 0\r\nConnection: close\r\n\r\n";
+        for mut stream in listener.incoming().flatten() {
+            if stream.read(&mut [0; 8192]).is_ok_and(|length| length > 0) {
+                stream.write_all(denial.as_bytes()).ok();
+            }
+        }
+    });
+    let output = Command::new(operator::binary("xtask").unwrap())
+        .args(["image", "--plain-http", "--push", &registry])
+        .env("CARGO", env!("CARGO"))
+        .env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc"))
+        // A compilation would fail at once, with another error.
+        .env("CARGO_BUILD_JOBS", "0")
+        .current_dir(chart::root())
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        errors.contains(&format!("run `skopeo login {registry}`")),
+        "{errors}"
+    );
+    assert!(!output.status.success());
 }
 
 async fn runs_a_node_op(world: &World<NodeOp>, name: &str) {

@@ -72,8 +72,10 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         );
     }
     if arguments.push {
-        push::check_skopeo()?;
         push::check_helm()?;
+        arguments
+            .connection
+            .check_access(workspace, &arguments.registry)?;
     }
     let names = Names {
         registry: arguments.registry.clone(),
@@ -81,7 +83,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     };
     let mut complete = arguments.clone();
     if complete.images.is_empty() {
-        let directory = image::for_release(workspace, &arguments.registry)?;
+        let directory = image::for_release(workspace, &names)?;
         complete.images.push(directory);
     }
     let arguments = &complete;

@@ -15,7 +15,7 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use oci_image::{Blobs, Compression, Image, ImageConfig, archive, digest};
 
 use crate::{
@@ -38,7 +38,6 @@ const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 /// `docker load`, `podman load`, `ctr images import`, `kind load image-archive` and
 /// `skopeo copy oci-archive:FILE …` read the archives. For several platforms, each holds an index.
 /// Each binary lists its crates, for scanners such as Trivy, Grype and Syft.
-/// The command fails if an image is larger than 10 MB.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Arguments {
     /// The platforms of the nodes, separated by commas (default: that of this machine).
@@ -68,6 +67,9 @@ pub(crate) struct Arguments {
     /// Also write kairos-operator-k3s.tar, which installs the operator on a machine with k3s.
     #[arg(long)]
     k3s: bool,
+    /// Fail if an image is larger than 10 MB, as CI does.
+    #[arg(long)]
+    check_size: bool,
     /// URL of the source, for the label org.opencontainers.image.source.
     #[arg(long, value_name = "URL", env = "IMAGE_SOURCE")]
     source: Option<String>,
@@ -131,8 +133,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         .unwrap_or_else(|| workspace.target_directory.join("images"));
     let platforms = arguments.platforms()?;
     platform::check_requirements(&platforms)?;
-    if arguments.push.is_some() {
-        push::check_skopeo()?;
+    if let Some(registry) = &arguments.push {
+        arguments.connection.check_access(workspace, registry)?;
     }
     let names = Names {
         registry: arguments.prefix().to_owned(),
@@ -151,7 +153,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     println!("{}", table(&built));
     println!("in {}", directory.display());
     let too_large = too_large(&built);
-    if !too_large.is_empty() {
+    if arguments.check_size && !too_large.is_empty() {
         println!(
             "error: {} over {} MB compressed; `cargo tree` shows what was added",
             too_large.join(", "),
@@ -186,19 +188,15 @@ fn helm_command(names: &Names) -> String {
 }
 
 /// Builds the images for a release on this machine, and returns their directory.
-pub(crate) fn for_release(workspace: &Workspace, registry: &str) -> anyhow::Result<PathBuf> {
+pub(crate) fn for_release(workspace: &Workspace, names: &Names) -> anyhow::Result<PathBuf> {
     let directory = workspace.target_directory.join("images");
     let arguments = Arguments {
         output: Some(directory.clone()),
-        registry: registry.to_owned(),
-        tag: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        registry: names.registry.clone(),
+        tag: Some(names.tag.clone()),
         ..Arguments::default()
     };
-    let code = run(workspace, &arguments)?;
-    ensure!(
-        code == ExitCode::SUCCESS,
-        "an image is too large, see above"
-    );
+    run(workspace, &arguments)?;
     Ok(directory)
 }
 
@@ -208,7 +206,7 @@ pub(crate) fn k3s_bundle(workspace: &Workspace) -> anyhow::Result<PathBuf> {
         registry: "localhost".to_owned(),
         tag: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let directory = for_release(workspace, &names.registry)?;
+    let directory = for_release(workspace, &names)?;
     let archives = archives(workspace, &directory);
     write_k3s_bundle(workspace, archives, &names, &directory)?;
     Ok(directory.join(k3s::FILE))

@@ -4,6 +4,9 @@
 use std::{path::Path, process::Command};
 
 use anyhow::{Context, ensure};
+use oci_image::{Compression, Image, ImageConfig, archive, digest};
+
+use crate::workspace::Workspace;
 
 /// How to connect to a registry.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
@@ -14,7 +17,7 @@ pub(crate) struct Connection {
 }
 
 /// Fails if skopeo is missing, before the release build instead of after it.
-pub(crate) fn check_skopeo() -> anyhow::Result<()> {
+fn check_skopeo() -> anyhow::Result<()> {
     let version = Command::new("skopeo").arg("--version").output();
     version
         .map(drop)
@@ -30,6 +33,29 @@ pub(crate) fn check_helm() -> anyhow::Result<()> {
 }
 
 impl Connection {
+    /// Fails unless every image can be pushed below `registry`. Only a push shows that, as many
+    /// registries let everyone read. So this pushes an empty image without a tag, always the same.
+    pub(crate) fn check_access(self, workspace: &Workspace, registry: &str) -> anyhow::Result<()> {
+        check_skopeo()?;
+        let config = ImageConfig {
+            compression: Compression::Gzip,
+            ..ImageConfig::default()
+        };
+        let empty = Image::new(config).finish()?;
+        let directory = tempfile::tempdir().context("failed to create a temporary directory")?;
+        let path = directory.path().join("empty.tar");
+        archive::write(&empty, "localhost/empty:latest", &path)?;
+        println!("checking that {registry} accepts images");
+        for (name, _) in super::names(workspace) {
+            let repository = format!("{registry}/{name}");
+            let mut skopeo =
+                self.skopeo(&path, &format!("{repository}@{}", digest(&empty.manifest)));
+            skopeo.arg("--quiet");
+            run(skopeo, &repository, "skopeo login")?;
+        }
+        Ok(())
+    }
+
     /// Pushes an OCI archive with all its architectures as `reference`, `REGISTRY/NAME:TAG`.
     pub(crate) fn push_image(self, archive: &Path, reference: &str) -> anyhow::Result<()> {
         run(self.skopeo(archive, reference), reference, "skopeo login")
