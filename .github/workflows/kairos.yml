@@ -27,8 +27,8 @@ jobs:
       with:
         # The files that root builds could not be saved.
         cache: false
-    # The build needs 14 GiB on its node, which is all that a runner has.
-    - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+        # The build needs 14 GiB on its node.
+        free-disk: true
     - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask test nodes --only kairos_build --kairos-tools "$IMAGES"
   machine:
     strategy:

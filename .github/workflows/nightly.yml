@@ -8,6 +8,13 @@ on:
   workflow_dispatch:
 permissions: {}
 jobs:
+  # Only one run of all suites finds the RBAC permissions that no test uses.
+  all-suites:
+    uses: ./.github/workflows/test.yml
+    with:
+      suites: '["all"]'
+    permissions:
+      contents: read
   other-kubernetes:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -1,6 +1,6 @@
 # Makes a release for each tag with `cargo xtask release`, which makes the same files on any machine
 # for its own architecture. Adds arm64, the kubectl plugin for macOS, and provenance. No job uses a
-# build cache.
+# build cache. A tag with a suffix, such as v0.1.0-rc.1, makes a pre-release.
 name: release
 on:
   push:
@@ -71,6 +71,9 @@ jobs:
     uses: ./.github/workflows/test.yml
     with:
       release: true
+      # A pre-release does not wait for real nodes. A release needs one run of all suites, which also
+      # finds unused RBAC permissions.
+      suites: ${{ contains(github.ref_name, '-') && '["unit", "model", "api", "kwok"]' || '["all"]' }}
     permissions:
       contents: read
   release:
@@ -112,6 +115,7 @@ jobs:
     - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3
       with:
         subject-checksums: release/IMAGES
-    - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file release/NOTES.md release/*
+    - run: gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$IS_PRERELEASE" --notes-file release/NOTES.md release/*
       env:
         GH_TOKEN: ${{ github.token }}
+        IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}

@@ -10,9 +10,13 @@ on:
         description: Use no build cache.
         type: boolean
         default: false
+      suites:
+        description: A JSON list of suites, each of which gets a job. The suite "all" runs them in one job.
+        type: string
+        required: true
 permissions: {}
 concurrency:
-  group: test-${{ github.ref }}
+  group: test-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
   lint:
@@ -31,6 +35,10 @@ jobs:
     - run: cargo xtask deny
   # Runs as root, because real nodes need namespaces and mounts of their own.
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ${{ fromJSON(inputs.suites || '["unit", "model", "api", "kwok", "nodes"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
@@ -42,8 +50,11 @@ jobs:
     - uses: ./.github/actions/setup
       with:
         cache: ${{ !inputs.release }}
+        free-disk: true
     # sudo would replace PATH.
-    - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask test --strict
+    - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask test --strict ${SUITE:+"$SUITE"}
+      env:
+        SUITE: ${{ matrix.suite != 'all' && matrix.suite || '' }}
     - name: let the cache read the built files
       if: always()
       run: sudo chown --recursive "$USER" target ~/.cargo
@@ -58,8 +69,12 @@ jobs:
       with:
         persist-credentials: false
     - run: cargo check --locked --package kubectl-kairos
-  # Builds the images, which fails if one is larger than 10 MB, and installs them as a user does.
+  # Builds the images in both ways, and installs them as a user does.
   kind:
+    strategy:
+      fail-fast: false
+      matrix:
+        builder: [xtask, Containerfile]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -70,8 +85,19 @@ jobs:
         persist-credentials: false
     - uses: ./.github/actions/setup
       with:
-        cache: ${{ !inputs.release }}
-    - run: cargo xtask image --check-size --tag ci
+        cache: ${{ !inputs.release && matrix.builder == 'xtask' }}
+        free-disk: true
+    - if: matrix.builder == 'xtask'
+      run: cargo xtask image --check-size --tag ci
+    - if: matrix.builder == 'Containerfile'
+      run: |
+        mkdir -p target/images
+        mapfile -t names < <(sed -n 's/^FROM empty AS //p' Containerfile)
+        for name in "${names[@]}"; do
+          docker buildx build --file Containerfile --target "$name" --build-arg KAIROS_OPERATOR_VERSION=ci \
+            --tag "localhost/$name:ci" --load .
+          docker save --output "target/images/$name.tar" "localhost/$name:ci"
+        done
     - uses: helm/kind-action@a1b0e391336a6ee6713a0583f8c6240d70863de3 # v1.12.0
       with:
         cluster_name: kind

@@ -28,7 +28,8 @@ use oci_image::{Image, ImageConfig, archive};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// A pre-release, so that nothing works only because the repository has the same version.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-rc.1");
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,6 +168,7 @@ fn release(directory: &Path, registry: &str) {
     let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap());
     run(Command::new(operator::binary("xtask").unwrap())
         .args(["release", "--push", "--plain-http", "--registry", registry])
+        .arg(format!("--tag=v{VERSION}"))
         .arg("--images")
         .arg(directory)
         .arg("--output")

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use cargo_metadata::semver::Prerelease;
 use oci_image::{archive, hex_digest, tar_gzip};
 use serde_json::json;
 
@@ -25,7 +26,8 @@ const CHARTS: &str = "charts/";
 /// CRDs, the installation for k3s, notes, checksums.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The tag of the release: v and the version of the workspace.
+    /// The tag of the release: v and the version of the workspace. A suffix such as -rc.1 makes it
+    /// a pre-release of that version.
     #[arg(long, default_value = concat!("v", env!("CARGO_PKG_VERSION")))]
     tag: String,
     /// A directory that `cargo xtask image` has filled. Repeat it for images from several machines.
@@ -65,7 +67,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let images: Vec<(String, String)> = image::names(workspace);
     for (name, version) in &images {
         ensure!(
-            arguments.tag == format!("v{version}"),
+            is_tag_of(&arguments.tag, version),
             "the tag {} does not fit {name}, which is of version {version}: \
              set the version in Cargo.toml first",
             arguments.tag
@@ -141,6 +143,14 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Reports whether a tag names this version, or a pre-release of it.
+fn is_tag_of(tag: &str, version: &str) -> bool {
+    match tag.strip_prefix(&format!("v{version}-")) {
+        Some(suffix) => Prerelease::new(suffix).is_ok_and(|suffix| !suffix.is_empty()),
+        None => tag == format!("v{version}"),
+    }
 }
 
 /// Removes the files listed in a previous release's checksums. Otherwise this release's checksums
@@ -227,14 +237,13 @@ fn charts(files: &[String]) -> impl Iterator<Item = &str> {
 }
 
 /// Packs a chart as `helm package` does: its files below a directory with its name. Sets the
-/// registry of this release in its values.
+/// registry of this release in its values, and its version.
 fn package(
     workspace: &Workspace,
     chart: &str,
     files: &[String],
     arguments: &Arguments,
 ) -> anyhow::Result<Vec<u8>> {
-    let tag = &arguments.tag;
     let directory = format!("{CHARTS}{chart}/");
     let contents = files
         .iter()
@@ -246,24 +255,28 @@ fn package(
                 content = values(&String::from_utf8(content)?, arguments)
                     .with_context(|| format!("failed to fill in {path}"))?
                     .into_bytes();
+            } else if *path == format!("{directory}Chart.yaml") {
+                content = with_version(&String::from_utf8(content)?, &arguments.tag)?.into_bytes();
             }
             Ok((path[CHARTS.len()..].to_owned(), 0o644, content))
         })
         .collect::<anyhow::Result<Vec<_>>>()?;
-    let version = format!("version: {}", tag.trim_start_matches('v'));
-    let description = contents
-        .iter()
-        .find(|(name, ..)| name.ends_with("/Chart.yaml"));
-    let fits = description.is_some_and(|(.., content)| {
-        String::from_utf8_lossy(content)
-            .lines()
-            .any(|line| line == version)
-    });
-    ensure!(
-        fits,
-        "{directory}Chart.yaml does not contain \"{version}\", which the tag {tag} needs"
-    );
     tar_gzip(&contents)
+}
+
+/// Returns a Chart.yaml with the version of the tag, which is also the default tag of its images.
+fn with_version(text: &str, tag: &str) -> anyhow::Result<String> {
+    let old = text
+        .lines()
+        .find_map(|line| line.strip_prefix("version: "))
+        .filter(|version| is_tag_of(tag, version))
+        .with_context(|| format!("the version in Chart.yaml does not fit the tag {tag}"))?;
+    let new = tag.trim_start_matches('v');
+    Ok(["version", "appVersion"]
+        .iter()
+        .fold(text.to_owned(), |text, key| {
+            text.replace(&format!("\n{key}: {old}\n"), &format!("\n{key}: {new}\n"))
+        }))
 }
 
 /// Returns the chart's values with the settings of this release, which are empty in the repository.
@@ -427,6 +440,25 @@ mod tests {
         let line = "release --tag v1 --images x --output x --registry ghcr.io/Kairos-IO/Operator";
         let command = <Command as clap::Parser>::parse_from(line.split(' '));
         assert_eq!(command.arguments.registry, "ghcr.io/kairos-io/operator");
+    }
+
+    #[test]
+    fn a_pre_release_has_its_own_chart_version_and_image_tag() {
+        let chart = |version| format!("name: a\nversion: {version}\nappVersion: {version}\n");
+        for version in ["1.2.3", "1.2.3-rc.1"] {
+            let packed = with_version(&chart("1.2.3"), &format!("v{version}"));
+            assert_eq!(packed.unwrap(), chart(version));
+        }
+        for tag in [
+            "1.2.3",
+            "v1.2.30",
+            "v1.2.4-rc.1",
+            "v1.2.3-",
+            "v1.2.3-rc.01",
+            "v1.2.3-rc+1",
+        ] {
+            assert!(with_version(&chart("1.2.3"), tag).is_err(), "{tag}");
+        }
     }
 
     #[test]

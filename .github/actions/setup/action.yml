@@ -4,9 +4,15 @@ inputs:
   cache:
     description: Whether to use the build cache. A release uses none, because any job can poison it.
     default: "true"
+  free-disk:
+    description: Whether to remove large SDKs, because a runner guarantees only 14 GiB.
+    default: "false"
 runs:
   using: composite
   steps:
+  - if: inputs.free-disk == 'true'
+    shell: bash
+    run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
   - shell: bash
     run: |
       rustup toolchain install
