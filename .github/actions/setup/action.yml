@@ -22,11 +22,11 @@ runs:
       # Kubernetes and other tools come from conda-forge. Only amd64 runners have conda.
       [ -z "${CONDA:-}" ] || echo "$CONDA/condabin" >> "$GITHUB_PATH"
   - if: runner.arch == 'ARM64'
-    uses: mamba-org/setup-micromamba@4b9113af4fba0e9e1124b252dd6497a419e7396d # v1
+    uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
     with:
       init-shell: none
   - if: inputs.cache == 'true'
-    uses: Swatinem/rust-cache@98c8021b550208e191a6a3145459bfc9fb29c4c0 # v2.8.0
+    uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
     with:
       save-if: ${{ github.ref == 'refs/heads/main' }}
   - shell: bash
