@@ -1,0 +1,96 @@
+//! Applies the rules of Flux to the commands and the examples of the guides.
+
+use serde_json::Value;
+
+use crate::fixture::Fixture;
+use crate::shell::Shell;
+use crate::{commands_with, filled, objects};
+
+/// Panics unless a field has this value, and keeps it although the manifest in Git lacks it.
+///
+/// Before it applies a manifest, Flux takes over the fields of all managers whose name starts with
+/// `kubectl`. The API server then removes those that have no other manager. Source: `apply()` in
+/// kustomize-controller 1.9.
+pub(crate) async fn assert_flux_keeps(
+    shell: &Shell,
+    name: &str,
+    path: &[&str],
+    value: impl Into<Value>,
+) {
+    let get = format!("kubectl get {name} --show-managed-fields -o json");
+    let object: Value = serde_json::from_str(&shell.run("Flux", &get).await).unwrap();
+    let found = path.iter().fold(&object, |parent, key| &parent[key]);
+    assert_eq!(*found, value.into(), "{path:?} of {name}");
+    let managers: Vec<&str> = object["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|entry| {
+            path.iter()
+                .try_fold(&entry["fieldsV1"], |parent, key| {
+                    parent.get(format!("f:{key}"))
+                })
+                .is_some()
+        })
+        .map(|entry| entry["manager"].as_str().unwrap())
+        .collect();
+    assert!(
+        managers
+            .iter()
+            .any(|manager| !manager.starts_with("kubectl")),
+        "Flux removes {path:?} of {name}, whose managers are {managers:?}"
+    );
+}
+
+/// Returns a shell for a cluster with all CRDs that the examples need.
+async fn with_crds(fixture: &Fixture) -> Shell {
+    fixture
+        .cluster
+        .apply_yaml(include_str!("git.yaml"))
+        .await
+        .unwrap();
+    let shell = Shell::new(fixture);
+    let install = "kubectl apply -f deploy/crds\n\
+        kubectl wait crd --all --for=condition=Established --timeout=3m";
+    shell.run("setup", install).await;
+    shell
+}
+
+#[tokio::test]
+async fn flux_undoes_neither_the_pause_of_the_runbook_nor_the_protection_of_built_files() {
+    let fixture = Fixture::new().await;
+    let shell = with_crds(&fixture).await;
+    objects(&shell).await;
+    for (page, word) in [
+        ("docs/runbooks/upgrade.md", "paused"),
+        ("docs/osartifacts.md", "retain"),
+    ] {
+        shell
+            .run(page, &filled(&fixture, &commands_with(page, word)).await)
+            .await;
+    }
+    assert_flux_keeps(&shell, "nodeopupgrade/kairos", &["spec", "paused"], true).await;
+    let retain = ["metadata", "annotations", "build.kairos.io/retain"];
+    assert_flux_keeps(&shell, "osartifact/my-artifact", &retain, "true").await;
+}
+
+/// Flux has no default namespace, and that of our Argo CD example is the operator's own.
+#[tokio::test]
+async fn every_example_applies_on_the_server_without_a_default_namespace() {
+    let fixture = Fixture::new().await;
+    let script = r#"kubectl config view --raw --flatten > kubeconfig
+export KUBECONFIG=kubeconfig
+kubectl config set-context --current --namespace=missing
+for example in deploy/examples/*; do
+  case $example in
+    */argo-cd-health.yaml) continue ;; # a part of Argo CD's own ConfigMap
+    *.yaml) flag=--filename ;;
+    *) flag=--kustomize ;;
+  esac
+  kubectl apply --server-side --dry-run=server $flag "$example"
+done"#;
+    with_crds(&fixture)
+        .await
+        .run("deploy/examples", script)
+        .await;
+}
