@@ -20,7 +20,7 @@
 //!   process is no longer the leader. A [`report::Report`] becomes an Event through the queue in
 //!   `events`.
 //! - **Pure helpers.** [`conditions`], [`merge_patch`], [`mesh`], [`names`], [`owners`],
-//!   [`pod_security`] and [`webhook`].
+//!   [`pod_security`], [`selectors`] and [`webhook`].
 //!
 //! `docs/decisions/running.md` explains the design.
 
@@ -43,6 +43,7 @@ pub mod pod_security;
 pub mod reconcile;
 pub mod report;
 pub mod run;
+pub mod selectors;
 pub mod shutdown;
 pub mod stored;
 pub mod text;

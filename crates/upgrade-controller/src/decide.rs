@@ -6,7 +6,6 @@
 
 mod change;
 mod hold;
-mod overlap;
 mod plan;
 mod precedence;
 mod recovery;

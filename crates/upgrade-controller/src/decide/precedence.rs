@@ -8,10 +8,10 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kube::{Resource, ResourceExt as _};
 use operator_runtime::owners::is_owned_by;
+use operator_runtime::selectors::may_overlap;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::overlap::may_overlap;
 use super::request::{
     has_finished_with_its_image, needs_new_node_op, ordered_at, yields_to_later_upgrades,
 };

@@ -1,5 +1,5 @@
 //! Compares two node selectors without knowing the nodes. A selector may have tens of thousands of
-//! values, so each is visited only a constant number of times.
+//! values, so each is visited only a constant number of times. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 /// Reports whether a node may match both selectors, because they do not contradict each other about
 /// any label. A missing selector matches all nodes.
-pub(super) fn may_overlap(one: Option<&LabelSelector>, other: Option<&LabelSelector>) -> bool {
+pub fn may_overlap(one: Option<&LabelSelector>, other: Option<&LabelSelector>) -> bool {
     let Some((one, other)) = one.zip(other) else {
         return true;
     };
