@@ -63,8 +63,11 @@ pub(crate) enum Command {
     Status(status::StatusArguments),
     /// Pause an operation, so that no further node starts or reboots.
     #[command(after_help = "Examples:
-  # Pause an upgrade
-  kubectl kairos pause kairos")]
+  # Pause the only upgrade
+  kubectl kairos pause
+
+  # Pause one of several
+  kubectl kairos pause site-a")]
     Pause(pause::PauseArguments),
     /// Resume a paused operation.
     #[command(after_help = "Examples:

@@ -7,4 +7,5 @@ pub(crate) mod find;
 pub(crate) mod follow;
 pub(crate) mod pod_logs;
 pub(crate) mod registry;
+pub(crate) mod upgrades;
 pub(crate) mod watch;

@@ -102,6 +102,7 @@ mod tests {
           - nodeopupgrades
           verbs:
           - get
+          - list
         - apiGroups:
           - build.kairos.io
           resources:

@@ -164,7 +164,8 @@ async fn every_command_and_manifest_of_the_documents_works() {
         } else {
             ""
         };
-        shell.run("NOTES.txt", &format!("{command}{dry_run}")).await;
+        let line = filled(&fixture, &format!("{command}{dry_run}")).await;
+        shell.run("NOTES.txt", &line).await;
         known.insert(command.to_owned());
     }
     assert!(known.len() > 5, "{notes}");

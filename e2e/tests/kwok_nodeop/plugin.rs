@@ -13,6 +13,7 @@ use e2e::world::LABEL;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -20,6 +21,9 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::{World, cluster};
+
+/// The label by which Flux marks its objects.
+const FLUX: &str = "kustomize.toolkit.fluxcd.io/name";
 
 /// Output and exit code of a command.
 #[derive(Debug)]
@@ -47,6 +51,16 @@ async fn kairos_as(world: &World, kubeconfig: &Path, args: &[&str]) -> Output {
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),
     }
+}
+
+/// Runs the plugin, checks its exit code and a part of its output, and returns the output.
+async fn expect(world: &World, line: &str, code: i32, expected: &str) -> String {
+    let output = kairos(world, &line.split(' ').collect::<Vec<_>>()).await;
+    let text = output.stdout + &output.stderr;
+    println!("$ kubectl kairos {line}\n{text}");
+    assert_eq!(output.code, Some(code));
+    assert!(text.contains(expected), "{expected}");
+    text
 }
 
 #[tokio::test]
@@ -281,7 +295,7 @@ async fn a_preview_says_what_it_waits_for_and_why_an_image_cannot_be_pulled() {
     let world = World::new(cluster().await, "plugin-no-image").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
-    let preview = ["upgrade", "unpullable", "--preview", "-l", &selector];
+    let preview = ["upgrade", "os/unpullable", "--preview", "-l", &selector];
     let output = kairos(&world, &preview).await;
     assert_eq!(output.code, Some(1), "{output:?}");
     let announcement = "Pulling and checking the image";
@@ -469,17 +483,13 @@ async fn one_upgrade_is_created_previewed_and_repaired_by_the_same_command() {
     let world = World::new(cluster().await, "plugin-edit").await;
     let nodes = world.nodes(1, &[]).await;
     let upgrades = world.api::<NodeOpUpgrade>();
-    let run = async |line: &str, code: i32, expected: &str| {
-        let output = kairos(&world, &line.split(' ').collect::<Vec<_>>()).await;
-        let text = output.stdout + &output.stderr;
-        println!("$ kubectl kairos {line}\n{text}");
-        assert_eq!(output.code, Some(code));
-        assert!(text.contains(expected), "{expected}");
-        text
-    };
-    let create = format!("upgrade fails -l {LABEL}={} --force --detach", world.name());
+    let run = async |line: &str, code, expected: &str| expect(&world, line, code, expected).await;
+    let create = format!(
+        "upgrade os/fails -l {LABEL}={} --force --detach",
+        world.name()
+    );
     run(&create, 0, "nodeopupgrade/kairos created").await;
-    run("upgrade fails -l no=such", 1, "has yet to upgrade").await;
+    run("upgrade os/fails -l no=such", 1, "has yet to upgrade").await;
     run(
         &format!("upgrade {FIXED} --preview --no-preflight"),
         0,
@@ -499,14 +509,20 @@ async fn one_upgrade_is_created_previewed_and_repaired_by_the_same_command() {
             })
             .await;
     }
-    run("status kairos --watch", 1, "no space left").await;
+    run("status --watch", 1, "no space left").await;
+    run("upgrade status", 2, "expected REGISTRY/REPOSITORY:TAG").await;
+    run("logs", 1, "the log of Pod kairos-").await;
+    let by_flux = |value| json!({"metadata": {"labels": {FLUX: value}}});
+    objects::patch(&upgrades, "kairos", by_flux(Some("apps"))).await;
+    run("retry", 1, "operator.kairos.io/retry a new value in Git").await;
+    objects::patch(&upgrades, "kairos", by_flux(None)).await;
     run(
-        "upgrade fails",
+        "upgrade os/fails",
         1,
         "To start another, run `kubectl kairos retry",
     )
     .await;
-    run("upgrade fails --allow NoFips", 1, "waits for a retry").await;
+    run("upgrade os/fails --allow NoFips", 1, "waits for a retry").await;
     assert_eq!(world.list::<Job>().await.len(), 1, "its logs are kept");
 
     let repair = format!("upgrade {FIXED}");
@@ -524,5 +540,75 @@ async fn one_upgrade_is_created_previewed_and_repaired_by_the_same_command() {
         "--field-manager=argocd-controller",
     ];
     world.kubectl(&by_argo_cd).await;
-    run("upgrade other", 1, "Argo CD manages").await;
+    run("upgrade os/other", 1, "Argo CD manages").await;
+}
+
+#[tokio::test]
+async fn no_second_upgrade_is_created_beside_that_of_the_cluster() {
+    let own = World::new(cluster().await, "plugin-own").await;
+    let world = World::new(cluster().await, "plugin-second").await;
+    let selector = json!({"matchLabels": {LABEL: own.name()}});
+    let spec = json!({"image": "os:1", "paused": true, "nodeSelector": selector});
+    for metadata in [
+        json!({"name": "kairos-upgrade"}),
+        json!({"generateName": "preview-"}),
+    ] {
+        own.create::<NodeOpUpgrade>(json!({"metadata": metadata, "spec": spec}))
+            .await;
+    }
+    let upgrade = format!("upgrade os:2 -l {LABEL}={}", own.name());
+    let namespace = format!("--namespace {}`", own.name());
+    let text = expect(&world, &upgrade, 1, "upgrade os:2 --name kairos-upgrade").await;
+    assert!(text.contains(&namespace) && !text.contains("preview"));
+    let by_flux = json!({"metadata": {"labels": {FLUX: "apps"}}});
+    objects::patch(&own.api::<NodeOpUpgrade>(), "kairos-upgrade", by_flux).await;
+    expect(&world, &upgrade, 1, "Flux manages it").await;
+    expect(
+        &world,
+        &format!("{upgrade} --preview"),
+        1,
+        "--preview --namespace",
+    )
+    .await;
+    expect(&world, "pause", 1, "no upgrade was found").await;
+    expect(&own, "pause", 0, "nodeopupgrade/kairos-upgrade paused").await;
+
+    let for_other_nodes = format!("upgrade os:2 -l {LABEL}={} --detach", world.name());
+    expect(&world, &for_other_nodes, 0, "kairos created").await;
+    expect(
+        &world,
+        &format!("{upgrade} --name second --detach"),
+        0,
+        "second created",
+    )
+    .await;
+    let text = expect(&world, "resume", 1, "\n  second --namespace").await;
+    assert!(text.contains("\n  kairos --namespace"));
+}
+
+#[tokio::test]
+async fn under_git_the_plugin_ends_its_own_pause_but_not_that_of_the_manifest() {
+    let world = World::new(cluster().await, "plugin-git").await;
+    let upgrades = world.api::<NodeOpUpgrade>();
+    let apply = async |manifest: &serde_json::Value| {
+        let flux = PatchParams::apply("kustomize-controller").force();
+        upgrades
+            .patch("os", &flux, &Patch::Apply(manifest))
+            .await
+            .unwrap();
+    };
+    let running = json!({
+        "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOpUpgrade",
+        "metadata": {"name": "os", "labels": {FLUX: "apps"}},
+        "spec": {"image": "os:1", "nodeSelector": {"matchLabels": {LABEL: world.name()}}},
+    });
+    let mut paused = running.clone();
+    paused["spec"]["paused"] = json!(true);
+    apply(&running).await;
+    expect(&world, "pause", 0, "paused").await;
+    apply(&paused).await;
+    expect(&world, "resume", 1, "Remove spec.paused from its manifest").await;
+    apply(&running).await;
+    expect(&world, "resume", 0, "resumed").await;
+    assert!(!upgrades.get("os").await.unwrap().spec.paused);
 }

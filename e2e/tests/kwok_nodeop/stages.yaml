@@ -57,7 +57,7 @@ spec:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [unpullable]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [unpullable, os/unpullable]}
   next:
     statusTemplate: |
       {{ $now := Now }}
@@ -80,7 +80,7 @@ spec:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [unpullable]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [unpullable, os/unpullable]}
   next:
     statusTemplate: |
       {{ $now := Now }}
@@ -102,7 +102,7 @@ spec:
     - {key: .status.phase, operator: In, values: [Running]}
     - {key: '.metadata.ownerReferences.[].kind', operator: In, values: [Job, NodeOp]}
     - {key: '.metadata.labels["kairos.io/reboot"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [hangs, fails, slow]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [hangs, fails, os/fails, slow]}
   delay: {durationMilliseconds: 300}
   next:
     statusTemplate: |
@@ -143,7 +143,7 @@ spec:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.phase, operator: In, values: [Running]}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [fails]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [fails, os/fails]}
   delay: {durationMilliseconds: 300}
   next:
     statusTemplate: |

@@ -35,6 +35,12 @@ pub(crate) fn matches(stored: &Value, labels: &BTreeMap<String, String>) -> bool
     read(stored).is_some_and(|selector| selector.matches(labels))
 }
 
+/// Reports whether a node may match both of two `nodeSelector`s, now or after a change of its labels.
+pub(crate) fn may_overlap(one: &Value, other: &Value) -> bool {
+    let [one, other] = [one, other].map(|stored| serde_json::from_value(stored.clone()).ok());
+    operator_runtime::selectors::may_overlap(one.as_ref(), other.as_ref())
+}
+
 /// Returns a `nodeSelector` in the syntax of kubectl. The text does not depend on the order of its
 /// parts, or on whether they are labels or expressions.
 pub(crate) fn describe(stored: &Value) -> String {

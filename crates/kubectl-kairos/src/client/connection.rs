@@ -86,6 +86,16 @@ impl Connection {
         })
     }
 
+    /// Returns the same connection for another namespace, which suggested commands then name.
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Self {
+        let mut other = self.clone();
+        if namespace != self.namespace {
+            namespace.clone_into(&mut other.namespace);
+            other.flags.namespace = Some(namespace.to_owned());
+        }
+        other
+    }
+
     /// Awaits an API call with a timeout. `what` completes "failed to …" in the error.
     pub(crate) async fn call<T>(
         &self,

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
-use kube::api::{ListParams, ObjectList, Request};
+use kube::api::{DynamicObject, ListParams, ObjectList, ObjectMeta, Request};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 
@@ -86,6 +86,20 @@ pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Re
     found.into_operation()
 }
 
+/// Returns the metadata of an operation with its field managers, which the usual reads omit.
+pub(crate) async fn metadata(
+    connection: &Connection,
+    kind: Kind,
+    name: &str,
+) -> anyhow::Result<ObjectMeta> {
+    let api = connection.dynamic(&kind.api_resource());
+    let what = format!("get {}/{name}", kind.resource());
+    Ok(connection
+        .call(what, api.get_metadata(name))
+        .await?
+        .metadata)
+}
+
 /// Returns why an unfinished object does not advance, if a controller is the reason. The status
 /// cannot say so, because only they write it. `late` is the controller whose response is overdue.
 pub(crate) async fn controller_problem(
@@ -155,13 +169,12 @@ pub(crate) struct Listing {
     pub unreadable: Vec<anyhow::Error>,
 }
 
-/// Lists the objects of a kind. Each is parsed separately, so an unreadable one affects only
-/// itself.
-pub(crate) async fn list(
+/// Lists the objects of a kind, including those whose status cannot be parsed.
+pub(crate) async fn list_unparsed(
     connection: &Connection,
     kind: ObjectKind,
     scope: Scope,
-) -> anyhow::Result<Listing> {
+) -> anyhow::Result<Vec<DynamicObject>> {
     let resource = kind.api_resource();
     let api = match scope {
         Scope::Namespace => connection.dynamic(&resource),
@@ -169,7 +182,17 @@ pub(crate) async fn list(
     };
     let what = format!("list {}", resource.plural);
     let all = ListParams::default();
-    let objects = connection.call(what, untrusted::list(&api, &all)).await?;
+    connection.call(what, untrusted::list(&api, &all)).await
+}
+
+/// Lists the objects of a kind. Each is parsed separately, so an unreadable one affects only
+/// itself.
+pub(crate) async fn list(
+    connection: &Connection,
+    kind: ObjectKind,
+    scope: Scope,
+) -> anyhow::Result<Listing> {
+    let objects = list_unparsed(connection, kind, scope).await?;
     let mut listing = Listing::default();
     for object in objects {
         let parsed = match untrusted::unreadable_reason(&object) {

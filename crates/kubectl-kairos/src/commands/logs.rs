@@ -12,6 +12,7 @@ use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Poller;
 use crate::client::pod_logs::{self, Mode, Outcome, Source};
+use crate::client::upgrades;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
 use crate::render::progress::artifact_changes;
@@ -22,7 +23,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "logs",
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
-        ("nodeopupgrades.operator.kairos.io", "get"),
+        ("nodeopupgrades.operator.kairos.io", "get list"),
         ("osartifacts.build.kairos.io", "get"),
         ("pods", "list"),
         ("pods/log", "get"),
@@ -35,9 +36,9 @@ const MAX_STREAMS: usize = 50;
 /// Arguments of `logs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME.
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade.
     #[arg(value_name = "NAME")]
-    object: String,
+    object: Option<String>,
     /// Print only the log of this node, or of this step of a build.
     #[arg(value_name = "NODE|STEP")]
     node: Option<String>,
@@ -52,8 +53,9 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &LogsArguments,
 ) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, PERMISSIONS).await?;
-    let object = find::object(&connection, &arguments.object, ObjectKind::ALL).await?;
+    let (connection, name) =
+        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+    let object = find::object(&connection, &name, ObjectKind::ALL).await?;
     let (mode, streams) = match (arguments.follow, &object) {
         (false, _) => (Mode::Snapshot, 1),
         (true, Object::Operation(_)) => (Mode::Follow, MAX_STREAMS),

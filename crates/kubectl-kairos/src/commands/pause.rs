@@ -6,10 +6,10 @@ use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
 use crate::build::rbac::Permissions;
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::client::{find, upgrades};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::print;
+use crate::state::gitops;
 use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of both commands.
@@ -17,16 +17,16 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "pause",
     rules: &[
         ("nodeops.operator.kairos.io", "get patch"),
-        ("nodeopupgrades.operator.kairos.io", "get patch"),
+        ("nodeopupgrades.operator.kairos.io", "get list patch"),
     ],
 };
 
 /// Arguments of `pause` and `resume`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PauseArguments {
-    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME.
+    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade.
     #[arg(value_name = "NAME")]
-    operation: String,
+    operation: Option<String>,
 }
 
 /// Which of the two commands runs.
@@ -69,13 +69,22 @@ pub(crate) async fn run(
     arguments: &PauseArguments,
     action: Action,
 ) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, PERMISSIONS).await?;
-    let operation = find::operation(&connection, &arguments.operation).await?;
+    let (connection, name) =
+        upgrades::named_or_only(flags, PERMISSIONS, arguments.operation.as_deref()).await?;
+    let operation = find::operation(&connection, &name).await?;
     check(&operation)?;
     let paused = match action {
         Action::Pause => json!(true),
-        // Removing the field gives up its ownership, so a later apply of it does not conflict.
-        Action::Resume => Value::Null,
+        Action::Resume => {
+            let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
+            // Nodes would start until the tool pauses the operation again.
+            if operation.spec["paused"] == true && gitops::has_set_paused(&metadata) {
+                let remedy = "Remove spec.paused from its manifest in Git.";
+                gitops::ensure_unmanaged(&operation, &metadata, remedy)?;
+            }
+            // Removing the field gives up its ownership, so a later apply of it does not conflict.
+            Value::Null
+        }
     };
     let patch = json!({"spec": {"paused": paused}});
     connection.patch(&operation, &patch).await?;

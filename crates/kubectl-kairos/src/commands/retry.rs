@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use crate::build::manifest::manifest;
 use crate::build::rbac::Permissions;
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::client::{find, upgrades};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
+use crate::state::gitops;
 use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
@@ -24,16 +24,16 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "retry",
     rules: &[
         ("nodeops.operator.kairos.io", "get create"),
-        ("nodeopupgrades.operator.kairos.io", "get patch"),
+        ("nodeopupgrades.operator.kairos.io", "get list patch"),
     ],
 };
 
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArguments {
-    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME.
+    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade.
     #[arg(value_name = "NAME")]
-    operation: String,
+    operation: Option<String>,
 }
 
 /// Fails if there is nothing to retry.
@@ -115,11 +115,17 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &RetryArguments,
 ) -> anyhow::Result<ExitCode> {
-    let connection = Connection::open(flags, PERMISSIONS).await?;
-    let operation = find::operation(&connection, &arguments.operation).await?;
+    let (connection, name) =
+        upgrades::named_or_only(flags, PERMISSIONS, arguments.operation.as_deref()).await?;
+    let operation = find::operation(&connection, &name).await?;
     check(&operation)?;
     let name = match operation.kind {
         Kind::Upgrade => {
+            // If the tool restored the value from Git, that would be a second retry.
+            let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
+            let remedy =
+                format!("Give the annotation {ANNOTATION_RETRY_NODES} a new value in Git.");
+            gitops::ensure_unmanaged(&operation, &metadata, &remedy)?;
             connection
                 .patch(&operation, &annotation(&operation))
                 .await?;

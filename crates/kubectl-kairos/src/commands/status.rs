@@ -8,6 +8,7 @@ use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find::{self, Listing};
 use crate::client::follow::CONTROLLER_DELAY;
+use crate::client::upgrades;
 use crate::client::watch::{next_step, watch};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{self, note, print};
@@ -23,7 +24,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "status",
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
-        ("nodeopupgrades.operator.kairos.io", "get"),
+        ("nodeopupgrades.operator.kairos.io", "get list"),
         ("osartifacts.build.kairos.io", "get"),
     ],
 };
@@ -45,8 +46,8 @@ pub(crate) struct StatusArguments {
     /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Without it, all are listed.
     #[arg(value_name = "NAME")]
     object: Option<String>,
-    /// Watch until it finishes, and exit with 1 if it fails.
-    #[arg(short, long, requires = "object")]
+    /// Watch until it finishes, and exit with 1 if it fails. Without NAME, watches the only upgrade.
+    #[arg(short, long, conflicts_with = "all_namespaces")]
     watch: bool,
     /// List the operations and builds of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "object")]
@@ -58,7 +59,7 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &StatusArguments,
 ) -> anyhow::Result<ExitCode> {
-    let Some(name) = &arguments.object else {
+    if arguments.object.is_none() && !arguments.watch {
         let connection = Connection::open(flags, OVERVIEW_PERMISSIONS).await?;
         let scope = if arguments.all_namespaces {
             Scope::Cluster
@@ -66,9 +67,10 @@ pub(crate) async fn run(
             Scope::Namespace
         };
         return print_overview(&connection, scope).await;
-    };
-    let connection = Connection::open(flags, PERMISSIONS).await?;
-    let object = find::object(&connection, name, ObjectKind::ALL).await?;
+    }
+    let (connection, name) =
+        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+    let object = find::object(&connection, &name, ObjectKind::ALL).await?;
     if arguments.watch {
         return watch(&connection, object.kind(), object.name()).await;
     }

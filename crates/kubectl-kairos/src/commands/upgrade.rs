@@ -2,6 +2,7 @@
 
 mod edit;
 pub(crate) mod from_build;
+mod others;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use api_types::rollout::Preview;
 use api_types::{NodeOp, NodeOpUpgrade};
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
+use oci_client::Reference;
 use operator_runtime::merge_patch::difference;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -25,26 +27,31 @@ use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Follower;
+use crate::client::upgrades::PREVIEW_PREFIX;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal;
 use crate::output::text::duration;
 use crate::render::preview;
 use crate::render::progress::Verbosity;
+use crate::state::gitops;
 use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "upgrade",
-    rules: &[("nodeopupgrades.operator.kairos.io", "create get patch")],
+    rules: &[("nodeopupgrades.operator.kairos.io", "create get list patch")],
 };
 
 /// RBAC permissions of the command with `--preview`.
 pub(crate) const PREVIEW_PERMISSIONS: Permissions = Permissions {
     command: "upgrade-preview",
     rules: &[
-        ("nodeopupgrades.operator.kairos.io", "create delete get"),
+        (
+            "nodeopupgrades.operator.kairos.io",
+            "create delete get list",
+        ),
         ("nodeops.operator.kairos.io", "create get"),
     ],
 };
@@ -68,6 +75,7 @@ pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
     /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1. Or
     /// osartifact/NAME, to wait for that build and upgrade to the digest that it has pushed.
+    #[arg(value_parser = image_argument)]
     image: String,
     #[command(flatten)]
     rollout: RolloutFlags,
@@ -98,14 +106,41 @@ pub(crate) struct UpgradeArguments {
     /// With --preview, skip the preflight check, so that no node pulls the image.
     #[arg(long, requires = "preview")]
     no_preflight: bool,
-    /// Name of the NodeOpUpgrade to create or edit.
-    #[arg(long, value_name = "NAME", default_value = "kairos")]
-    name: String,
+    /// Name of the NodeOpUpgrade to create or edit. Defaults to "kairos", which is not created
+    /// while another upgrade may select the same nodes.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
     /// Return immediately. `kubectl kairos status NAME --watch` watches the upgrade later.
     #[arg(long)]
     detach: bool,
     #[command(flatten)]
     dry_run: DryRunFlags,
+}
+
+impl UpgradeArguments {
+    fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or("kairos")
+    }
+}
+
+/// Parses the image argument. Any new value would start an attempt, which deletes the logs of the
+/// previous one, so this rejects what is more likely a subcommand or the name of an object.
+fn image_argument(text: &str) -> anyhow::Result<String> {
+    let names_object = text.split_once('/').is_some_and(|(kind, _)| {
+        let kind = kind
+            .trim_end_matches(".operator.kairos.io")
+            .trim_end_matches('s');
+        ["node", "nodeop", "nodeopupgrade"].contains(&kind) && !text.contains(':')
+    });
+    // The parser does not know registries with an IPv6 address.
+    let is_valid = text.starts_with('[') || text.parse::<Reference>().is_ok();
+    let is_image = text.contains(['/', ':']) && is_valid && !names_object;
+    anyhow::ensure!(
+        is_image || from_build::artifact_name(text).is_some(),
+        "expected REGISTRY/REPOSITORY:TAG or osartifact/NAME. `kubectl kairos --help` lists the \
+         other commands."
+    );
+    Ok(text.to_owned())
 }
 
 /// Parses a value of `--allow`. The error lists the valid ones.
@@ -144,9 +179,9 @@ fn node_op_upgrade(
         spec["includeNewNodes"] = Value::Null;
         // If the plugin is killed, the preview is left behind and must not be mistaken for a paused
         // upgrade.
-        json!({"generateName": "preview-", "namespace": namespace})
+        json!({"generateName": PREVIEW_PREFIX, "namespace": namespace})
     } else {
-        json!({"name": arguments.name, "namespace": namespace})
+        json!({"name": arguments.name(), "namespace": namespace})
     };
     manifest::<NodeOpUpgrade>(json!({"metadata": metadata, "spec": spec}))
 }
@@ -174,10 +209,13 @@ pub(crate) async fn run(
         PERMISSIONS
     };
     let connection = Connection::open(flags, permissions).await?;
-    let name = &arguments.name;
+    let name = arguments.name();
     let existing = find::by_kind(&connection, KIND, name).await?;
     if let Some(upgrade) = existing.map(Object::into_operation).transpose()? {
         return edit_upgrade(&connection, arguments, &upgrade, &requested).await;
+    }
+    if arguments.name.is_none() {
+        others::ensure_none(&connection, arguments, &requested["nodeSelector"]).await?;
     }
     if arguments.preview {
         return show_preview(&connection, &manifest, !arguments.no_preflight).await;
@@ -213,12 +251,7 @@ async fn edit_upgrade(
         None => "unchanged",
         Some(_) if arguments.preview => "would be edited",
         Some(patch) => {
-            // The usual read omits the field managers.
-            let api: Api<NodeOpUpgrade> = connection.api();
-            let marked = connection
-                .call(format!("get {upgrade}"), api.get_metadata(upgrade.name()))
-                .await?;
-            edit::ensure_unmanaged(upgrade, &marked.metadata)?;
+            ensure_unmanaged(connection, upgrade).await?;
             edit::ensure_nodes_stay(upgrade, &spec, nodes.as_deref())?;
             let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
             connection.patch(upgrade, &patch).await?;
@@ -249,6 +282,11 @@ async fn edit_upgrade(
     }
     await_attempt(connection, upgrade.name()).await?;
     watch(connection, KIND, upgrade.name()).await
+}
+
+async fn ensure_unmanaged(connection: &Connection, upgrade: &Operation) -> anyhow::Result<()> {
+    let metadata = find::metadata(connection, Kind::Upgrade, upgrade.name()).await?;
+    gitops::ensure_unmanaged(upgrade, &metadata, "Edit its manifest in Git instead.")
 }
 
 /// Returns why the upgrade may not do what the user expects of the edited spec.
@@ -481,5 +519,36 @@ mod tests {
         let upgrade = serde_json::from_value(upgrade).unwrap();
         let preview = timeout(Duration::from_secs(30), read_preview(&connection, &upgrade));
         assert_eq!(preview.await.unwrap().unwrap_err().to_string(), message);
+    }
+
+    #[test]
+    fn a_slip_of_the_keyboard_is_no_image() {
+        let is_accepted = |text| Cli::try_parse_from(["kubectl-kairos", "upgrade", text]).is_ok();
+        for slip in [
+            "status",
+            "v4.7.0",
+            "",
+            "nodeopupgrade/kairos",
+            "nodeopupgrade.operator.kairos.io/kairos",
+            "node/worker-1",
+            "quay.io/kairos/hadron:",
+            "https://quay.io/kairos/hadron:v1",
+            "quay.io/kairos/hadron:v4.7.0-k3s-v1.37.2+k3s1",
+            "os:stable@sha256:DIGEST",
+            "./upgrade.yaml",
+        ] {
+            assert!(!is_accepted(slip), "{slip}");
+        }
+        let pinned = format!("10.0.0.1:5000/os:stable@sha256:{}", "0".repeat(64));
+        for image in [
+            "os:1",
+            "team/os",
+            "nodes/os:1",
+            "OSArtifact/a",
+            "[fd00::1]:5000/os:1",
+            &pinned,
+        ] {
+            assert!(is_accepted(image), "{image}");
+        }
     }
 }

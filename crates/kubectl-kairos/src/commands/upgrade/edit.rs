@@ -4,7 +4,6 @@ use anyhow::{bail, ensure};
 use api_types::agent::OverridableCheck;
 use api_types::nodeop::NodePhase;
 use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -12,19 +11,6 @@ use crate::build::selector;
 use crate::output::text::{one_line, plural};
 use crate::render::summary::abbreviate_names;
 use crate::state::operation::Operation;
-
-/// The labels, annotations and field managers by which GitOps tools mark their objects.
-const GITOPS_MARKS: [(&str, &str); 5] = [
-    // https://fluxcd.io/flux/components/kustomize/kustomizations/
-    ("kustomize.toolkit.fluxcd.io/name", "Flux"),
-    ("helm.toolkit.fluxcd.io/name", "Flux"),
-    // https://argo-cd.readthedocs.io/en/release-3.3/user-guide/resource_tracking/
-    ("argocd.argoproj.io/tracking-id", "Argo CD"),
-    // Argo CD 2 tracks by app.kubernetes.io/instance, which other tools set too.
-    ("argocd-controller", "Argo CD"),
-    // https://github.com/rancher/wrangler/tree/main/pkg/apply
-    ("objectset.rio.cattle.io/hash", "Fleet or a k3s manifest"),
-];
 
 /// Returns the spec after the edit. Each field of `requested` replaces that of `before`, and null
 /// removes it.
@@ -98,17 +84,6 @@ fn selects(spec: &Value, node: &Node) -> bool {
     selector::matches(&spec["nodeSelector"], node.labels())
 }
 
-/// Fails if the metadata shows that a GitOps tool manages the upgrade.
-pub(super) fn ensure_unmanaged(upgrade: &Operation, metadata: &ObjectMeta) -> anyhow::Result<()> {
-    if let Some(tool) = gitops_tool(metadata) {
-        bail!(
-            "{tool} manages {upgrade}, and would undo the edit. Nothing was changed. Edit its \
-             manifest instead."
-        );
-    }
-    Ok(())
-}
-
 /// Fails if this spec would take an unfinished upgrade away from nodes that it has yet to upgrade.
 pub(super) fn ensure_nodes_stay(
     upgrade: &Operation,
@@ -142,22 +117,6 @@ pub(super) fn ensure_nodes_stay(
     Ok(())
 }
 
-fn gitops_tool(metadata: &ObjectMeta) -> Option<&'static str> {
-    let managers = metadata
-        .managed_fields
-        .iter()
-        .flatten()
-        .filter_map(|entry| entry.manager.as_ref());
-    metadata
-        .labels
-        .iter()
-        .chain(&metadata.annotations)
-        .flat_map(|marks| marks.keys())
-        .chain(managers)
-        .find_map(|found| GITOPS_MARKS.iter().find(|(mark, _)| mark == found))
-        .map(|(_, tool)| *tool)
-}
-
 /// Returns the spec for a preview of the edit. The preview has no history, so its spec has to allow
 /// the return to an earlier image.
 pub(super) fn previewed_spec(upgrade: &Operation, mut spec: Value) -> Value {
@@ -185,20 +144,20 @@ mod tests {
 
     #[test]
     fn every_setting_stays_unless_a_flag_replaces_it_except_force_and_allow() {
-        let before = json!({"image": "v1", "force": true, "allow": ["NoFips"], "paused": true,
+        let before = json!({"image": "v:1", "force": true, "allow": ["NoFips"], "paused": true,
             "concurrency": 3, "maxFailures": 2, "upgradeRecovery": true, "ofALaterVersion": 1,
             "nodeSelector": {"matchLabels": {"a": "b", "c": "d"}}});
-        let reset = r#"allow: ["NoFips"] -> not set, force: true -> false, image: v1 -> v2"#;
+        let reset = r#"allow: ["NoFips"] -> not set, force: true -> false, image: v:1 -> v:2"#;
         let stop = "maxFailures: 2 -> not set, stopOnFailure: not set -> true";
         for (args, expected) in [
-            ("v1", ""),
-            ("v1 -l c=d,a=b --concurrency 3", ""),
-            ("v2", reset),
-            ("v2 --force --allow NoFips", "image: v1 -> v2"),
-            ("v1 --all", "nodeSelector: a=b,c=d -> all nodes"),
-            ("v1 -l !e", "nodeSelector: a=b,c=d -> !e"),
-            ("v1 --recovery=false", "upgradeRecovery: true -> false"),
-            ("v1 --stop-on-failure", stop),
+            ("v:1", ""),
+            ("v:1 -l c=d,a=b --concurrency 3", ""),
+            ("v:2", reset),
+            ("v:2 --force --allow NoFips", "image: v:1 -> v:2"),
+            ("v:1 --all", "nodeSelector: a=b,c=d -> all nodes"),
+            ("v:1 -l !e", "nodeSelector: a=b,c=d -> !e"),
+            ("v:1 --recovery=false", "upgradeRecovery: true -> false"),
+            ("v:1 --stop-on-failure", stop),
         ] {
             let after = edited(&before, args);
             assert_eq!(differences(&before, &after).join(", "), expected, "{args}");
@@ -211,37 +170,18 @@ mod tests {
         for (phase, args, nodes, is_permitted) in [
             (
                 "Running",
-                "i -l kairos.io/release=v1",
+                "i:1 -l kairos.io/release=v1",
                 Some(&nodes[..]),
                 false,
             ),
-            ("Running", "i -l kairos.io/release=v2", Some(&nodes), true),
-            ("Running", "i -l kairos.io/release=v2", None, false),
-            ("Running", "i --all", None, true),
-            ("Failed", "i -l kairos.io/release=v1", Some(&nodes), true),
+            ("Running", "i:1 -l kairos.io/release=v2", Some(&nodes), true),
+            ("Running", "i:1 -l kairos.io/release=v2", None, false),
+            ("Running", "i:1 --all", None, true),
+            ("Failed", "i:1 -l kairos.io/release=v1", Some(&nodes), true),
         ] {
             let upgrade = operation(phase, &[("a".to_owned(), node("Completed", ""))]);
             let result = ensure_nodes_stay(&upgrade, &edited(&upgrade.spec, args), nodes);
             assert_eq!(result.is_ok(), is_permitted, "{phase} {args}: {result:?}");
-        }
-    }
-
-    #[test]
-    fn an_upgrade_from_git_is_not_edited() {
-        for (metadata, is_permitted) in [
-            ("labels: {kustomize.toolkit.fluxcd.io/name: apps}", false),
-            ("annotations: {argocd.argoproj.io/tracking-id: a}", false),
-            ("managedFields: [{manager: argocd-controller}]", false),
-            ("labels: {app.kubernetes.io/instance: site}", true),
-            (
-                "managedFields: [{manager: kubectl-client-side-apply}]",
-                true,
-            ),
-        ] {
-            let mut upgrade = operation("Completed", &[]);
-            upgrade.metadata = serde_saphyr::from_str(metadata).unwrap();
-            let result = ensure_unmanaged(&upgrade, &upgrade.metadata);
-            assert_eq!(result.is_ok(), is_permitted, "{metadata}");
         }
     }
 

@@ -1,0 +1,74 @@
+//! Keeps `upgrade` from creating a second upgrade by accident. That one would have neither the pause
+//! nor the windows and health checks of the first.
+
+use anyhow::ensure;
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use super::UpgradeArguments;
+use crate::build::selector;
+use crate::client::connection::Connection;
+use crate::client::{find, upgrades};
+use crate::state::gitops;
+use crate::state::object::Scope;
+use crate::state::operation::Kind;
+
+/// Maximum number of upgrades in the error. A cluster may have one for each past version.
+const MAX_SHOWN: usize = 5;
+
+/// Fails if an upgrade may select the same nodes as this `nodeSelector`.
+pub(super) async fn ensure_none(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    node_selector: &Value,
+) -> anyhow::Result<()> {
+    let mut others = upgrades::list(connection, Scope::Cluster).await?;
+    others
+        .retain(|other| selector::may_overlap(node_selector, &other.data["spec"]["nodeSelector"]));
+    let mut lines = Vec::new();
+    for other in others.iter().take(MAX_SHOWN) {
+        lines.push(advice(connection, arguments, other).await?);
+    }
+    if others.len() > MAX_SHOWN {
+        lines.push(format!("and {} more", others.len() - MAX_SHOWN));
+    }
+    ensure!(
+        others.is_empty(),
+        "another upgrade may select the same nodes. Nothing was created.\n  {}\nTo create a \
+         separate upgrade, without the windows and checks of any other, choose a new --name.",
+        lines.join("\n  ")
+    );
+    Ok(())
+}
+
+/// Returns how to give the image to the other upgrade.
+async fn advice(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    other: &DynamicObject,
+) -> anyhow::Result<String> {
+    let name = other.name_any();
+    let namespace = other.namespace().unwrap_or_default();
+    let connection = connection.in_namespace(&namespace);
+    // The user may have permission only to list it.
+    let metadata = find::metadata(&connection, Kind::Upgrade, &name).await;
+    if let Some(tool) = gitops::tool(metadata.as_ref().unwrap_or(&other.metadata))
+        && !arguments.preview
+    {
+        return Ok(format!(
+            "{namespace}/{name}: {tool} manages it. Edit its manifest in Git."
+        ));
+    }
+    let image = &arguments.image;
+    let mut words = vec!["kubectl", "kairos", "upgrade", image, "--name", &name];
+    // Without these flags, the command would upgrade nodes that the user has not asked for.
+    if let Some(selector) = &arguments.rollout.selector {
+        words.extend(["--selector", selector]);
+    }
+    if arguments.preview {
+        words.push("--preview");
+    }
+    let command = connection.command(&shlex::try_join(words)?);
+    Ok(format!("{namespace}/{name}: To use it, run {command}."))
+}
