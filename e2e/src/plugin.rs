@@ -22,6 +22,27 @@ pub async fn kairos(
     timeout: Duration,
     args: &[&str],
 ) -> [String; 2] {
+    run(cluster, namespace, timeout, args, 0).await
+}
+
+/// Like [`kairos`], for a command that must fail. Returns its standard error.
+pub async fn kairos_error(
+    cluster: &Cluster,
+    namespace: &str,
+    timeout: Duration,
+    args: &[&str],
+) -> String {
+    let [_, stderr] = run(cluster, namespace, timeout, args, 1).await;
+    stderr
+}
+
+async fn run(
+    cluster: &Cluster,
+    namespace: &str,
+    timeout: Duration,
+    args: &[&str],
+    exit_code: i32,
+) -> [String; 2] {
     let running = Command::new(operator::binary("kubectl-kairos").unwrap())
         .arg("--kubeconfig")
         .arg(cluster.kubeconfig())
@@ -31,6 +52,6 @@ pub async fn kairos(
         .output();
     let output = time::timeout(timeout, running).await.unwrap().unwrap();
     let texts = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    assert!(output.status.success(), "{}", texts.concat());
+    assert_eq!(output.status.code(), Some(exit_code), "{}", texts.concat());
     texts
 }

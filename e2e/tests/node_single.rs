@@ -14,6 +14,7 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{End, NodeSpec, RealNodes};
 use e2e::operator::{self, CONTROLLERS, NAMESPACE};
+use e2e::plugin::{kairos, kairos_error};
 use e2e::world::{World, has_finished, is_cordoned};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::Pod;
@@ -122,12 +123,15 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     assert_is_back(&world, &nodes, "upgrade", 1).await;
     assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
 
-    let spec = json!({
-        "command": ["true"], "cordon": true, "drainOptions": {"enabled": true},
-        "rebootOnSuccess": true,
-    });
-    let node_op = json!({"metadata": {"name": "restart"}, "spec": spec});
-    world.create::<NodeOp>(node_op).await;
+    // Neither the runtime nor a shell finds a command of the node in the image.
+    for command in ["systemctl", "systemctl is-active k3s"] {
+        let args = ["run", "--", command];
+        let error = kairos_error(&cluster, world.name(), wait::TIMEOUT, &args).await;
+        println!("{error}");
+        assert_eq!(error.matches("--chroot").count(), 1);
+    }
+    let args = ["run", "--reboot", "--name=restart"];
+    kairos(&cluster, world.name(), 4 * wait::TIMEOUT, &args).await;
     let status = world.finished("restart").await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
     assert_is_back(&world, &nodes, "restart", 2).await;

@@ -92,6 +92,9 @@ pub(crate) enum Command {
   # Run one of the nodes' own binaries, one node at a time until one fails
   kubectl kairos run --chroot --concurrency 1 --stop-on-failure -- systemctl is-active k3s
 
+  # Drain and reboot all nodes, one at a time
+  kubectl kairos run --reboot
+
   # Run a shell pipeline on some nodes
   kubectl kairos run -l site=a -- 'df -h /host/usr/local | tail -n 1'")]
     Run(run::RunArguments),

@@ -37,6 +37,7 @@ mod tests {
             status::OVERVIEW_PERMISSIONS,
             rollback::PERMISSIONS,
             run::PERMISSIONS,
+            run::REBOOT_PERMISSIONS,
             status::PERMISSIONS,
             upgrade::PERMISSIONS,
             upgrade::from_build::PERMISSIONS,

@@ -57,11 +57,12 @@ pub(crate) struct RolloutFlags {
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
     /// Number of nodes at a time, or a percentage such as 25%; 0 means all. Defaults to 1 for
-    /// `upgrade` and to 0 for `run`. Control-plane nodes are always upgraded one at a time.
+    /// `upgrade` and `run --reboot`, and otherwise to 0. Control-plane nodes always reboot one at a
+    /// time.
     #[arg(long, value_name = "NODES")]
     concurrency: Option<String>,
-    /// Start no further node after a failure. Defaults to true for `upgrade` and to false for
-    /// `run`.
+    /// Start no further node after a failure. Defaults to true for `upgrade` and `run --reboot`,
+    /// and otherwise to false.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     pub stop_on_failure: Option<bool>,

@@ -27,6 +27,7 @@ case " $* " in
 *" kairos download "*|*" kairos upgrade osartifact/"*|*" kairos status osartifact/"*" --watch "*)
   set -- "$@" --help ;;
 *" kairos rollback "*|*" --preview "*) set -- "$@" --dry-run client ;;
+*" kairos run --reboot "*) shift 2; set -- kairos run --dry-run client "$@" ;;
 *" kairos images "*|*" cp "*|*" pod/files "*) exit 0 ;;
 *" wait "*nodeopupgrade/*|*" wait "*osartifact/*)
   output=$("$REAL_KUBECTL" "$@" --timeout=1s 2>&1) && exit 0

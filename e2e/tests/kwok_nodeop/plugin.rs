@@ -101,6 +101,7 @@ async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
     for (flag, signal, left) in [
         ("--stop-on-failure", Signal::INT, 0),
         ("--keep", Signal::TERM, 1),
+        ("--reboot", Signal::TERM, 2),
     ] {
         let mut plugin = Command::new(operator::binary("kubectl-kairos").unwrap())
             .args(["--namespace", world.name(), "run", flag, "-l", &selector])
@@ -111,7 +112,7 @@ async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
             .unwrap();
         world
             .eventually("the NodeOp exists", async || {
-                (world.list::<NodeOp>().await.len() == 1).then_some(())
+                (world.list::<NodeOp>().await.len() == left.max(1)).then_some(())
             })
             .await;
         let process = Pid::from_raw(plugin.id().unwrap().cast_signed()).unwrap();
@@ -611,4 +612,31 @@ async fn under_git_the_plugin_ends_its_own_pause_but_not_that_of_the_manifest() 
     apply(&running).await;
     expect(&world, "resume", 0, "resumed").await;
     assert!(!upgrades.get("os").await.unwrap().spec.paused);
+}
+
+#[tokio::test]
+async fn a_rolling_reboot_leaves_out_nodes_that_may_boot_a_bad_image_and_stops_at_a_failure() {
+    let world = World::new(cluster().await, "plugin-reboot").await;
+    let nodes = world.nodes(4, &[]).await;
+    let passive = json!({"labels": {"kairos.io/boot-state": "passive"}});
+    let mark = json!({
+        "image": "os:2", "bootID": world.boot_id(&nodes[1]).await, "upgrade": "default/gone",
+        "installation": "Finished",
+    });
+    let marked = json!({"annotations": {"operator.kairos.io/next-boot": mark.to_string()}});
+    for (node, metadata) in nodes.iter().zip([passive, marked]) {
+        objects::patch(&world.node_api(), node, json!({"metadata": metadata})).await;
+    }
+    let reboot = format!("run --reboot -l {LABEL}={}", world.name());
+    let (text, ()) = tokio::join!(expect(&world, &reboot, 0, "2 nodes Completed"), async {
+        world.reboot_when_permitted(&nodes[2]).await;
+        world.reboot_when_permitted(&nodes[3]).await;
+    });
+    for node in &nodes[..2] {
+        assert!(text.contains(&format!("{node} is left out")));
+    }
+    let failing = format!("{reboot} --image fails -- false");
+    let text = expect(&world, &failing, 1, "1 not started").await;
+    assert!(!text.contains("--chroot"));
+    expect(&world, "run --reboot -l no=such", 1, "no node matches").await;
 }

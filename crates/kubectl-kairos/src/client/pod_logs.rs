@@ -81,12 +81,7 @@ pub(crate) async fn of_operation(
     connection: &Connection,
     operation: &Operation,
 ) -> anyhow::Result<Vec<Source>> {
-    let label = cut_with_hash(operation.name(), MAX_LABEL_BYTES);
-    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
-    let api: Api<Pod> = connection.api();
-    let pods = connection
-        .call("list Pods", untrusted::list(&api, &selector))
-        .await?;
+    let pods = pods_of(connection, operation.name()).await?;
     Ok(logs(operation, &pods)
         .into_iter()
         .map(|(node, pod)| Source {
@@ -97,6 +92,29 @@ pub(crate) async fn of_operation(
             container: CONTAINER_NAME.to_owned(),
         })
         .collect())
+}
+
+async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<Pod>> {
+    let label = cut_with_hash(node_op, MAX_LABEL_BYTES);
+    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
+    let api: Api<Pod> = connection.api();
+    connection
+        .call("list Pods", untrusted::list(&api, &selector))
+        .await
+}
+
+/// Reports whether a container of the NodeOp has ended as it does if its command does not exist: the
+/// runtime cannot start it, or a shell exits with 127. False if the Pods cannot be listed.
+pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -> bool {
+    pods_of(connection, node_op)
+        .await
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(|pod| pod.status?.container_statuses)
+        .flatten()
+        .filter(|container| container.name == CONTAINER_NAME)
+        .filter_map(|container| container.state?.terminated)
+        .any(|end| end.exit_code == 127 || end.reason.as_deref() == Some("StartError"))
 }
 
 /// Returns the logs of the second NodeOp of an upgrade, which writes the recovery systems.

@@ -15,7 +15,7 @@ use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::build::manifest::manifest;
+use crate::build::manifest::{manifest, upgrade_drain_options};
 use crate::build::rbac::Permissions;
 use crate::build::tags::uses_trusted_boot;
 use crate::client::connection::Connection;
@@ -100,8 +100,7 @@ fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) ->
             "command": rollback_command(Step::Apply),
             "verify": {"command": rollback_command(Step::Verify)},
             "cordon": true,
-            // As in an upgrade. Otherwise Pods with an emptyDir could not leave the node.
-            "drainOptions": {"enabled": true, "deleteEmptyDirData": true},
+            "drainOptions": upgrade_drain_options(),
             "rebootOnSuccess": true,
             "concurrency": 1,
             "stopOnFailure": true,

@@ -1,23 +1,28 @@
 //! `kubectl kairos run -- COMMAND`: runs a command on nodes, prints their output, and cleans up.
 
+mod reboot;
+
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use api_types::NodeOp;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::build::manifest::manifest;
+use crate::build::manifest::{manifest, upgrade_drain_options};
 use crate::build::rbac::Permissions;
 use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Mode};
+use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
+use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;
 
 /// RBAC permissions of the command.
@@ -27,6 +32,16 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
         ("nodeops.operator.kairos.io", "create get delete"),
         ("pods", "list"),
         ("pods/log", "get"),
+    ],
+};
+
+/// RBAC permissions of the command with `--reboot`.
+pub(crate) const REBOOT_PERMISSIONS: Permissions = Permissions {
+    command: "run-reboot",
+    rules: &[
+        ("nodeops.operator.kairos.io", "create get"),
+        ("nodes", "list"),
+        ("pods", "list"),
     ],
 };
 
@@ -43,6 +58,10 @@ pub(crate) struct RunArguments {
     /// Run the node's own binaries, with its root file system at / instead of /host.
     #[arg(long)]
     chroot: bool,
+    /// Drain each node, run the command if there is one, and reboot the node. Takes one node at a
+    /// time until one fails, and goes on after Ctrl-C.
+    #[arg(long)]
+    reboot: bool,
     /// Container image. Defaults to the operator's default image, usually busybox.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -60,20 +79,31 @@ pub(crate) struct RunArguments {
     #[command(flatten)]
     dry_run: DryRunFlags,
     /// The command and its arguments. A single argument with spaces is run by the shell.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(
+        last = true,
+        required_unless_present = "reboot",
+        value_name = "COMMAND"
+    )]
     command: Vec<String>,
 }
 
 /// Returns the NodeOp for these arguments, as users would write it.
 pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyhow::Result<Value> {
     let mut command = match arguments.command.as_slice() {
+        [] => vec!["true"],
         [line] if line.contains(char::is_whitespace) => vec!["sh", "-c", line],
         args => args.iter().map(String::as_str).collect(),
     };
+    ensure!(
+        !reboot::is_reboot(&command),
+        "this command would reboot nodes without waiting for each to come back. Nothing was run. \
+         Leave the reboot out of the command, and use --reboot, which drains and reboots one node \
+         at a time."
+    );
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
     }
-    let spec = json!({
+    let mut spec = json!({
         "command": command,
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "image": arguments.image,
@@ -81,11 +111,20 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         "concurrency": arguments.rollout.concurrency(),
         "stopOnFailure": arguments.rollout.stop_on_failure,
         "backoffLimit": arguments.retries,
-        "nodeReadyTimeoutSeconds": READY_SECONDS,
     });
+    if arguments.reboot {
+        // Such a NodeOp takes one node at a time by default.
+        spec["cordon"] = json!(true);
+        spec["drainOptions"] = upgrade_drain_options();
+        spec["rebootOnSuccess"] = json!(true);
+        spec["stopOnFailure"] = json!(arguments.rollout.stop_on_failure.unwrap_or(true));
+    } else {
+        spec["nodeReadyTimeoutSeconds"] = json!(READY_SECONDS);
+    }
+    let prefix = if arguments.reboot { "reboot-" } else { "run-" };
     let metadata = json!({
         "name": arguments.name,
-        "generateName": arguments.name.is_none().then_some("run-"),
+        "generateName": arguments.name.is_none().then_some(prefix),
         "namespace": namespace,
     });
     let fields = json!({"metadata": metadata, "spec": spec});
@@ -98,20 +137,75 @@ pub(crate) async fn run(
     arguments: &RunArguments,
 ) -> anyhow::Result<ExitCode> {
     let manifest = node_op(arguments, flags.namespace.as_deref())?;
+    if arguments.reboot {
+        return run_with_reboot(flags, arguments, manifest).await;
+    }
     if arguments.dry_run.print(&manifest)? {
         return Ok(ExitCode::SUCCESS);
     }
     let connection = Connection::open(flags, PERMISSIONS).await?;
     if arguments.keep {
         let created = connection.create::<NodeOp>(&manifest).await?;
-        return follow(&connection, &created.name_any()).await;
+        return follow(&connection, arguments, &created.name_any()).await;
     }
-    let work = async |created: &DynamicObject| follow(&connection, &created.name_any()).await;
+    let work =
+        async |created: &DynamicObject| follow(&connection, arguments, &created.name_any()).await;
     connection.with_temporary::<NodeOp>(&manifest, work).await
 }
 
+/// Creates the NodeOp for the nodes that are safe to reboot, and watches it. It is kept, because it
+/// explains the cordon that a failure leaves, and can be retried.
+async fn run_with_reboot(
+    flags: &ConnectionFlags,
+    arguments: &RunArguments,
+    mut manifest: Value,
+) -> anyhow::Result<ExitCode> {
+    let connection = Connection::open(flags, REBOOT_PERMISSIONS).await?;
+    let mut nodes = connection.nodes().await?;
+    nodes.retain(|node| selector::matches(&manifest["spec"]["nodeSelector"], node.labels()));
+    // The NodeOp would stay, and reboot a node that matches weeks later.
+    ensure!(!nodes.is_empty(), "no node matches. Check --selector.");
+    let mut left_out = Vec::new();
+    for node in &nodes {
+        if let Some(risk) = reboot::risk(node) {
+            note(&format!(
+                "warning: {} is left out. It {risk}.",
+                node.name_any()
+            ));
+            left_out.push(node.name_any());
+        }
+    }
+    ensure!(left_out.len() < nodes.len(), "no node is left to reboot");
+    if !left_out.is_empty() {
+        manifest["spec"]["excludeNodes"] = json!(left_out);
+    }
+    if arguments.dry_run.print(&manifest)? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let name = connection.create::<NodeOp>(&manifest).await?.name_any();
+    note(&format!("nodeop/{name} created"));
+    let exit_code = watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await?;
+    if !arguments.command.is_empty() {
+        let logs = connection.command(&format!("kubectl kairos logs nodeop/{name}"));
+        note(&format!("For the output of the command, run {logs}."));
+        suggest_chroot(&connection, arguments, &name).await;
+    }
+    Ok(exit_code)
+}
+
+/// Names `--chroot` if the image lacks the command.
+async fn suggest_chroot(connection: &Connection, arguments: &RunArguments, node_op: &str) {
+    if !arguments.chroot && pod_logs::is_command_missing(connection, node_op).await {
+        note("The image may lack this command. To use the node's own binaries, add --chroot.");
+    }
+}
+
 /// Prints the output of each node when its command finishes, followed by a summary.
-async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode> {
+async fn follow(
+    connection: &Connection,
+    arguments: &RunArguments,
+    name: &str,
+) -> anyhow::Result<ExitCode> {
     note(&format!("nodeop/{name} created"));
     let mut follower = Follower::new(connection, Kind::NodeOp, name, Verbosity::Problems);
     let mut shown = BTreeSet::new();
@@ -136,6 +230,7 @@ async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode>
             for line in groups(&operation).iter().flat_map(|line| paragraph(line)) {
                 note(&line);
             }
+            suggest_chroot(connection, arguments, name).await;
             return Ok(operation.exit_code());
         }
     }
@@ -143,12 +238,13 @@ async fn follow(connection: &Connection, name: &str) -> anyhow::Result<ExitCode>
 
 #[cfg(test)]
 mod tests {
+    use api_types::nodeopupgrade::UpgradeDrainOptions;
     use clap::Parser as _;
 
     use super::*;
     use crate::cli::{Cli, Command};
 
-    fn render(args: &str, command: &[&str]) -> String {
+    fn build(args: &str, command: &[&str]) -> anyhow::Result<Value> {
         let args = ["kubectl-kairos", "run"]
             .into_iter()
             .chain(args.split_whitespace())
@@ -157,7 +253,11 @@ mod tests {
         let Command::Run(arguments) = Cli::parse_from(args).command else {
             panic!("not the command run")
         };
-        let manifest = node_op(&arguments, None).unwrap();
+        node_op(&arguments, None)
+    }
+
+    fn render(args: &str, command: &[&str]) -> String {
+        let manifest = build(args, command).unwrap();
         serde_json::from_value::<NodeOp>(manifest.clone()).unwrap();
         serde_saphyr::to_string(&manifest).unwrap()
     }
@@ -172,5 +272,28 @@ mod tests {
         let args = "-l role=worker --chroot --concurrency 25% --stop-on-failure --retries 2 \
                     --image tools:1 --image-pull-secret login --name check";
         insta::assert_snapshot!(render(args, &["systemctl is-active k3s || true"]));
+    }
+
+    #[test]
+    fn a_reboot_drains_like_an_upgrade() {
+        let node_op: NodeOp = serde_json::from_value(build("--reboot", &[]).unwrap()).unwrap();
+        assert_eq!(
+            json!(node_op.spec.drain_options),
+            json!(UpgradeDrainOptions::default())
+        );
+    }
+
+    #[test]
+    fn a_command_that_reboots_is_rejected_with_the_flag_to_use() {
+        for args in ["", "--chroot", "--reboot"] {
+            for command in [
+                &["reboot"][..],
+                &["systemctl", "reboot"],
+                &["systemctl reboot"],
+            ] {
+                let error = build(args, command).unwrap_err().to_string();
+                assert!(error.contains("use --reboot"), "{error}");
+            }
+        }
     }
 }
