@@ -44,6 +44,9 @@ pub(crate) enum Command {
   # Create the upgrade \"kairos\" for all nodes, or give it a new image
   kubectl kairos upgrade registry.example.com/kairos:v2
 
+  # Upgrade to the newest release with the same Kubernetes minor version
+  kubectl kairos upgrade --latest
+
   # Wait for a build, and upgrade to the image that it has pushed
   kubectl kairos upgrade osartifact/node-image
 

@@ -16,7 +16,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -639,4 +640,83 @@ async fn a_rolling_reboot_leaves_out_nodes_that_may_boot_a_bad_image_and_stops_a
     let text = expect(&world, &failing, 1, "1 not started").await;
     assert!(!text.contains("--chroot"));
     expect(&world, "run --reboot -l no=such", 1, "no node matches").await;
+}
+
+/// Acts as a registry in which every tag has one digest. `meanwhile` runs before each response.
+async fn serve_digest(listener: &TcpListener, meanwhile: impl AsyncFn()) {
+    loop {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut lines = BufReader::new(stream).lines();
+        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+        meanwhile().await;
+        let digest = format!("docker-content-digest: sha256:{}", "1".repeat(64));
+        let response = format!("HTTP/1.1 200 OK\r\n{digest}\r\nconnection: close\r\n\r\n");
+        lines
+            .get_mut()
+            .write_all(response.as_bytes())
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
+async fn latest_edits_a_paused_upgrade_unless_it_has_changed_meanwhile() {
+    let world = World::new(cluster().await, "plugin-latest").await;
+    world.nodes(1, &[]).await;
+    let upgrades = world.api::<NodeOpUpgrade>();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let latest = format!(
+        "upgrade --latest --no-create --registry=http://{}",
+        listener.local_addr().unwrap()
+    );
+    let run = async |flags: &str, labels: serde_json::Value, code, expected: &str| {
+        let line = format!("{latest} {flags}");
+        let label = async || {
+            objects::patch(&upgrades, "kairos", json!({"metadata": {"labels": labels}})).await;
+        };
+        tokio::select! {
+            _ = expect(&world, &line, code, expected) => {}
+            () = serve_digest(&listener, label) => {}
+        }
+    };
+    run("--detach", json!({}), 1, "there is no nodeopupgrade/kairos").await;
+    let spec = json!({
+        "image": "example.com/os:stable", "paused": true, "force": true, "allow": ["Downgrade"],
+        "nodeSelector": {"matchLabels": {LABEL: world.name()}},
+    });
+    world
+        .create::<NodeOpUpgrade>(json!({"metadata": {"name": "kairos"}, "spec": spec}))
+        .await;
+    eventually("the upgrade has its preview", async || {
+        upgrades.get("kairos").await.unwrap().status?.preview
+    })
+    .await;
+    expect(
+        &world,
+        "upgrade --latest --registry=http://127.0.0.1:1",
+        1,
+        "failed to get the digest",
+    )
+    .await;
+    run("--detach", json!({FLUX: "apps"}), 1, "Flux manages").await;
+    run(
+        "--preview --no-preflight",
+        json!({FLUX: null}),
+        0,
+        "would be edited",
+    )
+    .await;
+    run("--detach", json!({"a": "b"}), 1, "has been modified").await;
+    assert_eq!(
+        upgrades.get("kairos").await.unwrap().metadata.generation,
+        Some(1)
+    );
+
+    run("--detach", json!({}), 0, "The upgrade stays paused").await;
+    let spec = upgrades.get("kairos").await.unwrap().spec;
+    assert_eq!(
+        spec.image,
+        format!("example.com/os:stable@sha256:{}", "1".repeat(64))
+    );
+    assert_eq!((spec.paused, spec.force, spec.allow), (true, false, None));
 }

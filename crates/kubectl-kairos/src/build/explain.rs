@@ -50,6 +50,9 @@ pub(crate) fn explain(
         _ if status.is_already_exists() => {
             anyhow!("{error}. Choose another name with --name, or delete the object first.")
         }
+        _ if status.is_conflict() => {
+            anyhow!("{error}. Nothing was changed. Run the command again.")
+        }
         _ => anyhow!("{error}"),
     }
 }

@@ -9,9 +9,12 @@ use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
+/// Where Kairos publishes its images.
+pub(crate) const PUBLISHER: &str = "quay.io/kairos";
+
 /// Linux distribution whose release may change with an image, because it is made for Kairos. Others
 /// keep their release, such as 24.04 of Ubuntu.
-const HADRON: &str = "hadron";
+pub(crate) const HADRON: &str = "hadron";
 
 /// What a node runs, as its labels describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +32,28 @@ pub(crate) struct System {
 
 /// The numeric components of a version, for comparison.
 type Version = Vec<u64>;
+
+/// The versions in a published image, ordered by Kairos and then by Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Release {
+    pub kairos: Version,
+    pub kubernetes: Version,
+}
+
+impl Release {
+    fn minor(&self) -> u64 {
+        self.kubernetes[1]
+    }
+
+    /// Returns the versions that an unattended upgrade keeps: `Kairos 4 with Kubernetes 1.37`.
+    pub(crate) fn series(&self) -> String {
+        format!(
+            "Kairos {} with Kubernetes 1.{}",
+            self.kairos[0],
+            self.minor()
+        )
+    }
+}
 
 impl System {
     /// Returns what the node runs. Fails if a label of the node-labeller is missing, or if no
@@ -83,33 +108,70 @@ impl System {
     /// Returns the tag of the newest image for this system with this minor version of Kubernetes,
     /// unless the system is newer.
     pub(crate) fn newest<'a>(&self, tags: &'a [String], minor: u64) -> Option<&'a str> {
-        let versions = tags
-            .iter()
-            .filter_map(|tag| Some((self.versions(tag)?, tag)));
-        let current = parse_version(&self.kairos);
-        versions
-            .filter(|((kairos, kubernetes), _)| {
-                kubernetes[1] == minor
-                    && Some(kairos) >= current.as_ref()
-                    && *kubernetes >= self.kubernetes
-            })
+        tags.iter()
+            .filter_map(|tag| Some((self.release_in(tag)?, tag)))
+            .filter(|(release, _)| release.minor() == minor && self.accepts(release))
             .max()
             .map(|(_, tag)| tag.as_str())
     }
 
-    /// Returns the versions of Kairos and Kubernetes in a tag. Returns `None` if the image is not
-    /// for this system, is not a release, or contains a disk or a system for Trusted Boot.
-    fn versions(&self, tag: &str) -> Option<(Version, Version)> {
+    /// Reports whether a release would lower neither of the system's versions.
+    pub(crate) fn accepts(&self, release: &Release) -> bool {
+        parse_version(&self.kairos).is_none_or(|own| release.kairos >= own)
+            && release.kubernetes >= self.kubernetes
+    }
+
+    /// Returns the release that the system runs, unless its version is not that of a release.
+    pub(crate) fn release(&self) -> Option<Release> {
+        Some(Release {
+            kairos: parse_version(&self.kairos)?,
+            kubernetes: self.kubernetes.clone(),
+        })
+    }
+
+    /// Returns what systems have in common if the same images fit them, such as
+    /// `hadron standard-amd64-generic k3s`.
+    pub(crate) fn image_kind(&self) -> String {
+        let Self {
+            flavor,
+            flavor_release,
+            build,
+            distribution,
+            ..
+        } = self;
+        if flavor == HADRON {
+            format!("{flavor} {build} {distribution}")
+        } else {
+            format!("{flavor} {flavor_release} {build} {distribution}")
+        }
+    }
+
+    /// Returns the release in a tag. Returns `None` if the image is not for this system, is not a
+    /// release, or contains a disk or a system for Trusted Boot.
+    pub(crate) fn release_in(&self, tag: &str) -> Option<Release> {
         let (release, versions) = tag.split_once(&format!("-{}-", self.build))?;
         if self.flavor != HADRON && release != self.flavor_release {
             return None;
         }
-        let (kairos, version) = versions.split_once(&format!("-{}-", self.distribution))?;
-        Some((
-            parse_version(kairos)?,
-            parse_kubernetes_version(version, &self.distribution)?,
-        ))
+        let (kairos, version) = versions.split_once(&format!("-{}", self.distribution))?;
+        // Older tags have no hyphen here, as in `v3.4.2-k3sv1.30.11-k3s1`.
+        let version = version.strip_prefix('-').unwrap_or(version);
+        Some(Release {
+            kairos: parse_version(kairos)?,
+            kubernetes: parse_kubernetes_version(version, &self.distribution)?,
+        })
     }
+}
+
+/// Reports whether a tag has the form that Kairos publishes, for any system.
+pub(crate) fn is_published(tag: &str) -> bool {
+    let parts: Vec<&str> = tag.split('-').collect();
+    parts.windows(4).any(|parts| {
+        matches!(
+            parts,
+            ["standard" | "core", "amd64" | "arm64" | "riscv64", ..]
+        )
+    })
 }
 
 /// Reports whether the node-labeller has found a system for Trusted Boot on the node.

@@ -1,4 +1,4 @@
-//! Lists the tags of a repository, with the credentials of `docker login` or `podman login`. The
+//! Lists and resolves tags, with the credentials of `docker login` or `podman login`. The
 //! client honors `HTTPS_PROXY`, `NO_PROXY` and the CA certificates of the system.
 
 use std::collections::BTreeSet;
@@ -19,8 +19,8 @@ use tokio::time::timeout;
 
 use crate::output::text::one_line;
 
-/// Timeout for one page of tags, including authentication.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of one request, including authentication.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of tags to request per page. Registries may return fewer; quay.io returns 100.
 const PAGE_SIZE: usize = 1000;
 /// Maximum number of pages for one repository.
@@ -79,28 +79,31 @@ impl Registry {
         self.read_pages(&reference).await.with_context(failed)
     }
 
+    /// Returns the current digest of a tag: that of its index, if it has several architectures.
+    pub(crate) async fn digest(&self, repository: &str, tag: &str) -> anyhow::Result<String> {
+        let image = format!("{}:{tag}", self.image(repository));
+        let failed = || format!("failed to get the digest of {image}");
+        let reference: Reference = image.parse().with_context(failed)?;
+        let host = reference.resolve_registry();
+        let login = Login::find(host);
+        let auth = login.auth();
+        let request = self.client.fetch_manifest_digest(&reference, &auth);
+        send(Box::pin(request), host, &login)
+            .await
+            .with_context(failed)
+    }
+
     async fn read_pages(&self, reference: &Reference) -> anyhow::Result<Vec<String>> {
         let host = reference.resolve_registry();
         let login = Login::find(host);
-        let auth = match &login {
-            Login::Password { user, password } => {
-                RegistryAuth::Basic(user.clone(), password.clone())
-            }
-            // Public repositories still work.
-            Login::Missing | Login::Unusable(_) => RegistryAuth::Anonymous,
-        };
+        let auth = login.auth();
         let mut tags = BTreeSet::new();
         let mut last = None::<String>;
         for _ in 0..MAX_PAGES {
             let request = self
                 .client
                 .list_tags(reference, &auth, Some(PAGE_SIZE), last.as_deref());
-            let timed_out = || format!("no response within {} s", PAGE_TIMEOUT.as_secs());
-            let page = timeout(PAGE_TIMEOUT, Box::pin(request))
-                .await
-                .ok()
-                .with_context(timed_out)?;
-            let page = page.map_err(|error| explain(error, host, &login))?.tags;
+            let page = send(Box::pin(request), host, &login).await?.tags;
             let known = tags.len();
             last = page.last().cloned();
             tags.extend(page);
@@ -111,6 +114,19 @@ impl Registry {
         }
         bail!("there are more than {MAX_PAGES} pages")
     }
+}
+
+/// Awaits a request with a timeout, and adds the remedy to its error.
+async fn send<T>(
+    request: impl Future<Output = Result<T, OciDistributionError>>,
+    host: &str,
+    login: &Login,
+) -> anyhow::Result<T> {
+    timeout(REQUEST_TIMEOUT, request)
+        .await
+        .ok()
+        .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
+        .map_err(|error| explain(error, host, login))
 }
 
 /// What `docker login` or `podman login` has stored for a registry.
@@ -125,6 +141,16 @@ enum Login {
 }
 
 impl Login {
+    fn auth(&self) -> RegistryAuth {
+        match self {
+            Self::Password { user, password } => {
+                RegistryAuth::Basic(user.clone(), password.clone())
+            }
+            // Public repositories still work.
+            Self::Missing | Self::Unusable(_) => RegistryAuth::Anonymous,
+        }
+    }
+
     fn find(host: &str) -> Self {
         let docker = Self::from_lookup(get_credential(host));
         if let Self::Password { .. } = docker {

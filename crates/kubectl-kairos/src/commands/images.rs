@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
 use crate::build::rbac::Permissions;
-use crate::build::tags::System;
+use crate::build::tags::{PUBLISHER, System};
 use crate::client::connection::Connection;
 use crate::client::registry::Registry;
 use crate::flags::ConnectionFlags;
@@ -27,7 +27,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImagesArguments {
     /// Registry and path of the Kairos images. Prefix it with http:// if it has no TLS.
-    #[arg(long, value_name = "REGISTRY", default_value = "quay.io/kairos")]
+    #[arg(long, value_name = "REGISTRY", default_value = PUBLISHER)]
     registry: String,
     /// PEM file with CA certificates to trust in addition to those of the system.
     #[arg(long, value_name = "FILE")]

@@ -2,6 +2,7 @@
 
 mod edit;
 pub(crate) mod from_build;
+pub(crate) mod latest;
 mod others;
 
 use std::process::ExitCode;
@@ -35,8 +36,10 @@ use crate::output::text::duration;
 use crate::render::preview;
 use crate::render::progress::Verbosity;
 use crate::state::gitops;
-use crate::state::object::{Object, ObjectKind};
+use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
+
+use latest::{Choice, LatestFlags};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -75,8 +78,10 @@ pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
     /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1. Or
     /// osartifact/NAME, to wait for that build and upgrade to the digest that it has pushed.
-    #[arg(value_parser = image_argument)]
-    image: String,
+    #[arg(value_parser = image_argument, required_unless_present = "latest")]
+    image: Option<String>,
+    #[command(flatten)]
+    latest: LatestFlags,
     #[command(flatten)]
     rollout: RolloutFlags,
     /// Remove the selector of the upgrade, so that it selects all nodes.
@@ -110,6 +115,9 @@ pub(crate) struct UpgradeArguments {
     /// while another upgrade may select the same nodes.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Fail if the upgrade does not exist.
+    #[arg(long)]
+    no_create: bool,
     /// Return immediately. `kubectl kairos status NAME --watch` watches the upgrade later.
     #[arg(long)]
     detach: bool,
@@ -118,6 +126,10 @@ pub(crate) struct UpgradeArguments {
 }
 
 impl UpgradeArguments {
+    fn is_latest(&self) -> bool {
+        self.image.is_none()
+    }
+
     fn name(&self) -> &str {
         self.name.as_deref().unwrap_or("kairos")
     }
@@ -192,31 +204,48 @@ pub(crate) async fn run(
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
     let mut requested = requested_fields(arguments)?;
-    if let Some(name) = from_build::artifact_name(&arguments.image) {
+    if let Some(name) = arguments
+        .image
+        .as_deref()
+        .and_then(from_build::artifact_name)
+    {
         let connection = Connection::open(flags, from_build::PERMISSIONS).await?;
         requested["image"] = json!(from_build::pushed_image(&connection, name).await?);
     }
-    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace.as_deref());
-    if arguments.dry_run.print(&manifest)? {
-        terminal::note(
-            "This manifest is for a new upgrade. It lacks the settings of an existing one.",
-        );
+    // With an image, a dry run needs no cluster.
+    if !arguments.is_latest() && print_dry_run(flags, arguments, &requested)? {
         return Ok(ExitCode::SUCCESS);
     }
     let permissions = if arguments.preview {
         PREVIEW_PERMISSIONS
+    } else if arguments.is_latest() {
+        latest::PERMISSIONS
     } else {
         PERMISSIONS
     };
     let connection = Connection::open(flags, permissions).await?;
     let name = arguments.name();
-    let existing = find::by_kind(&connection, KIND, name).await?;
-    if let Some(upgrade) = existing.map(Object::into_operation).transpose()? {
+    let existing = find_upgrade(&connection, arguments, &requested).await?;
+    if arguments.is_latest() {
+        match choose_latest(&connection, arguments, existing.as_ref(), &requested).await? {
+            Choice::Set(image) => requested["image"] = json!(image),
+            Choice::Keep(why) => {
+                let outcome = existing.map_or("not created", |_| "unchanged");
+                terminal::print(&[
+                    format!("nodeopupgrade/{name} {outcome}"),
+                    format!("  {why}"),
+                ])?;
+                return Ok(ExitCode::SUCCESS);
+            }
+        }
+        if print_dry_run(flags, arguments, &requested)? {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    if let Some(upgrade) = existing {
         return edit_upgrade(&connection, arguments, &upgrade, &requested).await;
     }
-    if arguments.name.is_none() {
-        others::ensure_none(&connection, arguments, &requested["nodeSelector"]).await?;
-    }
+    let manifest = node_op_upgrade(arguments, requested.clone(), None);
     if arguments.preview {
         return show_preview(&connection, &manifest, !arguments.no_preflight).await;
     }
@@ -232,6 +261,70 @@ pub(crate) async fn run(
     watch(&connection, KIND, name).await
 }
 
+/// In a dry run, prints the manifest. Reports whether it is a dry run.
+fn print_dry_run(
+    flags: &ConnectionFlags,
+    arguments: &UpgradeArguments,
+    requested: &Value,
+) -> anyhow::Result<bool> {
+    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace.as_deref());
+    let is_dry_run = arguments.dry_run.print(&manifest)?;
+    if is_dry_run {
+        terminal::note(
+            "This manifest is for a new upgrade. It lacks the settings of an existing one.",
+        );
+    }
+    Ok(is_dry_run)
+}
+
+/// Returns the upgrade to edit, or `None` if one may be created.
+async fn find_upgrade(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    requested: &Value,
+) -> anyhow::Result<Option<Operation>> {
+    let name = arguments.name();
+    if let Some(upgrade) = find::by_kind(connection, KIND, name).await? {
+        anyhow::ensure!(
+            upgrade.metadata().deletion_timestamp.is_none(),
+            "{upgrade} is being deleted. Run this command again when it is gone."
+        );
+        return upgrade.into_operation().map(Some);
+    }
+    anyhow::ensure!(
+        !arguments.no_create,
+        "there is no nodeopupgrade/{name} in namespace {}. Create it first.",
+        connection.namespace()
+    );
+    if arguments.name.is_none() {
+        others::ensure_none(connection, arguments, &requested["nodeSelector"]).await?;
+    }
+    Ok(None)
+}
+
+async fn choose_latest(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    existing: Option<&Operation>,
+    requested: &Value,
+) -> anyhow::Result<Choice> {
+    let Some(upgrade) = existing else {
+        return latest::for_nodes(connection, &arguments.latest, &requested["nodeSelector"]).await;
+    };
+    // Also without a newer image, so that a schedule fails at its first run.
+    if !arguments.preview {
+        ensure_unmanaged(connection, upgrade).await?;
+    }
+    let spec = edit::edited_spec(&upgrade.spec, requested);
+    latest::for_upgrade(
+        connection,
+        &arguments.latest,
+        upgrade,
+        &spec["nodeSelector"],
+    )
+    .await
+}
+
 /// Makes or previews the edit of an existing upgrade.
 async fn edit_upgrade(
     connection: &Connection,
@@ -239,10 +332,6 @@ async fn edit_upgrade(
     upgrade: &Operation,
     requested: &Value,
 ) -> anyhow::Result<ExitCode> {
-    anyhow::ensure!(
-        upgrade.metadata.deletion_timestamp.is_none(),
-        "{upgrade} is being deleted. Run this command again when it is gone."
-    );
     let spec = edit::edited_spec(&upgrade.spec, requested);
     let patch = difference(&upgrade.spec, &spec);
     // Not every user may list the nodes.
@@ -253,7 +342,11 @@ async fn edit_upgrade(
         Some(patch) => {
             ensure_unmanaged(connection, upgrade).await?;
             edit::ensure_nodes_stay(upgrade, &spec, nodes.as_deref())?;
-            let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
+            let mut patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
+            // A node may have started or failed while the registry was queried.
+            if arguments.is_latest() {
+                patch["metadata"]["resourceVersion"] = json!(upgrade.metadata.resource_version);
+            }
             connection.patch(upgrade, &patch).await?;
             "edited"
         }

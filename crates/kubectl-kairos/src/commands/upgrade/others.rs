@@ -60,7 +60,7 @@ async fn advice(
             "{namespace}/{name}: {tool} manages it. Edit its manifest in Git."
         ));
     }
-    let image = &arguments.image;
+    let image = arguments.image.as_deref().unwrap_or("--latest");
     let mut words = vec!["kubectl", "kairos", "upgrade", image, "--name", &name];
     // Without these flags, the command would upgrade nodes that the user has not asked for.
     if let Some(selector) = &arguments.rollout.selector {

@@ -1,0 +1,117 @@
+//! `kubectl kairos upgrade --latest`: finds the next image. It may run unattended, so it fails
+//! whenever updates would stop until a person acts.
+
+mod choose;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use api_types::nodeop::digest_in;
+use oci_client::Reference;
+use serde_json::Value;
+
+use crate::build::rbac::Permissions;
+use crate::build::tags::{PUBLISHER, is_published};
+use crate::client::connection::Connection;
+use crate::client::registry::Registry;
+use crate::state::operation::Operation;
+
+pub(super) use choose::Choice;
+use choose::Selection;
+
+/// RBAC permissions of the command with `--latest`.
+pub(crate) const PERMISSIONS: Permissions = Permissions {
+    command: "upgrade-latest",
+    rules: &[
+        ("nodeopupgrades.operator.kairos.io", "create get list patch"),
+        ("nodes", "list"),
+    ],
+};
+
+/// `--latest`, and where it looks for images.
+#[derive(Debug, clap::Args)]
+pub(super) struct LatestFlags {
+    /// Instead of IMAGE, take the newest release with the same Kairos major and Kubernetes minor
+    /// version. For your own image, take the current digest of its tag.
+    #[arg(long, conflicts_with = "image")]
+    latest: bool,
+    /// With --latest, the registry and path to query. Prefix it with http:// if it has no TLS.
+    /// Defaults to that of spec.image, which keeps its repository in any case, and for a new upgrade
+    /// to quay.io/kairos.
+    #[arg(long, value_name = "REGISTRY", conflicts_with = "image")]
+    registry: Option<String>,
+    /// With --latest, a PEM file with CA certificates to trust in addition to those of the system.
+    #[arg(long, value_name = "FILE", conflicts_with = "image")]
+    ca_file: Option<PathBuf>,
+}
+
+impl LatestFlags {
+    fn registry_or(&self, default: &str) -> anyhow::Result<Registry> {
+        Registry::new(
+            self.registry.as_deref().unwrap_or(default),
+            self.ca_file.as_deref(),
+        )
+    }
+}
+
+/// Chooses the image of a new upgrade, by what its nodes run.
+pub(super) async fn for_nodes(
+    connection: &Connection,
+    flags: &LatestFlags,
+    node_selector: &Value,
+) -> anyhow::Result<Choice> {
+    let selection = Selection::new(&connection.nodes().await?, node_selector)?;
+    let current = selection.oldest_release()?;
+    let registry = flags.registry_or(PUBLISHER)?;
+    let tags = registry.tags(selection.flavor()).await?;
+    selection.next_release(&registry.image(selection.flavor()), &current, &tags, &[])
+}
+
+/// Chooses the next image of an existing upgrade.
+pub(super) async fn for_upgrade(
+    connection: &Connection,
+    flags: &LatestFlags,
+    upgrade: &Operation,
+    node_selector: &Value,
+) -> anyhow::Result<Choice> {
+    let status = connection.command(&format!("kubectl kairos status {}", upgrade.name()));
+    choose::ensure_healthy(upgrade, &status)?;
+    if choose::is_under_way(upgrade) {
+        return Ok(Choice::Keep(
+            "It has started a node, and has to finish first.".to_owned(),
+        ));
+    }
+    let image = upgrade.spec["image"].as_str().unwrap_or_default();
+    let (repository, tag) = choose::split_image(image)?;
+    // Adds the registry to a short name.
+    let parsed: Reference = repository
+        .parse()
+        .with_context(|| format!("failed to parse the image {image}"))?;
+    let full_name = format!("{}/{}", parsed.registry(), parsed.repository());
+    let (prefix, name) = full_name.rsplit_once('/').unwrap_or_default();
+    let registry = flags.registry_or(prefix)?;
+    if !is_published(tag) {
+        let digest = registry.digest(name, tag).await?;
+        return Ok(choose::next_digest(
+            upgrade,
+            &format!("{repository}:{tag}"),
+            &digest,
+        ));
+    }
+    let selection = Selection::new(&connection.nodes().await?, node_selector)?;
+    let current = selection.release_in(tag)?;
+    let tags = registry.tags(name).await?;
+    match selection.next_release(repository, &current, &tags, &upgrade.status.history)? {
+        // An admission policy may require the digest.
+        Choice::Set(next) if digest_in(image).is_some() => {
+            let (_, tag) = choose::split_image(&next)?;
+            Ok(Choice::Set(format!(
+                "{next}@{}",
+                registry.digest(name, tag).await?
+            )))
+        }
+        choice => Ok(choice),
+    }
+}

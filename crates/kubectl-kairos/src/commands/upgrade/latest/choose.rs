@@ -1,0 +1,259 @@
+//! Whether `--latest` may edit an upgrade, and which image it sets. Pure.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, bail, ensure};
+use api_types::nodeop::{NodePhase, NodeReason, digest_in};
+use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase};
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use serde_json::Value;
+
+use crate::build::selector;
+use crate::build::tags::{HADRON, PUBLISHER, Release, System};
+use crate::render::summary::abbreviate_names;
+use crate::state::inventory::kairos_version;
+use crate::state::operation::Operation;
+
+const BY_HAND: &str = "Choose an image with `kubectl kairos images`, and upgrade to it by hand.";
+
+/// What `--latest` does with `spec.image`.
+#[derive(Debug)]
+pub(crate) enum Choice {
+    /// Sets this image.
+    Set(String),
+    /// Changes nothing, for this reason.
+    Keep(String),
+}
+
+/// Fails if the upgrade has failed, or if its status cannot tell. A new image would accept the
+/// failure, and delete its logs. `status` is the command that shows the upgrade.
+pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Result<()> {
+    ensure!(
+        upgrade.phase().is_some()
+            && upgrade
+                .status
+                .observed_generation
+                .is_none_or(|observed| Some(observed) >= upgrade.metadata.generation),
+        "{upgrade} has changed, and its status is not current yet. Nothing was changed. Run the \
+         command again."
+    );
+    ensure!(
+        upgrade.phase() != Some(UpgradePhase::Failed),
+        "{upgrade} has failed. It gets no newer image until you retry it or set an image by hand. \
+         See {status}."
+    );
+    Ok(())
+}
+
+/// Reports whether the upgrade is unfinished, and a node is past its preflight. Preflights also run
+/// while it waits for a window.
+pub(super) fn is_under_way(upgrade: &Operation) -> bool {
+    let status = &upgrade.status;
+    let recovery = status
+        .recovery
+        .iter()
+        .flat_map(|recovery| recovery.nodes.values());
+    let has_started = status
+        .node_statuses
+        .values()
+        .map(|node| (node.phase, node.reason))
+        .chain(recovery.map(|node| (node.phase, node.reason)))
+        .any(|(phase, reason)| match phase {
+            NodePhase::Pending | NodePhase::Preflight => false,
+            NodePhase::Completed => reason != Some(NodeReason::Skipped),
+            NodePhase::Running | NodePhase::Failed => true,
+        });
+    has_started && !upgrade.is_finished()
+}
+
+/// Returns the repository and the tag of an image, as they are written.
+pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
+    let (name, _) = image.split_once('@').unwrap_or((image, ""));
+    name.rsplit_once(':')
+        // The colon of a port.
+        .filter(|(_, tag)| !tag.contains('/'))
+        .with_context(|| format!("{image} has no tag to follow. Upgrade once to an image with a tag, such as :stable."))
+}
+
+/// Chooses for a user's own image, whose `REPOSITORY:TAG` now has this digest.
+pub(super) fn next_digest(upgrade: &Operation, tagged: &str, digest: &str) -> Choice {
+    let image = upgrade.spec["image"].as_str().unwrap_or_default();
+    let resolved = upgrade
+        .status
+        .image
+        .as_ref()
+        .filter(|resolved| resolved.name == image);
+    if digest_in(image).or_else(|| resolved?.digest.as_deref()) == Some(digest) {
+        return Choice::Keep(format!("{tagged} is still {digest}."));
+    }
+    let has_digest =
+        |entry: &HistoryEntry| digest_in(&entry.image).or(entry.digest.as_deref()) == Some(digest);
+    let next = format!("{tagged}@{digest}");
+    if upgrade.status.history.iter().any(has_digest) {
+        return tried_before(&next);
+    }
+    Choice::Set(next)
+}
+
+fn tried_before(image: &str) -> Choice {
+    Choice::Keep(format!(
+        "{image} is in status.history, so it is not tried again."
+    ))
+}
+
+/// The selected Kairos nodes, which the same published images fit.
+pub(super) struct Selection {
+    /// One of the systems. All read a tag in the same way.
+    system: System,
+    by_node: BTreeMap<String, System>,
+}
+
+impl Selection {
+    /// Ignores nodes that do not run Kairos, as an upgrade does.
+    pub(super) fn new(nodes: &[Node], node_selector: &Value) -> anyhow::Result<Self> {
+        let by_node: BTreeMap<String, System> = nodes
+            .iter()
+            .filter(|node| {
+                kairos_version(node).is_some() && selector::matches(node_selector, node.labels())
+            })
+            .map(|node| {
+                Ok((
+                    node.name_any(),
+                    System::new(node).with_context(|| node.name_any())?,
+                ))
+            })
+            .collect::<anyhow::Result<_>>()?;
+        let system = by_node.values().next().cloned().context(
+            "no selected node has the label kairos.io/release. Check the selector, and that the \
+             node-labeller is running.",
+        )?;
+        ensure_alike(
+            by_node
+                .iter()
+                .map(|(node, system)| (node, system.image_kind())),
+        )?;
+        Ok(Self { system, by_node })
+    }
+
+    /// Returns the Linux distribution, which is also the name of the published image.
+    pub(super) fn flavor(&self) -> &str {
+        &self.system.flavor
+    }
+
+    /// Returns the oldest release that a node runs. Fails if the nodes differ in their series.
+    pub(super) fn oldest_release(&self) -> anyhow::Result<Release> {
+        let releases: BTreeMap<&String, Release> = self
+            .by_node
+            .iter()
+            .map(|(node, system)| {
+                let failed = || format!("{node} does not run a release of Kairos. {BY_HAND}");
+                Ok((node, system.release().with_context(failed)?))
+            })
+            .collect::<anyhow::Result<_>>()?;
+        ensure_alike(
+            releases
+                .iter()
+                .map(|(node, release)| (*node, release.series())),
+        )?;
+        releases.into_values().min().context("no node is selected")
+    }
+
+    /// Returns the release in the tag of `spec.image`.
+    pub(super) fn release_in(&self, tag: &str) -> anyhow::Result<Release> {
+        self.system.release_in(tag).with_context(|| {
+            let kind = self.system.image_kind();
+            format!("the tag {tag} is not a release for the nodes, which run {kind}. {BY_HAND}")
+        })
+    }
+
+    /// Chooses among the tags of a repository the release that follows `current`.
+    pub(super) fn next_release(
+        &self,
+        repository: &str,
+        current: &Release,
+        tags: &[String],
+        history: &[HistoryEntry],
+    ) -> anyhow::Result<Choice> {
+        let releases: BTreeMap<Release, &String> = tags
+            .iter()
+            .filter_map(|tag| Some((self.system.release_in(tag)?, tag)))
+            .collect();
+        let tried: Vec<Release> = history
+            .iter()
+            .filter_map(|entry| self.system.release_in(split_image(&entry.image).ok()?.1))
+            .collect();
+        let series = current.series();
+        let newer: Vec<&Release> = releases
+            .keys()
+            .filter(|release| {
+                release.series() == series
+                    && *release > current
+                    && release.kubernetes >= current.kubernetes
+            })
+            .collect();
+        let image = |release: &Release| format!("{repository}:{}", releases[release]);
+        let is_new = |release: &Release| !tried.contains(release);
+        if let Some(next) = newer
+            .iter()
+            .rfind(|release| is_new(release) && self.node_ahead_of(release).is_none())
+        {
+            return Ok(Choice::Set(image(next)));
+        }
+
+        // There is nothing to set. That is a success only if waiting for the next release helps.
+        let newest_in_series = newer.last().copied();
+        if let Some(release) = newest_in_series
+            && let Some(node) = self.node_ahead_of(release)
+        {
+            bail!("{} would downgrade {node}. {BY_HAND}", image(release));
+        }
+        let Some(newest) = releases.keys().next_back() else {
+            bail!(
+                "{repository} has no release for {}. Check --registry.",
+                self.system.image_kind()
+            );
+        };
+        ensure!(
+            newest.kairos <= newest_in_series.unwrap_or(current).kairos,
+            "there is no newer release of {series}, but there is {}. {BY_HAND}",
+            image(newest)
+        );
+        ensure!(
+            self.flavor() == HADRON || repository != format!("{PUBLISHER}/{}", self.flavor()),
+            "{repository} gets no further releases, because Kairos 4 publishes only Hadron. See \
+             docs/images.md for your options."
+        );
+        Ok(match newest_in_series {
+            Some(release) => tried_before(&image(release)),
+            None => Choice::Keep(format!("{repository} has no newer release of {series}.")),
+        })
+    }
+
+    /// Returns a node that the release would downgrade.
+    fn node_ahead_of(&self, release: &Release) -> Option<&String> {
+        self.by_node
+            .iter()
+            .find(|(_, system)| !system.accepts(release))
+            .map(|(node, _)| node)
+    }
+}
+
+/// Fails unless all nodes need the same.
+fn ensure_alike<'a>(needs: impl Iterator<Item = (&'a String, String)>) -> anyhow::Result<()> {
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (node, need) in needs {
+        groups.entry(need).or_default().push(node);
+    }
+    let lines: Vec<String> = groups
+        .iter()
+        .map(|(need, nodes)| format!("  {}: {need}", abbreviate_names(nodes, nodes.len())))
+        .collect();
+    ensure!(
+        groups.len() <= 1,
+        "the nodes need different images. Give each group its own upgrade, with --name and \
+         --selector:\n{}",
+        lines.join("\n")
+    );
+    Ok(())
+}
