@@ -1,4 +1,4 @@
-# Builds the images of the controllers with Docker or Podman, on any system. Each image is a target:
+# Builds the images of the operator with Docker or Podman, on any system. Each image is a target:
 #
 #   docker buildx build --file Containerfile --target nodeop-controller \
 #     --platform linux/amd64,linux/arm64 --tag REGISTRY/nodeop-controller:TAG --push .
@@ -39,7 +39,7 @@ RUN set -eu; \
     RUSTFLAGS="-C target-feature=+crt-static -C linker=$(cat /cpu)-linux-gnu-gcc" \
         cargo auditable build --release --locked --target "$target" --bins \
         --package artifact-controller --package node-agent --package node-labeller \
-        --package nodeop-controller --package upgrade-controller; \
+        --package nodeop-controller --package upgrade-controller --package kubectl-kairos; \
     mkdir /out; \
     find "target/$target/release" -maxdepth 1 -type f -perm -100 -exec cp {} /out \; ; \
     rm -r target
@@ -50,6 +50,11 @@ USER 65532:65532
 FROM empty AS artifact-controller
 COPY --from=build /out/artifact-controller /out/artifact-worker /
 ENTRYPOINT ["/artifact-controller"]
+
+FROM empty AS kubectl-kairos
+COPY --from=build /out/kubectl-kairos /
+ENTRYPOINT ["/kubectl-kairos"]
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 
 FROM empty AS node-labeller
 COPY --from=build /out/node-labeller /out/node-labeller-detect /

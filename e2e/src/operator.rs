@@ -32,6 +32,9 @@ pub const CONTROLLERS: [&str; 4] = [
     "artifact-controller",
 ];
 
+/// The name of the plugin's binary and image.
+pub const PLUGIN: &str = "kubectl-kairos";
+
 /// The files that each controller needs in addition to the custom resources and the namespace:
 /// those that `kubectl apply -k deploy/default` installs, without the Deployment.
 const COMPONENTS: [(&str, &[&str]); 4] = [
@@ -208,7 +211,7 @@ pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
     Ok(AGENT_IMAGE)
 }
 
-/// Returns the image of a controller, with the binaries from this build.
+/// Returns the image of a controller or of the plugin, with the binaries from this build.
 pub fn controller_image(name: &str) -> anyhow::Result<Image> {
     let image = images::binary_with_libraries(&format!("/{name}"), &binary(name)?)?;
     match name {
@@ -216,6 +219,7 @@ pub fn controller_image(name: &str) -> anyhow::Result<Image> {
         "nodeop-controller" => image.binary("node-agent", &static_agent()?),
         "artifact-controller" => image.binary("artifact-worker", &binary("artifact-worker")?),
         "node-labeller" => image.binary("node-labeller-detect", &binary("node-labeller-detect")?),
+        PLUGIN => image.ca_certificates(),
         _ => Ok(image),
     }
 }

@@ -17,7 +17,7 @@ use api_types::nodeop::{NodeOp, Phase};
 use e2e::assets::{self, Tool};
 use e2e::cluster::Cluster;
 use e2e::nodes::NodeSpec;
-use e2e::operator::{self, CONTROLLERS, NAMESPACE};
+use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
 use e2e::port::Port;
 use e2e::supervisor::Process;
 use e2e::world::World;
@@ -44,6 +44,10 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
         let image = operator::controller_image(name).unwrap();
         nodes.images().put(&reference, image).unwrap();
     }
+    assert_eq!(
+        pushed_architectures(&format!("{registry}/{PLUGIN}:{VERSION}")),
+        ARCHITECTURES
+    );
     let world = World::<NodeOp>::new(&cluster, "release").await;
     let with_cluster = |mut command: Command, arguments: &str| {
         command
@@ -127,7 +131,7 @@ fn release(directory: &Path, registry: &str) {
         };
         Image::new(config).finish().unwrap()
     });
-    for name in CONTROLLERS {
+    for name in CONTROLLERS.into_iter().chain([PLUGIN]) {
         let path = directory.join(format!("{name}.tar"));
         archive::write_for_all(&images, "localhost/other:tag", &path).unwrap();
     }

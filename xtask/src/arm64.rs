@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 
 use crate::{
     image::{self, Platform, platform},
-    workspace::{PLUGIN, Workspace, compile},
+    workspace::{Workspace, compile},
 };
 
 /// Older releases have a QEMU without `openat2`, by which the files of a node are opened.
@@ -83,11 +83,7 @@ fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> 
     const SERVER: &str = "e2e-server";
     let binaries = image::compile_for(workspace, Platform::Arm64, env!("CARGO_PKG_VERSION"))?;
     let scripts = tempfile::tempdir()?;
-    for name in image::names(workspace)
-        .into_iter()
-        .map(|(name, _)| name)
-        .chain([PLUGIN.to_owned()])
-    {
+    for (name, _) in image::names(workspace) {
         let binary = binaries.join(&name);
         let script = scripts.path().join(&name);
         let command = format!("exec '{}' '{}' \"$@\"", qemu.display(), binary.display());

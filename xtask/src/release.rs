@@ -374,7 +374,12 @@ mod tests {
                 "{digests}"
             );
             let image = format!("image: registry.example.com/team/{name}:{}\n", &tag[1..]);
-            assert!(read("install.yaml").contains(&image), "{image}");
+            let is_controller = name != crate::workspace::PLUGIN;
+            assert_eq!(
+                read("install.yaml").contains(&image),
+                is_controller,
+                "{image}"
+            );
             skopeo_reads(&output.path().join(format!("{name}.oci.tar")));
         }
         assert!(sums.contains("  kairos-operator-k3s.tar\n"), "{sums}");

@@ -1,16 +1,16 @@
-//! The contents and labels of each controller's image, all from `cargo metadata`.
+//! The contents and labels of each image, all from `cargo metadata`.
 
 use std::collections::BTreeMap;
 
 use cargo_metadata::{Package, TargetKind};
 
-use crate::workspace::{AGENT, PLUGIN, Workspace, targets};
+use crate::workspace::{AGENT, Workspace, targets};
 
 /// The image that also contains the node agent, so that both always have the same version.
 const AGENT_IMAGE: &str = "nodeop-controller";
 
 /// An image. Each package below `crates/` with a binary of its own name has one, except for the
-/// plugin and the node agent.
+/// node agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     /// Name of the package and the image.
@@ -34,7 +34,7 @@ pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
                 .relative(&package.manifest_path)
                 .starts_with("crates/")
         })
-        .filter(|package| ![PLUGIN, AGENT].contains(&package.name.as_str()))
+        .filter(|package| package.name.as_str() != AGENT)
         .filter_map(contents)
         .collect();
     images.sort_by(|one, other| one.name.cmp(&other.name));
@@ -107,6 +107,7 @@ mod tests {
                 "artifact-controller",
                 vec!["artifact-controller", "artifact-worker"],
             ),
+            ("kubectl-kairos", vec!["kubectl-kairos"]),
             (
                 "node-labeller",
                 vec!["node-labeller", "node-labeller-detect"],

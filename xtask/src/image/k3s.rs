@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use tar::{Builder, Header};
 
 use super::{Names, contents};
-use crate::workspace::Workspace;
+use crate::workspace::{PLUGIN, Workspace};
 
 pub(super) const FILE: &str = "kairos-operator-k3s.tar";
 /// k3s imports all images in this directory, immediately and on every start.
@@ -58,7 +58,9 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
 
 /// Returns the same objects as `kubectl apply -k deploy/default`, with these images.
 pub(crate) fn manifest(workspace: &Workspace, names: &Names) -> anyhow::Result<String> {
-    let images = contents::names(workspace);
+    let mut images = contents::names(workspace);
+    // Only the chart's optional CronJob uses it.
+    images.retain(|(name, _)| name != PLUGIN);
     let controllers = images.iter().map(|(name, _)| &**name);
     let directories: Vec<String> = ["default", "crds"]
         .into_iter()
@@ -123,7 +125,7 @@ mod tests {
         assert_eq!(objects[0]["kind"], "Namespace");
         assert_eq!(of_kind("CustomResourceDefinition").len(), 3);
         let deployments = of_kind("Deployment");
-        assert_eq!(deployments.len(), contents::names(&workspace).len());
+        assert_eq!(deployments.len(), 4);
         for deployment in deployments {
             let container = &deployment["spec"]["template"]["spec"]["containers"][0];
             let image = container["image"].as_str().unwrap();

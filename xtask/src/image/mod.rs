@@ -33,7 +33,7 @@ pub(crate) use platform::Platform;
 /// controller can start there.
 const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 
-/// Build the images of the controllers as OCI archives, and the kubectl plugin.
+/// Build the images of the controllers and the kubectl plugin as OCI archives, and the plugin.
 ///
 /// `docker load`, `podman load`, `ctr images import`, `kind load image-archive` and
 /// `skopeo copy oci-archive:FILE …` read the archives. For several platforms, each holds an index.
@@ -250,7 +250,7 @@ pub(crate) fn compile_for(
     let selection: Vec<&str> = images
         .iter()
         .map(|image| &*image.name)
-        .chain([AGENT, PLUGIN])
+        .chain([AGENT])
         .flat_map(|package| ["--package", package])
         .chain(["--bins"])
         .collect();
@@ -313,7 +313,12 @@ fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::
         .map(|binary| (&**binary, directory.join(binary)))
         .collect();
     let binaries: Vec<(&str, &Path)> = paths.iter().map(|(name, path)| (*name, &**path)).collect();
-    Image::of_binaries(config, &binaries)?.finish()
+    let mut image = Image::of_binaries(config, &binaries)?;
+    // Only the plugin connects to registries.
+    if contents.name == PLUGIN {
+        image = image.ca_certificates()?;
+    }
+    image.finish()
 }
 
 /// Returns the names of the images that are too large.
@@ -432,7 +437,6 @@ mod tests {
             for binary in contents::of(&workspace)
                 .into_iter()
                 .flat_map(|image| image.binaries)
-                .chain([PLUGIN.to_owned()])
             {
                 fs::write(own.join(binary), platform.target()).unwrap();
             }
@@ -456,6 +460,10 @@ mod tests {
                 let mut decoder = flate2::read::GzDecoder::new(&*blobs.layer);
                 decoder.read_to_string(&mut layer).unwrap();
                 assert!(layer.contains(cpu), "{}", image.name);
+                assert_eq!(
+                    layer.contains("BEGIN CERTIFICATE"),
+                    image.name.contains(PLUGIN)
+                );
             }
         }
     }

@@ -5,6 +5,7 @@ use std::io::{self, Cursor, Write as _};
 use std::path::Path;
 
 use anyhow::Context;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::write::GzEncoder;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -150,6 +151,22 @@ impl Image {
             .try_fold(Self::new(config), |image, (path, source)| {
                 image.binary(path.trim_start_matches('/'), source)
             })
+    }
+
+    /// Adds Mozilla's CA certificates where TLS libraries look for them. Those of this machine would
+    /// make the image differ from one machine to the next.
+    pub fn ca_certificates(self) -> anyhow::Result<Self> {
+        let mut pem = "# From Mozilla, under https://cdla.dev/permissive-2-0/\n".to_owned();
+        for certificate in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
+            pem.push_str("-----BEGIN CERTIFICATE-----\n");
+            // Lines of 64 characters.
+            for line in certificate.chunks(48) {
+                BASE64_STANDARD.encode_string(line, &mut pem);
+                pem.push('\n');
+            }
+            pem.push_str("-----END CERTIFICATE-----\n");
+        }
+        self.file("etc/ssl/certs/ca-certificates.crt", 0o644, pem.as_bytes())
     }
 
     /// Adds a directory. `path` is relative to the root.
