@@ -156,6 +156,36 @@ upgrade:
     # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
 
+# A CronJob that gives one existing NodeOpUpgrade the latest release. Its Pod takes its resources,
+# scheduling, labels and annotations from defaults.
+autoUpdate:
+  # Create the CronJob. Its token, and push access to the image's repository, each amount to root on
+  # the nodes.
+  enabled: false
+  # Name of the NodeOpUpgrade.
+  name: kairos
+  # Namespace of the NodeOpUpgrade, which must exist.
+  namespace: default
+  # When to look for a release, in cron format. The upgrade's maintenance windows decide when nodes
+  # reboot.
+  schedule: "17 */6 * * *"
+  image:
+    # Repository of the plugin's image, without the registry.
+    repository: kubectl-kairos
+    # Image tag. Defaults to image.tag.
+    tag: ""
+    # Image digest (sha256:…). Takes precedence over the tag.
+    digest: ""
+  # Registry and path to query instead of those in spec.image, such as registry.example.com/kairos.
+  # Prefix it with http:// if it has no TLS.
+  mirror: ""
+  # Name of a Secret of type kubernetes.io/dockerconfigjson for the registry, in the chart's namespace.
+  credentialsSecret: ""
+  # Name of a ConfigMap with the registry's CA certificates in the key ca.crt, in the chart's namespace.
+  caConfigMap: ""
+  # Additional environment variables, such as HTTPS_PROXY.
+  extraEnv: []
+
 # The artifact-controller builds OSArtifacts: bootable images from container images.
 artifact:
   # Install this controller.

@@ -32,3 +32,26 @@ groups:
         No node of the upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }}
         has finished or moved to another step, although the upgrade is neither paused nor waiting.
       runbook_url: docs/runbooks/upgrade.md#kairosupgradestalled
+  # These series come from kube-state-metrics. The last term is the interval of the schedule. A suspended
+  # CronJob has no next time, and raises no alert.
+  - alert: KairosAutoUpdateFailing
+    expr: >-
+      time() - max by (cluster, namespace) (
+        kube_cronjob_status_last_successful_time{cronjob="kairos-auto-update"}
+        or kube_cronjob_created{cronjob="kairos-auto-update"}
+      )
+      > 3 * max by (cluster, namespace) (
+        kube_cronjob_next_schedule_time{cronjob="kairos-auto-update"} - (
+          kube_cronjob_status_last_schedule_time{cronjob="kairos-auto-update"}
+          or kube_cronjob_created{cronjob="kairos-auto-update"}
+        )
+      )
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: Automatic updates have stopped
+      description: >-
+        The CronJob {{ $labels.namespace }}/kairos-auto-update of {{ or $labels.cluster "the cluster" }} has not succeeded
+        for three runs, so the nodes get no new release. The log of its last Pod says why.
+      runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing

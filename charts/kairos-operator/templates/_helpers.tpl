@@ -27,7 +27,7 @@ labeller: node-labeller
 {{/* The image tag of the controller .name, or else the common one, as a valid label value. */}}
 {{- define "kairos-operator.version" -}}
 {{- $tag := .root.Values.image.tag | default .root.Chart.AppVersion }}
-{{- range $key, $name := include "kairos-operator.names" . | fromYaml }}
+{{- range $key, $name := include "kairos-operator.names" . | fromYaml | merge (dict "autoUpdate" "auto-update") }}
 {{- if eq $name $.name }}
 {{- $tag = (get $.root.Values $key).image.tag | default $tag }}
 {{- end }}

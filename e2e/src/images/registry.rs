@@ -112,6 +112,13 @@ fn answer(store: &Store, question: &Question<'_>) -> Response<Full<Bytes>> {
     if path.is_empty() {
         return content(question.method, "application/json", b"{}".to_vec());
     }
+    if let Some(repository) = path.strip_suffix("/tags/list") {
+        let Some(tags) = store.tags(question.host, repository) else {
+            return failure(StatusCode::NOT_FOUND, "NAME_UNKNOWN", "repository unknown");
+        };
+        let list = json!({"name": repository, "tags": tags}).to_string();
+        return content(question.method, "application/json", list.into_bytes());
+    }
     if let Some((repository, reference)) = path.rsplit_once("/manifests/") {
         let digest = if reference.starts_with("sha256:") {
             Some(reference.to_owned())

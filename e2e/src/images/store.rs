@@ -161,6 +161,27 @@ impl Store {
         .ok()
     }
 
+    /// Returns the tags of a repository, if it exists.
+    pub(super) fn tags(&self, host: &str, repository: &str) -> Option<Vec<String>> {
+        if !is_safe(host) || !is_safe_path(repository) {
+            return None;
+        }
+        let tags = fs::read_dir(self.directory.join("tags").join(host).join(repository))
+            .ok()?
+            .filter_map(|entry| {
+                Some(
+                    entry
+                        .ok()?
+                        .file_name()
+                        .to_str()?
+                        .strip_prefix(':')?
+                        .to_owned(),
+                )
+            })
+            .collect();
+        Some(tags)
+    }
+
     /// Returns the content of a blob by its digest `sha256:HEX`.
     pub(super) fn blob(&self, digest: &str) -> Option<Vec<u8>> {
         let hex = digest.strip_prefix("sha256:")?;

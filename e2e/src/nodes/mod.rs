@@ -23,7 +23,7 @@ pub use machine::{BootMode, Distribution, Machine, System};
 pub use network::GATEWAY;
 pub use node::Node;
 pub use spec::{BootState, NodeSpec};
-pub use start::{ControlPlane, RealNodes};
+pub use start::{ControlPlane, RealNodes, registry_address};
 pub use trusted_boot::Signing;
 
 /// Takes an exclusive lock, held while the returned file is open. It serializes tests that attach a

@@ -186,7 +186,8 @@ fn start_registry(control_plane: &ControlPlane<'_>, root: &Path) -> anyhow::Resu
     Ok(store)
 }
 
-pub(super) fn registry_address() -> String {
+/// Returns `HOST:PORT` of the registry, as nodes and Pods reach it.
+pub fn registry_address() -> String {
     format!("{GATEWAY}:{REGISTRY_PORT}")
 }
 

@@ -38,6 +38,7 @@ const PAGES: &[&str] = &[
     "docs/monitoring.md",
     "docs/registries.md",
     "docs/one-node.md",
+    "docs/auto-update.md",
     "docs/three-nodes.md",
     "docs/many-clusters.md",
     "docs/nodeop.md",

@@ -127,3 +127,16 @@ labeller:
   detect:
     namespace: label-detection
     priorityClassName: detect
+autoUpdate:
+  enabled: true
+  name: os
+  namespace: operations
+  schedule: "@daily"
+  image:
+    repository: plugin
+  mirror: mirror.example.com/kairos
+  credentialsSecret: mirror
+  caConfigMap: mirror-ca
+  extraEnv:
+  - name: HTTPS_PROXY
+    value: http://proxy.example.com:3128

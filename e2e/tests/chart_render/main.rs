@@ -167,6 +167,11 @@ fn a_misspelled_or_wrong_value_is_rejected_by_its_name() {
         ("defaults.extraEnv[0].value=x", "extraEnv"),
         ("upgrade.extraEnv[0].name=POD_NAME", "sets POD_NAME"),
         ("nodeop.extraEnv[0].name=NODE_NAME", "sets NODE_NAME"),
+        ("autoUpdate.name=", "name"),
+        (
+            "autoUpdate.enabled=true,watchNamespaces={other}",
+            "autoUpdate.namespace",
+        ),
         ("watchNamespaces=one", "watchNamespaces"),
         (
             "labeller.detect.namespace=kairos-operator",
@@ -220,8 +225,9 @@ fn with_watched_namespaces_no_permission_to_create_pods_or_jobs_is_cluster_wide(
             }
         }
     }
-    // Four Leases, the heartbeats, the detection Pods, and two controllers in two namespaces each.
-    assert_eq!(roles, 10);
+    // Four Leases, the heartbeats, the detection Pods, the automatic update, and two controllers in
+    // two namespaces each.
+    assert_eq!(roles, 11);
 }
 
 /// In YAML, a plain `no` is false and a plain `2024` is a number.

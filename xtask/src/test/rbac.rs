@@ -36,6 +36,8 @@ const UPDATE_OF_EVENT_SERIES: &str = " patch events.events.k8s.io";
 
 /// Prefix of the controllers' user names.
 const ACCOUNTS: &str = "system:serviceaccount:kairos-operator:";
+/// The account of the chart's CronJob, which `deploy` lacks. `node_single` checks its requests.
+const AUTO_UPDATE: &str = "auto-update";
 /// Resources whose permissions are restricted by name. Their requests end with the name.
 const NAMED: [&str; 2] = ["leases", "namespaces"];
 
@@ -187,7 +189,9 @@ fn requests(directory: &Path) -> anyhow::Result<BTreeSet<String>> {
 /// Parses an audit log line. Returns `None` unless it is a controller's request for a resource.
 fn request(event: &Value) -> Option<String> {
     let user = event["user"]["username"].as_str()?;
-    let controller = user.strip_prefix(ACCOUNTS)?;
+    let controller = user
+        .strip_prefix(ACCOUNTS)
+        .filter(|name| *name != AUTO_UPDATE)?;
     // The request itself is authorized as the impersonated user.
     if let Some(other) = event["impersonatedUser"]["username"].as_str() {
         return Some(format!("{controller} impersonate users {other}"));

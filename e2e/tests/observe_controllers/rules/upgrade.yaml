@@ -68,3 +68,47 @@ tests:
   alert_rule_test:
   - {eval_time: 3h, alertname: KairosUpgradeFailed}
   - {eval_time: 3h, alertname: KairosUpgradeStalled}
+- name: an hourly update succeeds, fails four times, and succeeds again
+  interval: 1m
+  input_series:
+  - series: 'kube_cronjob_created{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '0x420'
+  - series: 'kube_cronjob_status_last_schedule_time{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '0x59 3600x59 7200x59 10800x59 14400x59 18000x59 21600x59'
+  - series: 'kube_cronjob_next_schedule_time{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '3600x59 7200x59 10800x59 14400x59 18000x59 21600x59 25200x59'
+  - series: 'kube_cronjob_status_last_successful_time{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '_x61 3605x299 21605x59'
+  alert_rule_test:
+  - {eval_time: 239m, alertname: KairosAutoUpdateFailing}
+  - eval_time: 275m
+    alertname: KairosAutoUpdateFailing
+    exp_alerts: &auto-update
+    - exp_labels: {severity: warning, cluster: site, namespace: kairos-operator}
+      exp_annotations:
+        summary: Automatic updates have stopped
+        description: >-
+          The CronJob kairos-operator/kairos-auto-update of site has not succeeded for three runs, so the nodes get no
+          new release. The log of its last Pod says why.
+        runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing
+  - {eval_time: 355m, alertname: KairosAutoUpdateFailing, exp_alerts: *auto-update}
+  - {eval_time: 365m, alertname: KairosAutoUpdateFailing}
+- name: an update that has never run counts, unlike a weekly one, a suspended one and another CronJob
+  interval: 1m
+  input_series:
+  - series: 'kube_cronjob_created{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '0x240'
+  - series: 'kube_cronjob_next_schedule_time{cluster="site",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '3600x240'
+  - series: 'kube_cronjob_created{cluster="weekly",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '0x240'
+  - series: 'kube_cronjob_next_schedule_time{cluster="weekly",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '604800x240'
+  - series: 'kube_cronjob_created{cluster="suspended",namespace="kairos-operator",cronjob="kairos-auto-update"}'
+    values: '0x240'
+  - series: 'kube_cronjob_created{cluster="other",namespace="kairos-operator",cronjob="backup"}'
+    values: '0x240'
+  - series: 'kube_cronjob_next_schedule_time{cluster="other",namespace="kairos-operator",cronjob="backup"}'
+    values: '3600x240'
+  alert_rule_test:
+  - {eval_time: 215m, alertname: KairosAutoUpdateFailing, exp_alerts: *auto-update}

@@ -1,5 +1,6 @@
-//! Tests the chart with default values on a single node that has control-plane taints: an upgrade
-//! and a reboot, while the node runs the controllers and a database that cannot move elsewhere.
+//! Tests the chart with default values on a single node that has control-plane taints: reboots and
+//! automatic upgrades, while the node runs the controllers and a database that cannot move
+//! elsewhere.
 
 #![allow(
     clippy::panic,
@@ -7,25 +8,27 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod auto_update;
+
 use api_types::nodeop::{NodeOp, Phase};
-use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
 use e2e::chart;
 use e2e::cluster::Cluster;
-use e2e::images::{self, Upgrade};
 use e2e::nodes::{End, NodeSpec, RealNodes};
-use e2e::operator::{self, CONTROLLERS, NAMESPACE};
+use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
 use e2e::plugin::{kairos, kairos_error};
-use e2e::world::{World, has_finished, is_cordoned};
+use e2e::world::{World, is_cordoned};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
+use auto_update::AutoUpdate;
+
 const NODE: &str = "only";
 const REGISTRY: &str = "registry.example.com";
 /// A manifest for the Go operator that reboots all nodes.
-const REBOOT_NOW: &str = include_str!("data/compat/nodeop-generate-name.yaml");
+const REBOOT_NOW: &str = include_str!("../data/compat/nodeop-generate-name.yaml");
 
 /// A database whose PDB allows no eviction, and a Pod that an admission webhook needs.
 const WORKLOAD: &str = "
@@ -79,23 +82,12 @@ webhooks:
   sideEffects: None
 ";
 
-fn release(version: &str) -> String {
-    format!(
-        "KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\n\
-         KAIROS_SOFTWARE_VERSION=\"v1.34.1+k3s1\"\n\
-         KAIROS_SOFTWARE_VERSION_PREFIX=\"k3s\"\n"
-    )
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_database_on_it() {
     let spec = NodeSpec::new(NODE)
         .control_plane()
-        .kairos_release(release("v3.5.0"));
+        .kairos_release(auto_update::release(auto_update::FIRST));
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[spec]).await.unwrap();
-    let newer = images::kairos(nodes.busybox().unwrap(), &release("v3.6.0"), Upgrade::Works);
-    let image = format!("{REGISTRY}/kairos:v3.6.0");
-    nodes.images().put(&image, newer.unwrap()).unwrap();
     let world = World::<NodeOp>::new(&cluster, "single").await;
     // The taints of kubeadm and of k3s.
     let taints = json!([
@@ -104,24 +96,9 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     ]);
     let patch = json!({"spec": {"taints": taints}});
     objects::patch(&world.node_api(), NODE, patch).await;
-    install(&cluster, &nodes).await;
+    install(&cluster, &nodes, &auto_update::values(world.name())).await;
     cluster.apply_yaml(WORKLOAD).await.unwrap();
     let before = pods(&world.client).await;
-
-    // Only an image, as most users write it.
-    let upgrade = json!({"metadata": {"name": "upgrade"}, "spec": {"image": image}});
-    let upgrades = world.api::<NodeOpUpgrade>();
-    objects::create(&upgrades, upgrade).await;
-    let mut status = None;
-    wait::within(4 * wait::TIMEOUT, async || {
-        status = upgrades.get("upgrade").await.unwrap().status;
-        status.as_ref().is_some_and(has_finished)
-    })
-    .await;
-    let status = status.unwrap();
-    assert_eq!(status.phase, Some(UpgradePhase::Completed), "{status:#?}");
-    assert_is_back(&world, &nodes, "upgrade", 1).await;
-    assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
 
     // Neither the runtime nor a shell finds a command of the node in the image.
     for command in ["systemctl", "systemctl is-active k3s"] {
@@ -134,18 +111,27 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     kairos(&cluster, world.name(), 4 * wait::TIMEOUT, &args).await;
     let status = world.finished("restart").await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
-    assert_is_back(&world, &nodes, "restart", 2).await;
+    assert_is_back(&world, &nodes, "restart", 1).await;
     assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
 
     let name = world.apply(REBOOT_NOW).await;
     let status = world.finished(&name).await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
-    assert_eq!(ends(&nodes), [End::Reboot; 3]);
+    assert_eq!(ends(&nodes), [End::Reboot; 2]);
+
+    let updates = AutoUpdate::start(&world, &nodes).await;
+    updates.a_new_release_is_installed_once().await;
+    assert_is_back(&world, &nodes, auto_update::NAME, 3).await;
+    assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
+    updates
+        .a_bad_release_stops_updates_until_a_person_acts()
+        .await;
+    updates.the_job_uses_each_of_its_permissions();
 }
 
 /// Installs the chart with the binaries from this build.
-async fn install(cluster: &Cluster, nodes: &RealNodes) {
-    for name in CONTROLLERS {
+async fn install(cluster: &Cluster, nodes: &RealNodes, values: &str) {
+    for name in CONTROLLERS.into_iter().chain([PLUGIN]) {
         let image = operator::controller_image(name).unwrap();
         let name = format!("{REGISTRY}/{name}:{}", env!("CARGO_PKG_VERSION"));
         nodes.images().put(&name, image).unwrap();
@@ -156,6 +142,7 @@ async fn install(cluster: &Cluster, nodes: &RealNodes) {
         .arg(format!("--kubeconfig={}", cluster.kubeconfig().display()))
         .arg(format!("--namespace={NAMESPACE}"))
         .arg(format!("--set=image.registry={REGISTRY}"))
+        .arg(values)
         .args(["--create-namespace", "--wait", "--timeout=5m"]);
     let installed = tokio::task::spawn_blocking(move || helm.output())
         .await
