@@ -706,7 +706,13 @@ async fn latest_edits_a_paused_upgrade_unless_it_has_changed_meanwhile() {
         "would be edited",
     )
     .await;
-    run("--detach", json!({"a": "b"}), 1, "has been modified").await;
+    run(
+        "--detach",
+        json!({"a": "b"}),
+        1,
+        "has changed since it was read",
+    )
+    .await;
     assert_eq!(
         upgrades.get("kairos").await.unwrap().metadata.generation,
         Some(1)

@@ -23,6 +23,18 @@ impl fmt::Display for Inaccessible {
 
 impl Error for Inaccessible {}
 
+/// An object no longer has the version that a write expects.
+#[derive(Debug)]
+pub(crate) struct Conflict(String);
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl Error for Conflict {}
+
 /// Returns the error followed by its remedy. `server` is the address of the API server.
 pub(crate) fn explain(
     error: &ApiError,
@@ -50,9 +62,7 @@ pub(crate) fn explain(
         _ if status.is_already_exists() => {
             anyhow!("{error}. Choose another name with --name, or delete the object first.")
         }
-        _ if status.is_conflict() => {
-            anyhow!("{error}. Nothing was changed. Run the command again.")
-        }
+        _ if status.is_conflict() => Conflict(error.to_string()).into(),
         _ => anyhow!("{error}"),
     }
 }

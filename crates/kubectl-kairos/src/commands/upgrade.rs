@@ -342,12 +342,12 @@ async fn edit_upgrade(
         Some(patch) => {
             ensure_unmanaged(connection, upgrade).await?;
             edit::ensure_nodes_stay(upgrade, &spec, nodes.as_deref())?;
-            let mut patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
-            // A node may have started or failed while the registry was queried.
             if arguments.is_latest() {
-                patch["metadata"]["resourceVersion"] = json!(upgrade.metadata.resource_version);
+                latest::patch_unless_changed(connection, upgrade, patch).await?;
+            } else {
+                let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
+                connection.patch(upgrade, &patch).await?;
             }
-            connection.patch(upgrade, &patch).await?;
             "edited"
         }
     };

@@ -7,14 +7,16 @@ mod tests;
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use api_types::nodeop::digest_in;
 use oci_client::Reference;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::build::explain::Conflict;
 use crate::build::rbac::Permissions;
 use crate::build::tags::{PUBLISHER, is_published};
 use crate::client::connection::Connection;
+use crate::client::find;
 use crate::client::registry::Registry;
 use crate::state::operation::Operation;
 
@@ -29,6 +31,9 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
         ("nodes", "list"),
     ],
 };
+
+/// How often a patch is sent while the controller keeps rewriting the status.
+const MAX_PATCHES: usize = 5;
 
 /// `--latest`, and where it looks for images.
 #[derive(Debug, clap::Args)]
@@ -114,4 +119,26 @@ pub(super) async fn for_upgrade(
         }
         choice => Ok(choice),
     }
+}
+
+/// Patches the spec, unless the upgrade was edited, or has started or failed, since it was read.
+pub(super) async fn patch_unless_changed(
+    connection: &Connection,
+    read: &Operation,
+    spec: &Value,
+) -> anyhow::Result<()> {
+    let mut version = read.metadata.resource_version.clone();
+    for _ in 0..MAX_PATCHES {
+        let patch = json!({"metadata": {"resourceVersion": version}, "spec": spec});
+        match connection.patch(read, &patch).await {
+            Err(error) if error.is::<Conflict>() => {}
+            result => return result,
+        }
+        let current = find::operation(connection, &read.to_string()).await?;
+        if choose::has_changed(read, &current) {
+            break;
+        }
+        version = current.metadata.resource_version;
+    }
+    bail!("{read} has changed since it was read, so it is left alone. Run the command again.")
 }

@@ -67,6 +67,18 @@ pub(super) fn is_under_way(upgrade: &Operation) -> bool {
     has_started && !upgrade.is_finished()
 }
 
+/// Reports whether a choice for the upgrade as it was read no longer holds. The status of a waiting
+/// upgrade also changes for other reasons, such as a new preview.
+pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
+    let mut metadata = current.metadata.clone();
+    metadata
+        .resource_version
+        .clone_from(&read.metadata.resource_version);
+    metadata != read.metadata
+        || current.phase() == Some(UpgradePhase::Failed)
+        || is_under_way(current)
+}
+
 /// Returns the repository and the tag of an image, as they are written.
 pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
     let (name, _) = image.split_once('@').unwrap_or((image, ""));

@@ -269,3 +269,35 @@ async fn an_upgrade_that_has_failed_or_is_under_way_is_left_alone() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_conflict_is_retried_only_if_the_upgrade_still_waits_unedited() {
+    for (generation, phase, state, is_patched) in [
+        (1, "Running", "Waiting", true),
+        (2, "Running", "Waiting", false),
+        (1, "Running", "Draining", false),
+        (1, "Failed", "Failed", false),
+    ] {
+        let mut read = operation("Pending", &[]);
+        read.metadata =
+            serde_saphyr::from_str("{name: a, generation: 1, resourceVersion: old}").unwrap();
+        let current = json!({
+            "metadata": {"name": "a", "generation": generation, "resourceVersion": "new"},
+            "status": {"phase": phase, "nodeStatuses": {"a": testing::node(state, "")}},
+        });
+        let connection = testing::connection_to(PERMISSIONS, move |_, request| {
+            if request.contains(r#""resourceVersion":"old""#) {
+                let conflict = json!({"code": 409, "reason": "Conflict"});
+                return ("409 -".to_owned(), conflict.to_string());
+            }
+            ("200 OK".to_owned(), current.to_string())
+        })
+        .await;
+        let result = patch_unless_changed(&connection, &read, &json!({})).await;
+        assert_eq!(
+            result.is_ok(),
+            is_patched,
+            "{generation} {state}: {result:?}"
+        );
+    }
+}
