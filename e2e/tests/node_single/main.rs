@@ -105,7 +105,9 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
         let args = ["run", "--", command];
         let error = kairos_error(&cluster, world.name(), wait::TIMEOUT, &args).await;
         println!("{error}");
-        assert_eq!(error.matches("--chroot").count(), 1);
+        for part in ["not found", "--chroot"] {
+            assert_eq!(error.matches(part).count(), 1, "{part}");
+        }
     }
     let args = ["run", "--reboot", "--name=restart"];
     kairos(&cluster, world.name(), 4 * wait::TIMEOUT, &args).await;

@@ -17,7 +17,8 @@ const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
 pub(crate) enum Verbosity {
     /// The phase, the totals and every step of each node.
     Steps,
-    /// Only failures and waits, because the command has other output.
+    /// Only failures and waits, because the command has other output. Its summary gives the cause of
+    /// each failure.
     Problems,
     Silent,
 }
@@ -43,15 +44,23 @@ pub(crate) fn changes(
         let previous = before.and_then(|before| before.status.node_statuses.get(name));
         let current = describe(node);
         let is_shown = if only_problems {
-            node.phase != NodePhase::Completed && node.reason.is_some() && !current.1.is_empty()
+            // Even without retries, a node has this reason until its Job has failed.
+            let is_failing =
+                node.reason == Some(NodeReason::Retrying) && after.spec["backoffLimit"] == 0;
+            node.phase != NodePhase::Completed
+                && node.reason.is_some()
+                && !current.1.is_empty()
+                && !is_failing
         } else {
             !is_queued(node)
         };
         if is_shown && previous.map(describe).as_ref() != Some(&current) {
-            lines.push(match current {
-                (word, "") => format!("{name}: {word}"),
-                (word, message) => format!("{name}: {word}: {message}"),
-            });
+            let (word, message) = current;
+            if message.is_empty() || only_problems && node.phase == NodePhase::Failed {
+                lines.push(format!("{name}: {word}"));
+            } else {
+                lines.push(format!("{name}: {word}: {message}"));
+            }
         }
         let known: Vec<&str> = previous.into_iter().flat_map(node_warnings).collect();
         let new = node_warnings(node).filter(|warning| !known.contains(warning));
@@ -183,7 +192,7 @@ mod tests {
         );
         assert_eq!(
             changes(Some(&before), &after, Verbosity::Problems, at(600)),
-            ["worker-3: Failed: all is lost"]
+            ["worker-3: Failed"]
         );
         assert!(changes(Some(&after), &after, Verbosity::Steps, at(600)).is_empty());
     }
