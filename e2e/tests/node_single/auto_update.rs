@@ -1,4 +1,4 @@
-//! Runs the Job of the chart's CronJob: with its image and its permissions, under the admission
+//! Runs the Job of the chart's `CronJob`: with its image and its permissions, under the admission
 //! policy, and against a registry with a password behind a proxy.
 
 use std::collections::BTreeSet;
@@ -63,7 +63,9 @@ pub(crate) fn values(namespace: &str) -> String {
         "mirror": format!("http://{MIRROR}/kairos"),
         "credentialsSecret": "mirror", "caConfigMap": "kube-root-ca.crt",
         // Requests to the API server must not use the proxy.
-        "extraEnv": [{"name": "HTTP_PROXY", "value": proxy}, {"name": "HTTPS_PROXY", "value": proxy}],
+        "extraEnv": [
+            {"name": "HTTP_PROXY", "value": proxy}, {"name": "HTTPS_PROXY", "value": proxy},
+        ],
     });
     format!("--set-json=autoUpdate={values}")
 }

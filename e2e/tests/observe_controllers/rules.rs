@@ -81,7 +81,8 @@ fn alerts_are_tested_with_series_that_controllers_show() {
     for test in items(&test_files(), "tests") {
         for input in array(&test["input_series"]) {
             let series = input["series"].as_str().unwrap();
-            // Every target of Prometheus has the metric `up`, and kube-state-metrics has the others.
+            // Every target of Prometheus has the metric `up`, and kube-state-metrics has the
+            // others.
             if !series.starts_with("up{") && !series.starts_with("kube_cronjob_") {
                 check_series(series);
             }

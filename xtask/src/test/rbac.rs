@@ -36,7 +36,7 @@ const UPDATE_OF_EVENT_SERIES: &str = " patch events.events.k8s.io";
 
 /// Prefix of the controllers' user names.
 const ACCOUNTS: &str = "system:serviceaccount:kairos-operator:";
-/// The account of the chart's CronJob, which `deploy` lacks. `node_single` checks its requests.
+/// The account of the chart's `CronJob`, which `deploy` lacks. `node_single` checks its requests.
 const AUTO_UPDATE: &str = "auto-update";
 /// Resources whose permissions are restricted by name. Their requests end with the name.
 const NAMED: [&str; 2] = ["leases", "namespaces"];

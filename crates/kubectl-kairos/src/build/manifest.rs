@@ -11,8 +11,8 @@ pub(crate) fn manifest<K: Resource<DynamicType = ()>>(mut fields: Value) -> Valu
     fields
 }
 
-/// Returns the `drainOptions` with which a NodeOp drains like an upgrade. With its own defaults, Pods
-/// with an emptyDir could not leave the node.
+/// Returns the `drainOptions` with which a NodeOp drains like an upgrade. With its own defaults,
+/// Pods with an emptyDir could not leave the node.
 pub(crate) fn upgrade_drain_options() -> Value {
     json!({"enabled": true, "deleteEmptyDirData": true})
 }

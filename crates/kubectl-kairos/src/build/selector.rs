@@ -35,7 +35,8 @@ pub(crate) fn matches(stored: &Value, labels: &BTreeMap<String, String>) -> bool
     read(stored).is_some_and(|selector| selector.matches(labels))
 }
 
-/// Reports whether a node may match both of two `nodeSelector`s, now or after a change of its labels.
+/// Reports whether a node may match both of two `nodeSelector`s, now or after a change of its
+/// labels.
 pub(crate) fn may_overlap(one: &Value, other: &Value) -> bool {
     let [one, other] = [one, other].map(|stored| serde_json::from_value(stored.clone()).ok());
     operator_runtime::selectors::may_overlap(one.as_ref(), other.as_ref())

@@ -103,8 +103,8 @@ async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<P
         .await
 }
 
-/// Reports whether a container of the NodeOp has ended as it does if its command does not exist: the
-/// runtime cannot start it, or a shell exits with 127. False if the Pods cannot be listed.
+/// Reports whether a container of the NodeOp has ended as it does if its command does not exist:
+/// the runtime cannot start it, or a shell exits with 127. False if the Pods cannot be listed.
 pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -> bool {
     pods_of(connection, node_op)
         .await

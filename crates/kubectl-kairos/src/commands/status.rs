@@ -46,7 +46,8 @@ pub(crate) struct StatusArguments {
     /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Without it, all are listed.
     #[arg(value_name = "NAME")]
     object: Option<String>,
-    /// Watch until it finishes, and exit with 1 if it fails. Without NAME, watches the only upgrade.
+    /// Watch until it finishes, and exit with 1 if it fails. Without NAME, watches the only
+    /// upgrade.
     #[arg(short, long, conflicts_with = "all_namespaces")]
     watch: bool,
     /// List the operations and builds of all namespaces.

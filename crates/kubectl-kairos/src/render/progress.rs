@@ -17,8 +17,8 @@ const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
 pub(crate) enum Verbosity {
     /// The phase, the totals and every step of each node.
     Steps,
-    /// Only failures and waits, because the command has other output. Its summary gives the cause of
-    /// each failure.
+    /// Only failures and waits, because the command has other output. Its summary gives the cause
+    /// of each failure.
     Problems,
     Silent,
 }

@@ -26,7 +26,8 @@ pub(super) fn is_reboot(command: &[&str]) -> bool {
     }
 }
 
-/// Returns why a reboot may start a system that is broken or unverified, as a clause about the node.
+/// Returns why a reboot may start a system that is broken or unverified, as a clause about the
+/// node.
 pub(super) fn risk(node: &Node) -> Option<String> {
     if let Some(mark) = NextBoot::of(node) {
         return Some(mark.to_string());

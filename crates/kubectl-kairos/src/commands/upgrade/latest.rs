@@ -43,8 +43,8 @@ pub(super) struct LatestFlags {
     #[arg(long, conflicts_with = "image")]
     latest: bool,
     /// With --latest, the registry and path to query. Prefix it with http:// if it has no TLS.
-    /// Defaults to that of spec.image, which keeps its repository in any case, and for a new upgrade
-    /// to quay.io/kairos.
+    /// Defaults to that of spec.image, which keeps its repository in any case, and for a new
+    /// upgrade to quay.io/kairos.
     #[arg(long, value_name = "REGISTRY", conflicts_with = "image")]
     registry: Option<String>,
     /// With --latest, a PEM file with CA certificates to trust in addition to those of the system.

@@ -1,5 +1,5 @@
-//! Keeps `upgrade` from creating a second upgrade by accident. That one would have neither the pause
-//! nor the windows and health checks of the first.
+//! Keeps `upgrade` from creating a second upgrade by accident. That one would have neither the
+//! pause nor the windows and health checks of the first.
 
 use anyhow::ensure;
 use kube::ResourceExt as _;

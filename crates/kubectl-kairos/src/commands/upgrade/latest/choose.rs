@@ -85,7 +85,12 @@ pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
     name.rsplit_once(':')
         // The colon of a port.
         .filter(|(_, tag)| !tag.contains('/'))
-        .with_context(|| format!("{image} has no tag to follow. Upgrade once to an image with a tag, such as :stable."))
+        .with_context(|| {
+            format!(
+                "{image} has no tag to follow. Upgrade once to an image with a tag, such as \
+                 :stable."
+            )
+        })
 }
 
 /// Chooses for a user's own image, whose `REPOSITORY:TAG` now has this digest.

@@ -40,8 +40,8 @@ fn completed(image: &str, history: &[&str]) -> Operation {
     upgrade
 }
 
-/// Returns what `--latest` does if the registry has these releases, and what Kairos publishes beside
-/// each.
+/// Returns what `--latest` does if the registry has these releases, and what Kairos publishes
+/// beside each.
 async fn outcome(upgrade: Option<&Operation>, nodes: &[Node], releases: &str) -> String {
     let tags: Vec<String> = releases
         .split_whitespace()
