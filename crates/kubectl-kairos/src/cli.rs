@@ -44,6 +44,9 @@ pub(crate) enum Command {
   # Create the upgrade \"kairos\" for all nodes, or give it a new image
   kubectl kairos upgrade registry.example.com/kairos:v2
 
+  # Upgrade to the newest release with the same Kubernetes minor version
+  kubectl kairos upgrade --latest
+
   # Wait for a build, and upgrade to the image that it has pushed
   kubectl kairos upgrade osartifact/node-image
 
@@ -63,8 +66,11 @@ pub(crate) enum Command {
     Status(status::StatusArguments),
     /// Pause an operation, so that no further node starts or reboots.
     #[command(after_help = "Examples:
-  # Pause an upgrade
-  kubectl kairos pause kairos")]
+  # Pause the only upgrade
+  kubectl kairos pause
+
+  # Pause one of several
+  kubectl kairos pause site-a")]
     Pause(pause::PauseArguments),
     /// Resume a paused operation.
     #[command(after_help = "Examples:
@@ -88,6 +94,9 @@ pub(crate) enum Command {
 
   # Run one of the nodes' own binaries, one node at a time until one fails
   kubectl kairos run --chroot --concurrency 1 --stop-on-failure -- systemctl is-active k3s
+
+  # Drain and reboot all nodes, one at a time
+  kubectl kairos run --reboot
 
   # Run a shell pipeline on some nodes
   kubectl kairos run -l site=a -- 'df -h /host/usr/local | tail -n 1'")]

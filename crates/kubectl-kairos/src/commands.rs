@@ -37,9 +37,11 @@ mod tests {
             status::OVERVIEW_PERMISSIONS,
             rollback::PERMISSIONS,
             run::PERMISSIONS,
+            run::REBOOT_PERMISSIONS,
             status::PERMISSIONS,
             upgrade::PERMISSIONS,
             upgrade::from_build::PERMISSIONS,
+            upgrade::latest::PERMISSIONS,
             upgrade::PREVIEW_PERMISSIONS,
         ];
         let needed: BTreeSet<String> = all
@@ -102,6 +104,7 @@ mod tests {
           - nodeopupgrades
           verbs:
           - get
+          - list
         - apiGroups:
           - build.kairos.io
           resources:

@@ -39,6 +39,7 @@ const PAGES: &[&str] = &[
     "docs/monitoring.md",
     "docs/registries.md",
     "docs/one-node.md",
+    "docs/auto-update.md",
     "docs/three-nodes.md",
     "docs/many-clusters.md",
     "docs/nodeop.md",
@@ -163,7 +164,8 @@ async fn every_command_and_manifest_of_the_documents_works() {
         } else {
             ""
         };
-        shell.run("NOTES.txt", &format!("{command}{dry_run}")).await;
+        let line = filled(&fixture, &format!("{command}{dry_run}")).await;
+        shell.run("NOTES.txt", &line).await;
         known.insert(command.to_owned());
     }
     assert!(known.len() > 5, "{notes}");

@@ -2,6 +2,8 @@
 
 mod edit;
 pub(crate) mod from_build;
+pub(crate) mod latest;
+mod others;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -15,6 +17,7 @@ use api_types::rollout::Preview;
 use api_types::{NodeOp, NodeOpUpgrade};
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
+use oci_client::Reference;
 use operator_runtime::merge_patch::difference;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -25,26 +28,33 @@ use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Follower;
+use crate::client::upgrades::PREVIEW_PREFIX;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal;
 use crate::output::text::duration;
 use crate::render::preview;
 use crate::render::progress::Verbosity;
-use crate::state::object::{Object, ObjectKind};
+use crate::state::gitops;
+use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
+
+use latest::{Choice, LatestFlags};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "upgrade",
-    rules: &[("nodeopupgrades.operator.kairos.io", "create get patch")],
+    rules: &[("nodeopupgrades.operator.kairos.io", "create get list patch")],
 };
 
 /// RBAC permissions of the command with `--preview`.
 pub(crate) const PREVIEW_PERMISSIONS: Permissions = Permissions {
     command: "upgrade-preview",
     rules: &[
-        ("nodeopupgrades.operator.kairos.io", "create delete get"),
+        (
+            "nodeopupgrades.operator.kairos.io",
+            "create delete get list",
+        ),
         ("nodeops.operator.kairos.io", "create get"),
     ],
 };
@@ -68,7 +78,10 @@ pub(crate) struct UpgradeArguments {
     /// The Kairos image to upgrade to, such as
     /// quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1. Or
     /// osartifact/NAME, to wait for that build and upgrade to the digest that it has pushed.
-    image: String,
+    #[arg(value_parser = image_argument, required_unless_present = "latest")]
+    image: Option<String>,
+    #[command(flatten)]
+    latest: LatestFlags,
     #[command(flatten)]
     rollout: RolloutFlags,
     /// Remove the selector of the upgrade, so that it selects all nodes.
@@ -98,14 +111,48 @@ pub(crate) struct UpgradeArguments {
     /// With --preview, skip the preflight check, so that no node pulls the image.
     #[arg(long, requires = "preview")]
     no_preflight: bool,
-    /// Name of the NodeOpUpgrade to create or edit.
-    #[arg(long, value_name = "NAME", default_value = "kairos")]
-    name: String,
+    /// Name of the NodeOpUpgrade to create or edit. Defaults to "kairos", which is not created
+    /// while another upgrade may select the same nodes.
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Fail if the upgrade does not exist.
+    #[arg(long)]
+    no_create: bool,
     /// Return immediately. `kubectl kairos status NAME --watch` watches the upgrade later.
     #[arg(long)]
     detach: bool,
     #[command(flatten)]
     dry_run: DryRunFlags,
+}
+
+impl UpgradeArguments {
+    fn is_latest(&self) -> bool {
+        self.image.is_none()
+    }
+
+    fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or("kairos")
+    }
+}
+
+/// Parses the image argument. Any new value would start an attempt, which deletes the logs of the
+/// previous one, so this rejects what is more likely a subcommand or the name of an object.
+fn image_argument(text: &str) -> anyhow::Result<String> {
+    let names_object = text.split_once('/').is_some_and(|(kind, _)| {
+        let kind = kind
+            .trim_end_matches(".operator.kairos.io")
+            .trim_end_matches('s');
+        ["node", "nodeop", "nodeopupgrade"].contains(&kind) && !text.contains(':')
+    });
+    // The parser does not know registries with an IPv6 address.
+    let is_valid = text.starts_with('[') || text.parse::<Reference>().is_ok();
+    let is_image = text.contains(['/', ':']) && is_valid && !names_object;
+    anyhow::ensure!(
+        is_image || from_build::artifact_name(text).is_some(),
+        "expected REGISTRY/REPOSITORY:TAG or osartifact/NAME. `kubectl kairos --help` lists the \
+         other commands."
+    );
+    Ok(text.to_owned())
 }
 
 /// Parses a value of `--allow`. The error lists the valid ones.
@@ -144,9 +191,9 @@ fn node_op_upgrade(
         spec["includeNewNodes"] = Value::Null;
         // If the plugin is killed, the preview is left behind and must not be mistaken for a paused
         // upgrade.
-        json!({"generateName": "preview-", "namespace": namespace})
+        json!({"generateName": PREVIEW_PREFIX, "namespace": namespace})
     } else {
-        json!({"name": arguments.name, "namespace": namespace})
+        json!({"name": arguments.name(), "namespace": namespace})
     };
     manifest::<NodeOpUpgrade>(json!({"metadata": metadata, "spec": spec}))
 }
@@ -157,28 +204,48 @@ pub(crate) async fn run(
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
     let mut requested = requested_fields(arguments)?;
-    if let Some(name) = from_build::artifact_name(&arguments.image) {
+    if let Some(name) = arguments
+        .image
+        .as_deref()
+        .and_then(from_build::artifact_name)
+    {
         let connection = Connection::open(flags, from_build::PERMISSIONS).await?;
         requested["image"] = json!(from_build::pushed_image(&connection, name).await?);
     }
-    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace.as_deref());
-    if arguments.dry_run.print(&manifest)? {
-        terminal::note(
-            "This manifest is for a new upgrade. It lacks the settings of an existing one.",
-        );
+    // With an image, a dry run needs no cluster.
+    if !arguments.is_latest() && print_dry_run(flags, arguments, &requested)? {
         return Ok(ExitCode::SUCCESS);
     }
     let permissions = if arguments.preview {
         PREVIEW_PERMISSIONS
+    } else if arguments.is_latest() {
+        latest::PERMISSIONS
     } else {
         PERMISSIONS
     };
     let connection = Connection::open(flags, permissions).await?;
-    let name = &arguments.name;
-    let existing = find::by_kind(&connection, KIND, name).await?;
-    if let Some(upgrade) = existing.map(Object::into_operation).transpose()? {
+    let name = arguments.name();
+    let existing = find_upgrade(&connection, arguments, &requested).await?;
+    if arguments.is_latest() {
+        match choose_latest(&connection, arguments, existing.as_ref(), &requested).await? {
+            Choice::Set(image) => requested["image"] = json!(image),
+            Choice::Keep(why) => {
+                let outcome = existing.map_or("not created", |_| "unchanged");
+                terminal::print(&[
+                    format!("nodeopupgrade/{name} {outcome}"),
+                    format!("  {why}"),
+                ])?;
+                return Ok(ExitCode::SUCCESS);
+            }
+        }
+        if print_dry_run(flags, arguments, &requested)? {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    if let Some(upgrade) = existing {
         return edit_upgrade(&connection, arguments, &upgrade, &requested).await;
     }
+    let manifest = node_op_upgrade(arguments, requested.clone(), None);
     if arguments.preview {
         return show_preview(&connection, &manifest, !arguments.no_preflight).await;
     }
@@ -194,6 +261,70 @@ pub(crate) async fn run(
     watch(&connection, KIND, name).await
 }
 
+/// In a dry run, prints the manifest. Reports whether it is a dry run.
+fn print_dry_run(
+    flags: &ConnectionFlags,
+    arguments: &UpgradeArguments,
+    requested: &Value,
+) -> anyhow::Result<bool> {
+    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace.as_deref());
+    let is_dry_run = arguments.dry_run.print(&manifest)?;
+    if is_dry_run {
+        terminal::note(
+            "This manifest is for a new upgrade. It lacks the settings of an existing one.",
+        );
+    }
+    Ok(is_dry_run)
+}
+
+/// Returns the upgrade to edit, or `None` if one may be created.
+async fn find_upgrade(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    requested: &Value,
+) -> anyhow::Result<Option<Operation>> {
+    let name = arguments.name();
+    if let Some(upgrade) = find::by_kind(connection, KIND, name).await? {
+        anyhow::ensure!(
+            upgrade.metadata().deletion_timestamp.is_none(),
+            "{upgrade} is being deleted. Run this command again when it is gone."
+        );
+        return upgrade.into_operation().map(Some);
+    }
+    anyhow::ensure!(
+        !arguments.no_create,
+        "there is no nodeopupgrade/{name} in namespace {}. Create it first.",
+        connection.namespace()
+    );
+    if arguments.name.is_none() {
+        others::ensure_none(connection, arguments, &requested["nodeSelector"]).await?;
+    }
+    Ok(None)
+}
+
+async fn choose_latest(
+    connection: &Connection,
+    arguments: &UpgradeArguments,
+    existing: Option<&Operation>,
+    requested: &Value,
+) -> anyhow::Result<Choice> {
+    let Some(upgrade) = existing else {
+        return latest::for_nodes(connection, &arguments.latest, &requested["nodeSelector"]).await;
+    };
+    // Also without a newer image, so that a schedule fails at its first run.
+    if !arguments.preview {
+        ensure_unmanaged(connection, upgrade).await?;
+    }
+    let spec = edit::edited_spec(&upgrade.spec, requested);
+    latest::for_upgrade(
+        connection,
+        &arguments.latest,
+        upgrade,
+        &spec["nodeSelector"],
+    )
+    .await
+}
+
 /// Makes or previews the edit of an existing upgrade.
 async fn edit_upgrade(
     connection: &Connection,
@@ -201,10 +332,6 @@ async fn edit_upgrade(
     upgrade: &Operation,
     requested: &Value,
 ) -> anyhow::Result<ExitCode> {
-    anyhow::ensure!(
-        upgrade.metadata.deletion_timestamp.is_none(),
-        "{upgrade} is being deleted. Run this command again when it is gone."
-    );
     let spec = edit::edited_spec(&upgrade.spec, requested);
     let patch = difference(&upgrade.spec, &spec);
     // Not every user may list the nodes.
@@ -213,15 +340,14 @@ async fn edit_upgrade(
         None => "unchanged",
         Some(_) if arguments.preview => "would be edited",
         Some(patch) => {
-            // The usual read omits the field managers.
-            let api: Api<NodeOpUpgrade> = connection.api();
-            let marked = connection
-                .call(format!("get {upgrade}"), api.get_metadata(upgrade.name()))
-                .await?;
-            edit::ensure_unmanaged(upgrade, &marked.metadata)?;
+            ensure_unmanaged(connection, upgrade).await?;
             edit::ensure_nodes_stay(upgrade, &spec, nodes.as_deref())?;
-            let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
-            connection.patch(upgrade, &patch).await?;
+            if arguments.is_latest() {
+                latest::patch_unless_changed(connection, upgrade, patch).await?;
+            } else {
+                let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
+                connection.patch(upgrade, &patch).await?;
+            }
             "edited"
         }
     };
@@ -249,6 +375,11 @@ async fn edit_upgrade(
     }
     await_attempt(connection, upgrade.name()).await?;
     watch(connection, KIND, upgrade.name()).await
+}
+
+async fn ensure_unmanaged(connection: &Connection, upgrade: &Operation) -> anyhow::Result<()> {
+    let metadata = find::metadata(connection, Kind::Upgrade, upgrade.name()).await?;
+    gitops::ensure_unmanaged(upgrade, &metadata, "Edit its manifest in Git instead.")
 }
 
 /// Returns why the upgrade may not do what the user expects of the edited spec.
@@ -481,5 +612,36 @@ mod tests {
         let upgrade = serde_json::from_value(upgrade).unwrap();
         let preview = timeout(Duration::from_secs(30), read_preview(&connection, &upgrade));
         assert_eq!(preview.await.unwrap().unwrap_err().to_string(), message);
+    }
+
+    #[test]
+    fn a_slip_of_the_keyboard_is_no_image() {
+        let is_accepted = |text| Cli::try_parse_from(["kubectl-kairos", "upgrade", text]).is_ok();
+        for slip in [
+            "status",
+            "v4.7.0",
+            "",
+            "nodeopupgrade/kairos",
+            "nodeopupgrade.operator.kairos.io/kairos",
+            "node/worker-1",
+            "quay.io/kairos/hadron:",
+            "https://quay.io/kairos/hadron:v1",
+            "quay.io/kairos/hadron:v4.7.0-k3s-v1.37.2+k3s1",
+            "os:stable@sha256:DIGEST",
+            "./upgrade.yaml",
+        ] {
+            assert!(!is_accepted(slip), "{slip}");
+        }
+        let pinned = format!("10.0.0.1:5000/os:stable@sha256:{}", "0".repeat(64));
+        for image in [
+            "os:1",
+            "team/os",
+            "nodes/os:1",
+            "OSArtifact/a",
+            "[fd00::1]:5000/os:1",
+            &pinned,
+        ] {
+            assert!(is_accepted(image), "{image}");
+        }
     }
 }
