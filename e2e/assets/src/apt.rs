@@ -4,8 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::build;
-use crate::cache::cache_directory;
+use crate::cache::{self, cache_directory};
 use crate::host::{installed_binary, is_root};
 use crate::progress::with_progress;
 
@@ -49,7 +48,7 @@ fn installed(package: &str) -> bool {
 pub(super) fn apt_get(arguments: &[&str], packages: &str) -> anyhow::Result<()> {
     // apt does not run while another apt is running.
     let lock = cache_directory()?.join("apt.lock");
-    let _lock = build::lock(&lock, "Debian packages")?;
+    let _lock = cache::lock(&lock, "Debian packages")?;
     let output = Command::new("apt-get")
         .arg("--quiet")
         .args(arguments)

@@ -1,13 +1,13 @@
 //! Builds a Go binary into the cache.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 
-use crate::cache::{cache_directory, find_cached};
+use crate::cache::{cache_directory, find_cached, lock};
 use crate::conda;
 use crate::progress::with_progress;
 use crate::tool::{GoPackage, NEWEST_KUBERNETES, Tool};
@@ -86,21 +86,6 @@ pub(super) fn ensure(tool: Tool, package: &GoPackage, module: &Module) -> anyhow
     }
     drop(lock);
     Ok(binary)
-}
-
-/// Takes a lock in the cache directory. Dropping the file or exiting releases the lock.
-pub(super) fn lock(path: &Path, name: &str) -> anyhow::Result<File> {
-    let failed = || format!("failed to lock {}", path.display());
-    let file = File::create(path).with_context(failed)?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(fs::TryLockError::WouldBlock) => {
-            let what = format!("waiting for another process that works on {name}");
-            with_progress(&what, || file.lock()).with_context(failed)?;
-            Ok(file)
-        }
-        Err(fs::TryLockError::Error(error)) => Err(error).with_context(failed),
-    }
 }
 
 fn flags(kubernetes: Option<&str>) -> Vec<String> {

@@ -1,8 +1,11 @@
-//! Locates the cache, which all checkouts of a user share.
+//! Locates and locks the cache, which all checkouts of a user share.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+
+use crate::progress::with_progress;
 
 /// Environment variable that changes the cache directory.
 pub const CACHE_VARIABLE: &str = "KAIROS_E2E_CACHE";
@@ -28,7 +31,7 @@ pub fn cache_directory() -> anyhow::Result<PathBuf> {
     let directory = given
         .or_else(user)
         .with_context(|| format!("no home directory to cache binaries in: set {CACHE_VARIABLE}"))?;
-    std::fs::create_dir_all(&directory).with_context(|| {
+    fs::create_dir_all(&directory).with_context(|| {
         format!(
             "failed to create the cache directory {}",
             directory.display()
@@ -45,4 +48,19 @@ pub(super) fn find_cached(entry: &Path) -> anyhow::Result<Option<PathBuf>> {
         .chain([cache_directory()?])
         .map(|cache| cache.join(entry))
         .find(|path| path.exists()))
+}
+
+/// Takes a lock in the cache directory. Dropping the file or exiting releases the lock.
+pub(super) fn lock(path: &Path, name: &str) -> anyhow::Result<File> {
+    let failed = || format!("failed to lock {}", path.display());
+    let file = File::create(path).with_context(failed)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(fs::TryLockError::WouldBlock) => {
+            let what = format!("waiting for another process that works on {name}");
+            with_progress(&what, || file.lock()).with_context(failed)?;
+            Ok(file)
+        }
+        Err(fs::TryLockError::Error(error)) => Err(error).with_context(failed),
+    }
 }

@@ -8,8 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::build;
-use crate::cache::{cache_directory, find_cached};
+use crate::cache::{cache_directory, find_cached, lock};
 use crate::host::installed_binary;
 use crate::progress::with_progress;
 
@@ -53,7 +52,7 @@ pub(super) fn file(package: &str, version: &str, file: &str) -> anyhow::Result<P
     let directory = cache.join(&name);
     let path = directory.join(file);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
-    let _lock = build::lock(&cache.join(format!("{name}.lock")), package)?;
+    let _lock = lock(&cache.join(format!("{name}.lock")), package)?;
     if !directory.exists() {
         let what = format!("downloading {package} {version}");
         let unfinished = cache.join(format!("{name}.unfinished"));

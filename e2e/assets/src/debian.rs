@@ -11,8 +11,7 @@ use std::process::Command;
 use anyhow::{Context, bail};
 use tempfile::TempDir;
 
-use crate::build;
-use crate::cache::{cache_directory, find_cached};
+use crate::cache::{cache_directory, find_cached, lock};
 use crate::progress::with_progress;
 
 /// The release whose binaries run on this machine and on nodes, however old their C library is.
@@ -85,7 +84,7 @@ pub fn file(release: &str, package: &str, path: &str) -> anyhow::Result<PathBuf>
     let found = directory.join(path);
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     // Locks the release, because only one apt can use its lists.
-    let _lock = build::lock(&cache.join("lock"), package)?;
+    let _lock = lock(&cache.join("lock"), package)?;
     if !directory.exists() {
         with_progress(&format!("downloading {package} of Debian"), || {
             unpack(release, package, &cache)

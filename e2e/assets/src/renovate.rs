@@ -7,9 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::cache::cache_directory;
+use crate::cache::{cache_directory, lock};
+use crate::conda;
 use crate::progress::with_progress;
-use crate::{build, conda};
 
 const VERSION: &str = "44.121.2";
 const NODE_JS: &str = "nodejs=24";
@@ -21,7 +21,7 @@ pub fn renovate() -> anyhow::Result<Command> {
     let cache = cache_directory()?;
     // Not renamed when it is complete, because conda writes the path into the files.
     let directory = cache.join(format!("renovate-{VERSION}"));
-    let _lock = build::lock(&cache.join("renovate.lock"), "renovate")?;
+    let _lock = lock(&cache.join("renovate.lock"), "renovate")?;
     let complete = directory.join("complete");
     if !complete.exists() {
         with_progress("installing Renovate", || install(&directory))?;

@@ -134,7 +134,7 @@ fn cached(
     }
     fs::create_dir_all(cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let lock = built.with_extension("lock");
-    let _lock = crate::build::lock(&lock, "a small Debian")?;
+    let _lock = crate::cache::lock(&lock, "a small Debian")?;
     if built.exists() {
         return Ok(built);
     }
