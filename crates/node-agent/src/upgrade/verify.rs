@@ -32,8 +32,8 @@ pub(super) fn run(target: &Target<'_>) -> Exit {
     let state = target.boot.state;
     let fallback = match state {
         BootState::Passive if watchdog::has_run(target) => {
-            let log = watchdog::last_kubelet_log(target)
-                .map(|line| format!(" Its kubelet last logged \"{line}\"."))
+            let log = watchdog::saved_journal(target)
+                .map(|path| format!(" Its log is in {path}."))
                 .unwrap_or_default();
             Some(format!(
                 "{new} did not join the cluster.{log} The node is back on {previous}."

@@ -21,8 +21,8 @@ const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
 const NOTES: &str = "usr/local/.kairos/upgrade-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/upgrade-watchdog/network";
-/// Maximum number of characters from the kubelet's log in a message.
-const MAX_LOG_CHARACTERS: usize = 200;
+/// Maximum number of characters from a file of the node in a message.
+const MAX_QUOTED_CHARACTERS: usize = 200;
 
 /// Returns why the watchdog cannot be armed, as far as an unprivileged container can tell.
 pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
@@ -165,10 +165,10 @@ pub(super) fn has_run(target: &Target<'_>) -> bool {
     !read(target, &format!("{NOTES}/boots")).is_empty()
 }
 
-/// Returns the last line that the kubelet logged before the watchdog fell back.
-pub(super) fn last_kubelet_log(target: &Target<'_>) -> Option<String> {
-    let journal = read(target, &format!("{NOTES}/journal"));
-    Some(printable(journal.lines().last()?)).filter(|line| !line.is_empty())
+/// Returns the path on the node of the log that the watchdog saved before it fell back, if it did.
+pub(super) fn saved_journal(target: &Target<'_>) -> Option<String> {
+    let path = format!("/{NOTES}/journal");
+    target.node_root.exists(&path).then_some(path)
 }
 
 /// Returns the version to which the watchdog would fall back.
@@ -185,7 +185,7 @@ fn read(target: &Target<'_>, path: &str) -> String {
 fn printable(text: &str) -> String {
     text.chars()
         .filter(|character| matches!(character, ' '..='~'))
-        .take(MAX_LOG_CHARACTERS)
+        .take(MAX_QUOTED_CHARACTERS)
         .collect()
 }
 

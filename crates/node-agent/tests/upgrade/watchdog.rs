@@ -127,7 +127,7 @@ fn the_preview_names_a_command_that_the_image_lacks_for_the_watchdog() {
 }
 
 #[test]
-fn verify_says_that_the_new_system_did_not_join_and_what_its_kubelet_said() {
+fn verify_says_that_the_new_system_did_not_join_and_where_its_log_is() {
     let node = TestNode::new();
     node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
     let notes = "host/usr/local/.kairos/upgrade-watchdog";
@@ -140,7 +140,7 @@ fn verify_says_that_the_new_system_did_not_join_and_what_its_kubelet_said() {
         "starting\nfailed to run Kubelet: no such flag\n",
     );
     let outcome = node.run(&["verify"]);
-    let log = "cluster. Its kubelet last logged \"failed to run Kubelet: no such flag\".";
+    let log = "cluster. Its log is in /usr/local/.kairos/upgrade-watchdog/journal.";
     assert_eq!(
         (outcome.status, outcome.termination),
         (1, message.replace("cluster.", log))
