@@ -291,6 +291,9 @@ pub enum OverridableCheck {
     /// After the installation, the boot variables do not show that the new system boots, or that
     /// the fallback is armed.
     UnconfirmedBoot,
+    /// After the reboot, the controller manager, the scheduler or etcd no longer listens on the
+    /// control-plane node.
+    MissingComponent,
 }
 
 /// Why an upgrade was applied without the rollback watchdog.

@@ -155,6 +155,13 @@ pub const ENV_IMAGE_DIGEST: &str = "IMAGE_DIGEST";
 /// the node. Otherwise not set.
 pub const ENV_NODE_IS_NEW: &str = "NODE_IS_NEW";
 
+/// Environment variable of the command: `yes` if the Node has [`ANNOTATION_UNVERIFIED`]. Otherwise
+/// not set.
+pub const ENV_NODE_IS_UNVERIFIED: &str = "NODE_IS_UNVERIFIED";
+
+/// Environment variable of the verification: its timeout, which includes the start of its Pod.
+pub const ENV_VERIFY_TIMEOUT_SECONDS: &str = "VERIFY_TIMEOUT_SECONDS";
+
 /// Environment variable of the preflight: when the Node was created, in seconds since 1970.
 pub const ENV_NODE_CREATED_AT: &str = "NODE_CREATED_AT";
 

@@ -14,6 +14,7 @@
 //! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
+//! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
 //! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
 //! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
 //!
@@ -23,7 +24,9 @@
 pub mod boot;
 mod chroot;
 pub mod container;
+mod control_plane;
 mod enter;
+mod files;
 pub mod image;
 mod log;
 mod pe;

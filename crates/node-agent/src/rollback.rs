@@ -13,6 +13,7 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
+use crate::control_plane;
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
 
@@ -92,6 +93,10 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                     format!("The boot entry could not be changed: {error:#}."),
                     USE_CONSOLE,
                 ));
+            }
+            // The next upgrade expects what the previous image runs.
+            if let Err(error) = control_plane::forget(&host) {
+                commands.log(&format!("{error:#}"));
             }
             Ok(Exit::SILENT)
         }

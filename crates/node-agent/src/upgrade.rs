@@ -15,7 +15,6 @@ mod apply;
 mod args;
 mod checks;
 mod cloud_config;
-mod files;
 mod installed;
 mod kairos_agent;
 mod preflight;
@@ -37,7 +36,7 @@ pub fn run(args: &UpgradeArgs, container: &Container<'_>) -> Exit {
     let result = Target::read(args, container).and_then(|target| match args.step {
         Step::Preflight => preflight::run(&target),
         Step::Apply => apply::run(&target),
-        Step::Verify => Ok(verify::run(&target)),
+        Step::Verify => verify::run(&target),
     });
     result.unwrap_or_else(Exit::from)
 }

@@ -14,10 +14,11 @@ use api_types::agent::{
     AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole, OTHER_BOOT,
 };
 use api_types::names::{
-    AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, ENV_API_SERVER_VERSIONS, ENV_HOST_DIR,
-    ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_NAME,
-    ENV_NODE_ROLE, ENV_WORKER_VERSIONS, LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP,
-    LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
+    AGENT_CONTAINER, ANNOTATION_UNVERIFIED, CONTAINER_NAME, COPY_AGENT_CONTAINER,
+    ENV_API_SERVER_VERSIONS, ENV_HOST_DIR, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT,
+    ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_IS_UNVERIFIED, ENV_NODE_NAME, ENV_NODE_ROLE,
+    ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS, LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE,
+    LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec, digest_in};
 use clap::builder::NonEmptyStringValueParser;
@@ -39,7 +40,9 @@ use operator_runtime::names::{cut_with_hash, short_hash};
 
 use crate::state::entry::has_preflight;
 use crate::state::image::{self, PullPolicy, Request};
-use crate::state::observed::{IMAGE_CONTAINER, is_control_plane, kubelet_version, readiness};
+use crate::state::observed::{
+    IMAGE_CONTAINER, annotation, boot_id, is_control_plane, kubelet_version, readiness,
+};
 
 /// Maximum characters of a label value.
 /// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#syntax-and-character-set>
@@ -215,18 +218,20 @@ fn pull_secrets(node_op: &NodeOp, settings: &BuildSettings) -> Option<Vec<LocalO
 }
 
 /// Returns the Job that runs the command on one node, one Pod at a time. Kubernetes deletes the Job
-/// after its TTL. `boot` is the boot in which the command may run, if it may run in only one:
-/// before the command, the node agent checks whether the node is still in this boot, and fails the
-/// Job if it is not. So a command that reboots its own node runs once.
+/// after its TTL. `current` is the Node as it is now, which a dry run does not need. Unless the
+/// command is idempotent, the node agent first checks whether the node is still in that boot, and
+/// fails the Job if it is not. So a command that reboots its own node runs once.
 pub fn job(
     node_op: &NodeOp,
     node: &str,
     role: NodeRole,
     settings: &BuildSettings,
-    boot: Option<&str>,
+    current: Option<&Node>,
 ) -> Job {
     let spec = &node_op.spec;
-    let boot = boot.filter(|_| !spec.idempotent && agent_image(spec, settings).is_some());
+    let boot = current
+        .and_then(boot_id)
+        .filter(|_| !spec.idempotent && agent_image(spec, settings).is_some());
     let boot_id_check = boot.map(|boot| Container {
         security_context: Some(root_with_host_files()),
         volume_mounts: Some(vec![read_only(host_mount(spec))]),
@@ -244,6 +249,9 @@ pub fn job(
     };
     let environment = command.env.get_or_insert_default();
     environment.push(variable(ENV_NODE_ROLE, role.as_ref()));
+    if current.is_some_and(|node| annotation(node, ANNOTATION_UNVERIFIED).is_some()) {
+        environment.push(variable(ENV_NODE_IS_UNVERIFIED, "yes"));
+    }
     let metadata = metadata(node_op, node, job_name(node_op, node), None);
     let mut of_pod = ObjectMeta {
         labels: metadata.labels.clone(),
@@ -523,7 +531,10 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
     let container = match &spec.verify {
         Some(check) => {
             let own_image = check.image.as_ref();
-            let container = user_container(node_op, settings, own_image, &check.command, node);
+            let mut container = user_container(node_op, settings, own_image, &check.command, node);
+            let seconds = check.active_deadline_seconds.to_string();
+            let environment = container.env.get_or_insert_default();
+            environment.push(variable(ENV_VERIFY_TIMEOUT_SECONDS, &seconds));
             check_container(spec, container)
         }
         None => Container {

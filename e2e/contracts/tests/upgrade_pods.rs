@@ -172,8 +172,9 @@ fn the_watchdog_is_not_armed_on_a_control_plane_node_that_changes_its_minor_vers
         ("control-plane", "KubernetesChange"),
         ("worker", "NoSystemd"),
     ] {
-        let role = objects::role_of(&node(role));
-        let job = objects::job(&node_op, "node-1", role, &settings, Some("boot-1"));
+        let node = node(role);
+        let role = objects::role_of(&node);
+        let job = objects::job(&node_op, "node-1", role, &settings, Some(&node));
         assert_ends(&run(objects::dry_run_pod(job), 37), 0, report);
     }
 }

@@ -96,7 +96,7 @@ spec:
           - cronJob
          type: object
         allow:
-         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot."
+         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent."
          items:
           description: A reason to reject an image for a node, which `allow` can override.
           enum:
@@ -112,6 +112,7 @@ spec:
            - LostKernelArguments
            - Downgrade
            - UnconfirmedBoot
+           - MissingComponent
           type: string
          maxItems: 16
          type: array

@@ -43,7 +43,11 @@ impl NodeStatus {
         };
         matches!(
             code_of(code),
-            Some(OverridableCheck::ImageDiskFull | OverridableCheck::UnconfirmedBoot)
+            Some(
+                OverridableCheck::ImageDiskFull
+                    | OverridableCheck::UnconfirmedBoot
+                    | OverridableCheck::MissingComponent
+            )
         ) || matches!(
             code_of(code),
             Some(
@@ -125,6 +129,12 @@ mod tests {
             ("VerifyFailed", "FellBack v1", "FellBack", false),
             ("PreflightFailed", "KubernetesSkew", "KubernetesSkew", false),
             ("PreflightFailed", "NoAdminUser", "NoAdminUser", true),
+            (
+                "VerifyFailed",
+                "MissingComponent v2",
+                "MissingComponent",
+                true,
+            ),
             ("VerifyFailed", "WatchdogArmed", "VerifyFailed", true),
             ("CommandFailed", "Anything else", "CommandFailed", true),
             ("RebootTimedOut", "FellBack v1", "RebootTimedOut", true),

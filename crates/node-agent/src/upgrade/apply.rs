@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::ExitStatus;
 
 use anyhow::Context as _;
-use api_types::agent::{StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker};
+use api_types::agent::{NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker};
+use api_types::names::ENV_NODE_IS_UNVERIFIED;
 use kairos_host::boot::BootState;
 use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
 
 use super::checks::CheckResult;
-use super::files::write_atomically;
 use super::installed::{self, Before, Outcome, Written};
 use super::kairos_agent::{self, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
@@ -21,6 +21,8 @@ use super::signed_files::{self, SignedFiles};
 use super::target::{Target, WRITTEN_RECORD};
 use super::{cloud_config, probes, space, watchdog};
 use crate::container::Exit;
+use crate::control_plane;
+use crate::files::{remove_file, write_atomically};
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
 /// mounts in /run, and the boot state in the EFI variables.
@@ -45,9 +47,15 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         return Ok(Exit::failure(result));
     }
     // Read before anything is written, so that a missing variable changes nothing.
-    target.role()?;
+    let role = target.role()?;
+    let mut warnings = Vec::new();
+    if options.stage.writes_active()
+        && let Err(error) = record_components(target, role)
+    {
+        warnings.push(control_plane::not_checked(&error));
+    }
     if target.boot.is_trusted() {
-        return install_signed_files(target);
+        return install_signed_files(target, warnings);
     }
     // An earlier Pod of the Job may have got further than this one.
     let earlier_warning = || {
@@ -70,10 +78,10 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     } else {
         upgrade_recovery(target, &installer)?
     };
-    let warnings = match outcome {
-        Outcome::Installed { warnings } => warnings,
+    match outcome {
+        Outcome::Installed { warnings: more } => warnings.extend(more),
         Outcome::Failed(exit) => return Ok(exit),
-    };
+    }
     let report = match options.fallback_after_seconds {
         Some(seconds) if options.stage.writes_active() => {
             watchdog_report(watchdog::arm(target, seconds)?)
@@ -82,6 +90,18 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     };
     target.container.kernel.sync();
     Ok(success(report, &warnings))
+}
+
+/// Records the control-plane components that the verification waits for.
+fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> {
+    // After a failed upgrade, the running system may lack what this image has to bring back.
+    if target.commands.variable(ENV_NODE_IS_UNVERIFIED).is_none() {
+        control_plane::forget(&target.node_root)?;
+    }
+    match role {
+        NodeRole::ControlPlane => control_plane::record(&target.node_root),
+        NodeRole::Worker => Ok(()),
+    }
 }
 
 fn watchdog_report(blocker: Option<WatchdogBlocker>) -> StepResult {
@@ -99,7 +119,10 @@ fn success(mut result: StepResult, warnings: &[String]) -> Exit {
 }
 
 /// Checks the signed files again, because the node may have changed since the preflight.
-fn install_signed_files(target: &Target<'_>) -> anyhow::Result<Exit> {
+fn install_signed_files(
+    target: &Target<'_>,
+    earlier_warnings: Vec<String>,
+) -> anyhow::Result<Exit> {
     if target.options.stage != UpgradeStage::Active {
         let result = StepResult::new(
             UpgradeCode::TrustedBootRecovery,
@@ -129,7 +152,7 @@ fn install_signed_files(target: &Target<'_>) -> anyhow::Result<Exit> {
     // Reported even if no watchdog was requested, because it selects the advice after a timeout.
     let report = watchdog_report(Some(WatchdogBlocker::TrustedBoot));
     Ok(match outcome {
-        Outcome::Installed { warnings } => success(report, &warnings),
+        Outcome::Installed { warnings } => success(report, &[earlier_warnings, warnings].concat()),
         Outcome::Failed(exit) => exit,
     })
 }
@@ -398,13 +421,6 @@ fn protect_running_system(target: &Target<'_>) -> anyhow::Result<()> {
     target
         .commands
         .run("mount", &[&"-o", &"bind", &substitute, &original])
-}
-
-fn remove_file(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result.with_context(|| format!("failed to remove {}", path.display())),
-    }
 }
 
 /// Copies a regular file, unless it or the target directory is missing.

@@ -12,10 +12,10 @@ use kairos_host::release::Release;
 use ring::digest::SHA256;
 
 use super::checks::{CheckResult, Rejection, RejectionCode, fatal, overridable};
-use super::files::write_atomically;
 use super::installed::{self, Before, Finding, Outcome};
 use super::space::MAKE_ROOM;
 use super::target::Target;
+use crate::files::write_atomically;
 use crate::pe::PeFile;
 use crate::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem, running_uki};
 

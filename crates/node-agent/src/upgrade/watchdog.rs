@@ -9,8 +9,8 @@ use std::fs;
 use api_types::agent::{NodeRole, WatchdogBlocker};
 use api_types::names::ENV_NODE_NAME;
 
-use super::files::write_atomically;
 use super::target::Target;
+use crate::files::write_atomically;
 
 /// The watchdog as it runs on the node.
 pub const SCRIPT: &str = include_str!("watchdog.sh");

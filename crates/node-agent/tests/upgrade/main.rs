@@ -7,6 +7,7 @@
 )]
 
 mod cluster;
+mod control_plane;
 mod digest;
 mod installed;
 mod machines;

@@ -76,6 +76,7 @@ const SITUATIONS: &[Situation] = &[
         node.write(&format!("{NOTES}/boots"), "boot\n");
     }),
     ("the new system has no network", &["verify"], crate::watchdog::lose_network),
+    ("the controller manager does not start", &["verify"], crate::control_plane::lose_component),
     ("neither a version nor a boot state", &["verify"], |node| {
         node.boots("rd.immucore.uki");
         node.write("image/etc/kairos-release", "KAIROS_ID=kairos\n");

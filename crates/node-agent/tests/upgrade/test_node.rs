@@ -176,6 +176,7 @@ exec {} \"$@\"
         node.agent_rejects("stat /dev/null/none: not a directory");
         node.write("image/etc/kairos-release", "KAIROS_VERSION=v2\n");
         node.write("image/proc/mounts", "");
+        node.write("host/proc/1/net/tcp", "");
         node.write("image/etc/only-in-the-image", "KAIROS_VERSION=v2\n");
         node.write("host/etc/kairos-release", "KAIROS_VERSION=v1\n");
         node.boots("root=LABEL=COS_ACTIVE");
@@ -323,6 +324,7 @@ exec {} \"$@\"
             ("NODE_ROLE", "worker"),
             ("API_SERVER_VERSIONS", ""),
             ("WORKER_VERSIONS", ""),
+            ("VERIFY_TIMEOUT_SECONDS", "180"),
         ];
         let paths = [
             ("HOST_DIR", "host"),

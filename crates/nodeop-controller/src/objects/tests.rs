@@ -43,7 +43,7 @@ fn a_job_runs_the_command_once_in_one_boot() {
         "worker.example",
         role,
         &flags(),
-        Some("boot-1")
+        Some(&node("a", &json!({})))
     ));
 }
 
@@ -124,9 +124,15 @@ fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
 fn an_idempotent_command_may_run_in_another_boot() {
     let mut node_op = large();
     node_op.spec.idempotent = true;
-    let job = job(&node_op, "a", NodeRole::Worker, &flags(), Some("boot-1"))
-        .spec
-        .unwrap();
+    let job = job(
+        &node_op,
+        "a",
+        NodeRole::Worker,
+        &flags(),
+        Some(&node("a", &json!({}))),
+    )
+    .spec
+    .unwrap();
     assert_eq!(job.pod_failure_policy, None);
     assert_eq!(job.template.spec.unwrap().init_containers, None);
 }
@@ -141,7 +147,13 @@ fn the_agent_image_of_the_spec_replaces_that_of_the_controller_and_needs_no_regi
     let flags = flags();
     for pod in [
         preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None),
-        dry_run_pod(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
+        dry_run_pod(job(
+            &node_op,
+            "a",
+            NodeRole::Worker,
+            &flags,
+            Some(&node("a", &json!({}))),
+        )),
         reboot_pod(&node_op, "a", &flags, "boot-1", limit()),
         verify_pod(&node_op, "a", &flags),
     ] {
@@ -171,7 +183,13 @@ fn only_the_main_containers_of_preflight_command_and_verification_get_the_inputs
     let flags = flags();
     for pod in [
         preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None),
-        dry_run_pod(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
+        dry_run_pod(job(
+            &node_op,
+            "a",
+            NodeRole::Worker,
+            &flags,
+            Some(&node("a", &json!({}))),
+        )),
         verify_pod(&node_op, "a", &flags),
     ] {
         let spec = json!(pod.spec);
@@ -259,7 +277,13 @@ fn a_text_in_a_spec_reaches_only_the_fields_that_it_is_meant_for() {
     );
     let flags = flags();
     let all: [Value; 4] = [
-        json!(job(&node_op, "a", NodeRole::Worker, &flags, Some("boot-1"))),
+        json!(job(
+            &node_op,
+            "a",
+            NodeRole::Worker,
+            &flags,
+            Some(&node("a", &json!({})))
+        )),
         json!(preflight_pod(&node_op, "a", &flags, &BTreeMap::new(), None)),
         json!(verify_pod(&node_op, "a", &flags)),
         json!(reboot_pod(&node_op, "a", &flags, "boot-1", limit())),

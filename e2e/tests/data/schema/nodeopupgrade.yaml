@@ -11,7 +11,7 @@
     upgradeRecovery: true
     force: true
     allow: [NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull,
-      OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot]
+      OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent]
     debug: true
     excludePaths: [/etc/custom, /opt/vendor]
     uncordonOnFailure: true

@@ -99,7 +99,7 @@ async fn create_job(
         &node.name_any(),
         role(entry, Some(node)),
         &pass.context.settings,
-        boot,
+        Some(node),
     );
     let name = job.name_any();
     let rejected = |why| Ok(StepOutcome::Wait(WaitReason::PodRejected, why));

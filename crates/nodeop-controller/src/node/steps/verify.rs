@@ -65,6 +65,9 @@ pub(super) async fn verifying(
     if let Some(report) = pods::report(&pod).filter(|_| spec.verify.is_some()) {
         entry.report = Some(report);
     }
+    if let Some(warning) = pods::warning(&pod) {
+        set_warning(entry, NodeReason::CommandWarning, Some(&warning));
+    }
     warn_of_other_kubelet(node, entry);
     Ok(match progress(&pod) {
         Progress::Succeeded(_) if has_workloads(spec, node) => {

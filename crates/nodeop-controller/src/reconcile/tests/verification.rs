@@ -254,3 +254,27 @@ async fn the_results_of_an_upgrade_that_cannot_be_read_still_count() {
     world.reconcile().await.unwrap();
     assert_eq!(world.entry("a").phase, NodePhase::Completed);
 }
+
+/// The node agent then expects the control-plane components from before the failure.
+#[tokio::test(start_paused = true)]
+async fn the_command_is_told_that_an_earlier_image_was_not_verified() {
+    for code in [0, 1] {
+        let mut world = upgrade(json!({}), &["a"]);
+        world.reach("a", NodeStep::Verifying).await;
+        verify(&mut world, "a", code, "").await;
+        create_again(&mut world, |it| it["spec"]["image"] = json!("os:v3"));
+        world.reach("a", NodeStep::Running).await;
+        let job = world.get(&world.paths("/jobs/")[0]).to_string();
+        assert_eq!(job.contains("NODE_IS_UNVERIFIED"), code == 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_warning_of_a_verification_is_in_the_status() {
+    let mut world = upgrade(json!({}), &["a"]);
+    world.reach("a", NodeStep::Verifying).await;
+    verify(&mut world, "a", 0, "Upgraded v2\nwarning: Not checked.").await;
+    let entry = world.entry("a");
+    assert_eq!(entry.phase, NodePhase::Completed);
+    assert!(entry.warnings.iter().any(|it| it.message == "Not checked."));
+}

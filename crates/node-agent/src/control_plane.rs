@@ -1,0 +1,142 @@
+//! Finds the control-plane components of a node by the ports on which they listen, and keeps a list
+//! of them across a reboot. A Ready kubelet says nothing about them, and they need not be Pods.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::{fmt, io};
+
+use anyhow::Context as _;
+use kairos_host::root::HostRoot;
+use rustix::fs::OFlags;
+
+use crate::files::{remove_file, write_atomically};
+
+/// The names of the components that have to be back after an upgrade, one per line.
+const RECORD: &str = "usr/local/.kairos/control-plane-components";
+/// The TCP sockets of the node. /proc/net would show those of this Pod.
+const IPV4_SOCKETS: &str = "proc/1/net/tcp";
+const IPV6_SOCKETS: &str = "proc/1/net/tcp6";
+/// Enough for 20,000 sockets. The kernel lists those that listen first.
+const MAX_TABLE_BYTES: u64 = 4 << 20;
+/// `TCP_LISTEN` in the column `st` of a socket table.
+const LISTEN: &str = "0A";
+
+/// A server of the control plane, and its default port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Component {
+    name: &'static str,
+    port: u16,
+}
+
+/// etcd counts by its peer port, because kine and proxies use its client port too.
+const COMPONENTS: [Component; 3] = [
+    Component {
+        name: "etcd",
+        port: 2380,
+    },
+    Component {
+        name: "kube-controller-manager",
+        port: 10257,
+    },
+    Component {
+        name: "kube-scheduler",
+        port: 10259,
+    },
+];
+
+impl fmt::Display for Component {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} (port {})", self.name, self.port)
+    }
+}
+
+/// Returns the components that listen on the node now, on any address.
+pub(crate) fn listening(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
+    let read =
+        |table| listening_ports(node, table).with_context(|| format!("failed to read /{table}"));
+    let mut ports = read(IPV4_SOCKETS)?;
+    // A kernel without IPv6 has no such table.
+    if node.exists(IPV6_SOCKETS) {
+        ports.extend(read(IPV6_SOCKETS)?);
+    }
+    Ok(COMPONENTS
+        .into_iter()
+        .filter(|component| ports.contains(&component.port))
+        .collect())
+}
+
+fn listening_ports(node: &HostRoot, table: &str) -> io::Result<BTreeSet<u16>> {
+    let file = File::from(node.open_file(table, OFlags::RDONLY | OFlags::NONBLOCK)?);
+    let mut ports = BTreeSet::new();
+    for row in BufReader::new(file.take(MAX_TABLE_BYTES)).lines() {
+        ports.extend(listening_port(&row?));
+    }
+    Ok(ports)
+}
+
+/// Parses a row such as `1: 0100007F:2811 00000000:0000 0A …`.
+fn listening_port(row: &str) -> Option<u16> {
+    let columns: Vec<&str> = row.split_whitespace().collect();
+    let [_, local, _, LISTEN, ..] = columns[..] else {
+        return None;
+    };
+    let (_, port) = local.split_once(':')?;
+    u16::from_str_radix(port, 16).ok()
+}
+
+/// Returns the components that an upgrade has recorded.
+pub(crate) fn recorded(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
+    let record = node.read_text(RECORD)?.unwrap_or_default();
+    Ok(COMPONENTS
+        .into_iter()
+        .filter(|component| record.lines().any(|name| name == component.name))
+        .collect())
+}
+
+/// Adds the components that listen now to the record.
+pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
+    let names: String = recorded(node)?
+        .union(&listening(node)?)
+        .flat_map(|component| [component.name, "\n"])
+        .collect();
+    let path = node.join(RECORD);
+    path.parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| write_atomically(&path, names.as_bytes()))
+        .with_context(|| format!("failed to write /{RECORD}"))
+}
+
+/// Removes the record, if there is one.
+pub(crate) fn forget(node: &HostRoot) -> anyhow::Result<()> {
+    // On a read-only file system, it is an error even to remove a file that is missing.
+    if node.exists(RECORD) {
+        remove_file(&node.join(RECORD))?;
+    }
+    Ok(())
+}
+
+/// Returns the warning for a list of components that cannot be read or written.
+pub(crate) fn not_checked(error: &anyhow::Error) -> String {
+    format!("The control-plane components of the node cannot be checked: {error:#}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn the_table_of_this_kernel_shows_a_listener_and_not_its_client() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap();
+        let client = TcpStream::connect(server).unwrap();
+        let root = HostRoot::open(Path::new("/")).unwrap();
+        let table = format!("proc/{}/net/tcp", std::process::id());
+        let ports = listening_ports(&root, &table).unwrap();
+        assert!(ports.contains(&server.port()));
+        assert!(!ports.contains(&client.local_addr().unwrap().port()));
+    }
+}

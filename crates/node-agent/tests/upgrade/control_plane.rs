@@ -1,0 +1,212 @@
+//! Tests that a control-plane node is verified only when its components are back.
+
+use std::fmt::Write as _;
+
+use api_types::agent::{Step, rollback_command};
+
+use crate::test_node::{TestNode, read};
+
+const IPV4: &str = "host/proc/1/net/tcp";
+const IPV6: &str = "host/proc/1/net/tcp6";
+const UPGRADED: &str = "Upgraded v2";
+const MISSING: &str = "MissingComponent v2; v2 booted, but ";
+
+/// The ports of a k0s controller with a kubelet.
+const K0S: &[u16] = &[2379, 2380, 6443, 8132, 9443, 10250, 10257, 10259];
+
+/// Returns a socket table as Linux prints it. The connections of the components outlive them.
+fn table(address: &str, ports: &[u16]) -> String {
+    let listening = ports.iter().map(|port| (*port, 0, "0A"));
+    let connected = [2380, 10257, 10259]
+        .into_iter()
+        .flat_map(|port| [(port, 40000, "06"), (40000, port, "01")]);
+    let mut text = "  sl  local_address rem_address   st tx_queue rx_queue\n".to_owned();
+    for (row, (local, remote, state)) in listening.chain(connected).enumerate() {
+        let ends = format!("{address}:{local:04X} {address}:{remote:04X}");
+        writeln!(text, "{row:4}: {ends} {state} 00000000:00000000").unwrap();
+    }
+    text
+}
+
+fn listen(node: &TestNode, ports: &[u16]) {
+    node.write(IPV4, &table("0100007F", ports));
+}
+
+fn without(port: u16) -> Vec<u16> {
+    K0S.iter().copied().filter(|it| *it != port).collect()
+}
+
+fn control_plane_node(ports: &[u16]) -> TestNode {
+    let mut node = TestNode::new();
+    node.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
+    node.fake_command("sleep", "#!/bin/sh\necho $1 >> $FAKE/sleeps\n");
+    listen(&node, ports);
+    node
+}
+
+/// Installs the image, and boots it with these ports. Returns the message of the installation.
+fn upgrade(node: &TestNode, ports: &[u16]) -> String {
+    let outcome = node.run(&["run", "active", "--"]);
+    assert_eq!(outcome.status, 0, "{outcome:?}");
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    listen(node, ports);
+    outcome.termination
+}
+
+/// Returns the message of a verification, as an error if it fails.
+fn verify(node: &TestNode) -> Result<String, String> {
+    let outcome = node.run(&["verify"]);
+    if outcome.status == 0 {
+        Ok(outcome.termination)
+    } else {
+        Err(outcome.termination)
+    }
+}
+
+fn seconds_waited(node: &TestNode) -> u32 {
+    read(&node.path("fake/sleeps"))
+        .lines()
+        .map(|line| line.parse::<u32>().unwrap())
+        .sum()
+}
+
+#[test]
+fn a_component_that_is_not_back_fails_the_node_and_is_named_before_the_timeout() {
+    for (ports, names) in [
+        (without(2380), "etcd (port 2380)"),
+        (without(10257), "kube-controller-manager (port 10257)"),
+        (
+            vec![10257],
+            "etcd (port 2380) and kube-scheduler (port 10259)",
+        ),
+    ] {
+        let node = control_plane_node(K0S);
+        upgrade(&node, &ports);
+        let message = verify(&node).unwrap_err();
+        assert!(
+            message.starts_with(&format!("{MISSING}{names} did not")),
+            "{message}"
+        );
+        assert_eq!(seconds_waited(&node), 90);
+    }
+}
+
+#[test]
+fn a_node_needs_only_the_components_that_it_had() {
+    for (layout, ports) in [
+        ("k0s", K0S),
+        ("k0s with kine", &[2379, 6443, 10250, 10257, 10259]),
+        (
+            "kubeadm with an external etcd",
+            &[6443, 10250, 10257, 10259],
+        ),
+        ("other ports", &[10250, 12379, 12380, 16443, 20257, 20259]),
+        ("k3s with SQLite", &[6443, 6444, 10250, 10257, 10258, 10259]),
+        ("k3s with only etcd", &[2379, 2380, 2381, 6443, 6444, 10250]),
+        ("k3s without etcd", &[2379, 6443, 6444, 10250, 10257, 10259]),
+        ("k3s without a scheduler", &[2379, 2380, 6443, 10250, 10257]),
+    ] {
+        // Another server of the node need not be back.
+        let node = control_plane_node(&[ports, &[9100]].concat());
+        assert_eq!(upgrade(&node, ports), "", "{layout}");
+        assert_eq!(verify(&node).as_deref(), Ok(UPGRADED), "{layout}");
+    }
+}
+
+#[test]
+fn the_ports_of_a_worker_do_not_count() {
+    let node = TestNode::new();
+    listen(&node, &[2380]);
+    upgrade(&node, &[]);
+    assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+}
+
+#[test]
+fn a_component_may_listen_on_ipv6_and_behind_many_other_sockets() {
+    let node = control_plane_node(K0S);
+    upgrade(&node, &without(10257));
+    let ports: Vec<u16> = (30000..32768).chain([10257]).collect();
+    node.write(IPV6, &table(&"0".repeat(32), &ports));
+    assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+}
+
+#[test]
+fn a_slow_component_passes_and_one_that_listens_only_briefly_does_not() {
+    for (is_up, passes) in [("sleeps > 20", true), ("sleeps % 2", false)] {
+        let node = control_plane_node(K0S);
+        node.write("fake/1", &read(&node.path(IPV4)));
+        upgrade(&node, &without(2380));
+        node.write("fake/0", &read(&node.path(IPV4)));
+        let sleep = format!(
+            "#!/bin/sh\necho >> $FAKE/sleeps\nsleeps=$(wc -l < $FAKE/sleeps)\n\
+             cp $FAKE/$(({is_up})) $HOST_DIR/proc/1/net/tcp\n"
+        );
+        node.fake_command("sleep", &sleep);
+        assert_eq!(verify(&node).is_ok(), passes, "{is_up}");
+    }
+}
+
+#[test]
+fn a_list_that_cannot_be_read_or_written_only_warns() {
+    let warning = "warning: The control-plane components of the node cannot be checked";
+    let faults: [fn(&TestNode); 2] = [
+        |node| node.remove(IPV4),
+        |node| node.write("host/usr/local/.kairos", ""),
+    ];
+    for fault in faults {
+        let node = control_plane_node(K0S);
+        fault(&node);
+        assert!(upgrade(&node, &[]).contains(warning));
+        assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+    }
+    let node = control_plane_node(K0S);
+    upgrade(&node, K0S);
+    node.remove(IPV4);
+    assert!(verify(&node).unwrap().contains(warning));
+}
+
+#[test]
+fn a_retry_and_another_image_expect_the_same_components_until_a_rollback() {
+    let broken = without(10257);
+    let mut node = control_plane_node(K0S);
+    upgrade(&node, &broken);
+    for _ in 0..2 {
+        assert!(verify(&node).unwrap_err().starts_with(MISSING));
+    }
+    node.variables
+        .push(("NODE_IS_UNVERIFIED", "yes".to_owned()));
+    upgrade(&node, &broken);
+    assert!(verify(&node).unwrap_err().starts_with(MISSING));
+
+    for command in ["mount", "grub-editenv"] {
+        node.executable(&format!("host/bin/{command}"), "#!/bin/sh\n");
+    }
+    assert_eq!(node.run_agent(&rollback_command(Step::Apply)).status, 0);
+    upgrade(&node, &broken);
+    assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+}
+
+#[test]
+fn allow_accepts_a_component_that_was_turned_off_and_the_next_upgrade_does_not_miss_it() {
+    let node = control_plane_node(K0S);
+    upgrade(&node, &without(10259));
+    let outcome = node.run(&["verify", "MissingComponent"]);
+    let warning = "warning: v2 booted, but kube-scheduler (port 10259) did not come back.";
+    assert_eq!(
+        (outcome.status, outcome.termination),
+        (0, format!("{UPGRADED}\n{warning}"))
+    );
+    assert_eq!(seconds_waited(&node), 3);
+    upgrade(&node, &without(10259));
+    assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+}
+
+/// Makes the node run its new system without the controller manager that it had.
+pub(crate) fn lose_component(node: &TestNode) {
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    node.write(
+        "host/usr/local/.kairos/control-plane-components",
+        "kube-controller-manager\n",
+    );
+    node.fake_command("sleep", "#!/bin/sh\n");
+}
