@@ -38,6 +38,7 @@ impl Reason {
             | Self::NodeNotReady
             | Self::HealthCheck
             | Self::TwoControlPlaneNodes
+            | Self::NoControlPlaneNodes
             | Self::NextBoot
             | Self::NodesNotExamined
             | Self::ReconcileFailed

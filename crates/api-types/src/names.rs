@@ -55,6 +55,15 @@ pub const FINALIZER_GO_OPERATOR_OSARTIFACT: &str = "build.kairos.io/osbuilder-fi
 /// Name of the container that runs a command of a NodeOp.
 pub const CONTAINER_NAME: &str = "nodeop";
 
+/// Labels of control-plane nodes, whatever their value. The NodeRestriction admission plugin keeps
+/// kubelets from setting them, unlike annotations and the role labels of k0s and `MicroK8s`.
+/// Source: `IsKubeletLabel` in k8s.io/kubelet.
+pub const CONTROL_PLANE_LABELS: [&str; 3] = [
+    "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/master",
+    "node-role.kubernetes.io/etcd",
+];
+
 /// Environment variable of the command's container: the path at which the node's root file system
 /// is mounted.
 pub const ENV_HOST_DIR: &str = "HOST_DIR";

@@ -51,6 +51,8 @@ pub enum Reason {
     AfterLastNodeFailed,
     /// In a preview: each reboot of a control-plane node may stop the Kubernetes API.
     TwoControlPlaneNodes,
+    /// In the preview of an upgrade: the control plane has no Node, so it is not upgraded.
+    NoControlPlaneNodes,
     /// In a preview, and as an Event: an upgrade has written its image to a node without rebooting
     /// it.
     NextBoot,

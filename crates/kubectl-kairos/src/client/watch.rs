@@ -14,10 +14,11 @@ use crate::client::follow::{Poll, Poller};
 use crate::output::terminal::{self, LiveView, note, print};
 use crate::output::text::Severity;
 use crate::render::progress::{Verbosity, artifact_changes, changes, timestamped};
-use crate::render::summary::groups;
+use crate::render::summary::{groups, omitted_control_plane};
 use crate::render::view::{self, Footer, Screen, Viewport};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind};
+use crate::state::operation::{Kind, Operation};
 
 /// Interval at which the live view is redrawn while a request is pending.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,7 +47,7 @@ pub(crate) async fn watch(
     let object = if let Some(live) = LiveView::open() {
         draw(connection, poller, live, &hint).await?
     } else {
-        log(poller, &hint.join(" ")).await?
+        log(connection, poller, &hint.join(" ")).await?
     };
     if let Some(advice) = next_step(connection, &object) {
         note(&terminal::paragraph(&advice).join("\n"));
@@ -63,7 +64,11 @@ pub(crate) fn next_step(connection: &Connection, object: &Object) -> Option<Stri
 }
 
 /// Prints each change as a line, followed by a summary. Returns the finished object.
-async fn log(mut poller: Poller<'_>, hint: &str) -> anyhow::Result<Object> {
+async fn log(
+    connection: &Connection,
+    mut poller: Poller<'_>,
+    hint: &str,
+) -> anyhow::Result<Object> {
     let mut last: Option<Object> = None;
     loop {
         let object = poller.next().await?;
@@ -84,7 +89,7 @@ async fn log(mut poller: Poller<'_>, hint: &str) -> anyhow::Result<Object> {
         print(&timestamped(&lines, now))?;
         if object.is_finished() {
             print(&match &object {
-                Object::Operation(operation) => groups(operation),
+                Object::Operation(operation) => summary(connection, operation).await,
                 Object::Artifact(artifact) => artifact.warnings().collect(),
             })?;
             return Ok(object);
@@ -92,6 +97,18 @@ async fn log(mut poller: Poller<'_>, hint: &str) -> anyhow::Result<Object> {
         poller.ensure_progress(&object)?;
         last = Some(object);
     }
+}
+
+/// Returns the last lines of the log of a finished operation.
+async fn summary(connection: &Connection, operation: &Operation) -> Vec<String> {
+    let mut lines = groups(operation);
+    // Not every user may list the nodes.
+    if operation.kind == Kind::Upgrade
+        && let Ok(inventory) = find::inventory(connection, operation).await
+    {
+        lines.extend(omitted_control_plane(operation, &inventory).map(str::to_owned));
+    }
+    lines
 }
 
 /// Redraws the live view until the object finishes, and leaves its last state on the screen.
@@ -182,6 +199,25 @@ async fn redrawing<T>(request: impl Future<Output = T>, redraw: impl Fn()) -> T 
         redraw();
         if let Ok(response) = timeout(REDRAW_INTERVAL, &mut request).await {
             return response;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{PERMISSIONS, connection_to, operation};
+
+    #[tokio::test]
+    async fn the_log_of_an_upgrade_ends_with_an_omitted_control_plane_if_nodes_can_be_listed() {
+        let workers = r#"{"metadata": {}, "items": [{"metadata": {"name": "worker"}}]}"#;
+        for (status, is_named) in [("200 OK", true), ("403 Forbidden", false)] {
+            let response = (status.to_owned(), workers.to_owned());
+            let connection = connection_to(PERMISSIONS, move |_, _| response.clone()).await;
+            let mut upgrade = operation("Completed", &[]);
+            upgrade.kind = Kind::Upgrade;
+            let text = summary(&connection, &upgrade).await.concat();
+            assert_eq!(text.contains("control plane has no Node"), is_named);
         }
     }
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use api_types::nodeop::NodePhase;
 
 use crate::output::text::{Severity, plural};
-use crate::state::operation::{Operation, node_message, node_state, node_warnings};
+use crate::state::inventory::Inventory;
+use crate::state::operation::{Kind, Operation, node_message, node_state, node_warnings};
 
 /// Maximum number of node names in a line. The rest are counted.
 const MAX_NAMES: usize = 8;
@@ -48,6 +49,15 @@ pub(crate) fn groups(operation: &Operation) -> Vec<String> {
         .collect()
 }
 
+/// Returns a line about a control plane that a finished upgrade could not reach.
+pub(crate) fn omitted_control_plane(
+    operation: &Operation,
+    inventory: &Inventory,
+) -> Option<&'static str> {
+    (operation.kind == Kind::Upgrade && operation.is_finished() && inventory.has_only_workers())
+        .then_some("The control plane has no Node, so it was not upgraded.")
+}
+
 /// Returns a line about the recovery systems that were written after the active ones.
 fn recovery(operation: &Operation) -> Option<String> {
     let mut nodes = operation.status.recovery.as_ref()?.nodes.clone();
@@ -84,7 +94,7 @@ pub(crate) fn abbreviate_names<T: Borrow<str>>(names: &[T], total: usize) -> Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, node_with_warning, operation, plain};
+    use crate::testing::{cluster_node, node, node_with_warning, operation, plain};
 
     #[test]
     fn nodes_with_the_same_result_share_a_line_and_failures_come_first() {
@@ -116,6 +126,30 @@ mod tests {
         }});
         done.status.recovery = serde_json::from_value(nodes).unwrap();
         assert_eq!(groups(&done), ["recovery system upgraded on 1 node"]);
+    }
+
+    #[test]
+    fn a_finished_upgrade_names_a_control_plane_without_nodes() {
+        for (kind, phase, roles, is_named) in [
+            (Kind::Upgrade, "Completed", &["worker"][..], true),
+            (Kind::Upgrade, "Completed", &["worker", "master"], false),
+            // The user may not list nodes.
+            (Kind::Upgrade, "Completed", &[], false),
+            (Kind::Upgrade, "Running", &["worker"], false),
+            (Kind::NodeOp, "Completed", &["worker"], false),
+        ] {
+            let nodes = roles.iter().map(|role| {
+                let (name, mut node) = cluster_node(role, "v1");
+                let label = (format!("node-role.kubernetes.io/{role}"), String::new());
+                node.metadata.labels = Some([label].into());
+                (name, node)
+            });
+            let inventory = Inventory::new(nodes.collect(), &serde_json::Value::Null);
+            let mut operation = operation(phase, &[]);
+            operation.kind = kind;
+            let line = omitted_control_plane(&operation, &inventory);
+            assert_eq!(line.is_some(), is_named, "{phase} {roles:?}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use operator_runtime::conditions;
 
 use crate::output::text::{Severity, Wrap, duration, plural, table, wrapped_table};
 use crate::render::preview;
+use crate::render::summary::omitted_control_plane;
 use crate::state::artifact::Artifact;
 use crate::state::inventory::{Inventory, has_control_plane_label, is_ready, kairos_version};
 use crate::state::object::Object;
@@ -209,6 +210,9 @@ fn render_operation(
     let recovery = operation.recovery_stage();
     let mut lines = header(operation, recovery.as_ref(), viewport, now);
     lines.extend(viewport.paragraph(&new_nodes(operation, inventory)));
+    if let Some(line) = omitted_control_plane(operation, inventory) {
+        lines.extend(viewport.paragraph(line));
+    }
     let operation = recovery.as_ref().unwrap_or(operation);
     if let Some(preview) = &operation.status.preview {
         lines.push(String::new());

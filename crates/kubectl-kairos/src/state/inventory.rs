@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::names::CONTROL_PLANE_LABELS;
 use api_types::nodeop::lists_node;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -86,6 +87,11 @@ impl Inventory {
             .collect()
     }
 
+    /// Reports whether the nodes are known, and all of them are workers.
+    pub(crate) fn has_only_workers(&self) -> bool {
+        !self.nodes.is_empty() && !self.nodes.values().any(has_control_plane_label)
+    }
+
     fn selects(&self, node: &Node) -> bool {
         (self.selector.matches(node.labels()) || lists_node(&self.included, node))
             && !lists_node(&self.excluded, node)
@@ -104,10 +110,12 @@ pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
     (state != "active").then_some(state)
 }
 
-/// Reports whether the node has the standard control-plane label. Only used to order rows.
+/// Reports whether the node has a role label of the control plane.
 pub(crate) fn has_control_plane_label(node: &Node) -> bool {
     let labels = node.labels();
-    labels.contains_key("node-role.kubernetes.io/control-plane")
+    CONTROL_PLANE_LABELS
+        .iter()
+        .any(|key| labels.contains_key(*key))
 }
 
 /// Reports whether the Ready condition of the node is True.

@@ -7,6 +7,7 @@ use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeReason;
+use api_types::nodeopupgrade::upgrade_name;
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -195,6 +196,14 @@ fn warnings_of_cluster(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
         .values()
         .filter(|node| is_control_plane(node))
         .count();
+    if control_plane == 0 && upgrade_name(pass.node_op).is_some() {
+        let message = "The control plane has no Node, so it is not upgraded. Unless it is hosted, \
+             upgrade its machines first.";
+        found.push(blocker(
+            Reason::NoControlPlaneNodes.as_str(),
+            message.to_owned(),
+        ));
+    }
     if control_plane == 2 && spec.reboot_on_success {
         let message = "The cluster has two control-plane nodes. If they run etcd, the Kubernetes \
              API stops while one of them reboots, because two members need each other.";

@@ -2,7 +2,8 @@
 
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use api_types::names::{
-    AGENT_CONTAINER, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME, COPY_AGENT_CONTAINER, VALUE_TRUE,
+    AGENT_CONTAINER, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME, CONTROL_PLANE_LABELS,
+    COPY_AGENT_CONTAINER, VALUE_TRUE,
 };
 use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
@@ -19,14 +20,6 @@ use operator_runtime::text::identifier;
 
 use crate::state::image::Pull;
 
-/// Labels of control-plane nodes, whatever their value. The NodeRestriction admission plugin keeps
-/// kubelets from setting them, unlike annotations and the role labels of k0s and `MicroK8s`.
-/// Source: `IsKubeletLabel` in k8s.io/kubelet.
-const CONTROL_PLANE_LABELS: [&str; 3] = [
-    "node-role.kubernetes.io/control-plane",
-    "node-role.kubernetes.io/master",
-    "node-role.kubernetes.io/etcd",
-];
 /// Condition by which k3s says whether the etcd of a server has a vote.
 const ETCD_IS_VOTER: &str = "EtcdIsVoter";
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in

@@ -166,3 +166,20 @@ async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
         assert_eq!(is_named, reboots, "{warnings:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_preview_of_an_upgrade_names_a_control_plane_without_nodes() {
+    let paused = json!({"command": ["true"], "paused": true, "excludeNodes": ["cp-1"]});
+    for (mut world, is_named) in [
+        (upgrade(paused.clone(), &["a"]), true),
+        (upgrade(paused.clone(), &["a", "cp-1"]), false),
+        (World::new(&paused, &["a"]), false),
+    ] {
+        world.reconcile().await.unwrap();
+        let reason = Reason::NoControlPlaneNodes.as_str();
+        let warnings = world.status().preview.unwrap().warnings;
+        assert_eq!(warnings.iter().any(|it| it.reason == reason), is_named);
+        let events = world.paths("/events/");
+        assert!(events.iter().all(|it| world.get(it)["reason"] != reason));
+    }
+}
