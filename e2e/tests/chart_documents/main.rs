@@ -39,6 +39,7 @@ const PAGES: &[&str] = &[
     "docs/registries.md",
     "docs/one-node.md",
     "docs/three-nodes.md",
+    "docs/k0s.md",
     "docs/many-clusters.md",
     "docs/nodeop.md",
     "docs/behavior/nodeop.md",
