@@ -1,13 +1,14 @@
-//! Renders the Helm chart, and the kustomize components in `deploy` from it.
+//! Installs and renders the Helm chart, and renders the kustomize components in `deploy` from it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 use crate::assets::{self, Tool};
-use crate::operator::NAMESPACE;
+use crate::images::Store;
+use crate::operator::{self, NAMESPACE};
 
 /// The controllers: key in the chart's values, and directory under `deploy`.
 pub const CONTROLLERS: [(&str, &str); 4] = [
@@ -45,6 +46,33 @@ pub fn helm(home: &Path) -> anyhow::Result<Command> {
         .env_remove("HELM_NAMESPACE")
         .env_remove("KUBECONFIG");
     Ok(command)
+}
+
+/// Installs the chart with its defaults and the binaries from this build, on a cluster whose nodes
+/// pull from `images`. Waits until the controllers are Ready.
+pub async fn install(kubeconfig: &Path, images: &Store) -> anyhow::Result<()> {
+    let registry = "registry.example.com";
+    for name in operator::CONTROLLERS {
+        let reference = format!("{registry}/{name}:{}", env!("CARGO_PKG_VERSION"));
+        images.put(&reference, operator::controller_image(name)?)?;
+    }
+    let output = tokio::process::Command::from(helm(&kubeconfig.with_file_name("helm"))?)
+        .args(["install", "kairos-operator"])
+        .arg(directory())
+        .arg(format!("--kubeconfig={}", kubeconfig.display()))
+        .arg(format!("--namespace={NAMESPACE}"))
+        .arg(format!("--set=image.registry={registry}"))
+        .args(["--create-namespace", "--wait", "--timeout=15m"])
+        .kill_on_drop(true)
+        .output()
+        .await
+        .context("failed to start helm")?;
+    let cause = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "failed to install the chart: {cause}"
+    );
+    Ok(())
 }
 
 /// Returns the output of `helm template` for the chart with additional arguments. The error

@@ -6,6 +6,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::process::Command;
@@ -22,9 +23,19 @@ pub async fn kairos(
     timeout: Duration,
     args: &[&str],
 ) -> [String; 2] {
+    kairos_with(&cluster.kubeconfig(), namespace, timeout, args).await
+}
+
+/// Like [`kairos`], with any kubeconfig.
+pub async fn kairos_with(
+    kubeconfig: &Path,
+    namespace: &str,
+    timeout: Duration,
+    args: &[&str],
+) -> [String; 2] {
     let running = Command::new(operator::binary("kubectl-kairos").unwrap())
         .arg("--kubeconfig")
-        .arg(cluster.kubeconfig())
+        .arg(kubeconfig)
         .args(["--namespace", namespace])
         .args(args)
         .kill_on_drop(true)

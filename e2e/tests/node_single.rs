@@ -13,7 +13,7 @@ use e2e::chart;
 use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{End, NodeSpec, RealNodes};
-use e2e::operator::{self, CONTROLLERS, NAMESPACE};
+use e2e::operator::NAMESPACE;
 use e2e::world::{World, has_finished, is_cordoned};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::Pod;
@@ -103,7 +103,9 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     ]);
     let patch = json!({"spec": {"taints": taints}});
     objects::patch(&world.node_api(), NODE, patch).await;
-    install(&cluster, &nodes).await;
+    chart::install(&cluster.kubeconfig(), nodes.images())
+        .await
+        .unwrap();
     cluster.apply_yaml(WORKLOAD).await.unwrap();
     let before = pods(&world.client).await;
 
@@ -137,28 +139,6 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     let status = world.finished(&name).await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
     assert_eq!(ends(&nodes), [End::Reboot; 3]);
-}
-
-/// Installs the chart with the binaries from this build.
-async fn install(cluster: &Cluster, nodes: &RealNodes) {
-    for name in CONTROLLERS {
-        let image = operator::controller_image(name).unwrap();
-        let name = format!("{REGISTRY}/{name}:{}", env!("CARGO_PKG_VERSION"));
-        nodes.images().put(&name, image).unwrap();
-    }
-    let mut helm = chart::helm(&cluster.directory().join("helm")).unwrap();
-    helm.args(["install", "kairos-operator"])
-        .arg(chart::directory())
-        .arg(format!("--kubeconfig={}", cluster.kubeconfig().display()))
-        .arg(format!("--namespace={NAMESPACE}"))
-        .arg(format!("--set=image.registry={REGISTRY}"))
-        .args(["--create-namespace", "--wait", "--timeout=5m"]);
-    let installed = tokio::task::spawn_blocking(move || helm.output())
-        .await
-        .unwrap()
-        .unwrap();
-    let rejection = String::from_utf8_lossy(&installed.stderr);
-    assert!(installed.status.success(), "{rejection}");
 }
 
 /// Checks that the node has rebooted this many times and is schedulable again, and that an Event on
