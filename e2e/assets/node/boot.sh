@@ -43,7 +43,7 @@ if [ ! -d "$node/state/cOS" ]; then
 fi
 if [ -e "$node/state/active" ]; then
     system=active label=COS_ACTIVE
-    if [ -e "$node/state/active.broken" ]; then
+    if [ -e "$node/state/active.broken" ] || grep -qs ^boot_assessment_tentative=yes "$node/state/boot_assessment"; then
         system=passive label=COS_PASSIVE
     fi
     cp "$node/state/$system" "$root/etc/kairos-release"

@@ -42,10 +42,16 @@ fresh_cgroups() {
 while :; do
     fresh_cgroups
     rm -f "$node/power-on"
+    # The sockets of the last boot would still close their connections, which a new kernel cannot.
+    if [ -e "$node/upper/etc/node/member" ]; then
+        # shellcheck disable=SC2086 # A list of arguments.
+        sh "$here/network.sh" $NODE_NETWORK
+    fi
     status=0
     # The node is killed when unshare exits (--kill-child), and unshare when this script exits
     # (--pdeathsig).
-    setpriv --pdeathsig KILL unshare --mount --pid --fork --uts --ipc --kill-child=KILL \
+    setpriv --pdeathsig KILL nsenter --net="/run/netns/$NODE_NAMESPACE" \
+        unshare --mount --pid --fork --uts --ipc --kill-child=KILL \
         --propagation private sh "$here/boot.sh" || status=$?
     rm -f "$node/init.pid"
     # Some versions of unshare do not report that their child was killed.

@@ -3,8 +3,13 @@
 # `poweroff` of busybox send SIGTERM and SIGUSR2 to it.
 set -u
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-trap 'stop_containers; busybox reboot -f' TERM
+trap 'unplug_member; stop_containers; busybox reboot -f' TERM
 trap 'busybox poweroff -f' USR2
+
+# A member of the control plane goes silent, so that its clients get neither a FIN nor a RST.
+unplug_member() {
+    [ ! -e /etc/node/member ] || ip link set eth0 down
+}
 
 # Stops the containers as systemd does at shutdown, if a test has given the node a systemctl: by
 # SIGTERM, and after a timeout by SIGKILL. Writes the names of those that ignored SIGTERM.
@@ -44,7 +49,7 @@ supervise() {
     while :; do
         "$@" >> "$log" 2>&1 < /dev/null
         echo "$1 exited with status $?, restarting it" >> "$log"
-        sleep 1
+        sleep "${restart_seconds:-1}"
     done
 }
 
@@ -60,6 +65,7 @@ until [ -S /run/containerd/containerd.sock ]; do
     sleep 0.1
 done
 name=$(cat /etc/hostname)
+[ ! -e /etc/node/member ] || . /usr/local/lib/node/member.sh
 supervise kubelet --config /etc/kubernetes/kubelet.yaml --kubeconfig /etc/kubernetes/kubelet.kubeconfig \
     --hostname-override "$name" --node-ip "$(cat /etc/node/address)" &
 supervise kube-proxy --config /etc/kubernetes/kube-proxy.yaml --hostname-override "$name" &

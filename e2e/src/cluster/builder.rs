@@ -133,12 +133,7 @@ impl Builder {
     /// binaries, which takes minutes the first time.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let components = self.control_plane;
-        let from_environment = || {
-            std::env::var(KUBERNETES)
-                .ok()
-                .filter(|version| !version.is_empty())
-        };
-        let kubernetes = self.kubernetes.or_else(from_environment);
+        let kubernetes = self.kubernetes.or_else(requested_kubernetes);
         let version = kubernetes.clone();
         let simulating = self.simulated.is_some();
         let binaries = tokio::task::spawn_blocking(move || {
@@ -213,6 +208,13 @@ impl Builder {
             control_plane: components,
         })
     }
+}
+
+/// Returns the Kubernetes version that `cargo xtask test --kubernetes` names.
+pub(super) fn requested_kubernetes() -> Option<String> {
+    std::env::var(KUBERNETES)
+        .ok()
+        .filter(|version| !version.is_empty())
 }
 
 fn config(url: &str, authority: &Authority, token: &str) -> anyhow::Result<Config> {

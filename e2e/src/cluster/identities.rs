@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::nodes::Authority;
 
 /// Cluster IP of the `kubernetes` Service, which is the first address of the Service CIDR.
-const KUBERNETES_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
+pub(super) const KUBERNETES_SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 
 /// User and group of each token. Tests use the first one.
 const USERS: [(&str, &str); 4] = [

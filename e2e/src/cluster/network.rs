@@ -16,7 +16,11 @@ pub(super) fn create(supervisor: &Supervisor) -> anyhow::Result<String> {
     let name = format!("{}-control", supervisor.run_name());
     ip(&["netns", "add", &name])?;
     ip(&["-n", &name, "link", "set", "lo", "up"])?;
-    ip(&["-n", &name, "link", "add", "nodes", "type", "bridge"])?;
+    // A bridge without a hardware address of its own changes it when ports come and go.
+    let card = "02:00:00:00:00:01";
+    ip(&[
+        "-n", &name, "link", "add", "nodes", "address", card, "type", "bridge",
+    ])?;
     ip(&[
         "-n",
         &name,

@@ -106,23 +106,7 @@ base_runtime_spec = "/etc/containerd/base.json"
     }
 
     fn kubeconfig(&self, user: &str) -> Value {
-        json!({
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{
-                "name": "e2e",
-                "cluster": {
-                    "server": self.api_server,
-                    "certificate-authority": "/etc/kubernetes/pki/ca.crt",
-                },
-            }],
-            "users": [{ "name": user, "user": {
-                "client-certificate": format!("/etc/kubernetes/pki/{user}.crt"),
-                "client-key": format!("/etc/kubernetes/pki/{user}.key"),
-            } }],
-            "contexts": [{ "name": "e2e", "context": { "cluster": "e2e", "user": user } }],
-            "current-context": "e2e",
-        })
+        kubeconfig(self.api_server, "/etc/kubernetes/pki", user)
     }
 
     fn kubelet(&self) -> Value {
@@ -185,6 +169,27 @@ base_runtime_spec = "/etc/containerd/base.json"
             ],
         })
     }
+}
+
+/// Returns a kubeconfig for `ca.crt`, `USER.crt` and `USER.key` in the directory `pki`.
+pub(crate) fn kubeconfig(server: &str, pki: &str, user: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{
+            "name": "e2e",
+            "cluster": {
+                "server": server,
+                "certificate-authority": format!("{pki}/ca.crt"),
+            },
+        }],
+        "users": [{ "name": user, "user": {
+            "client-certificate": format!("{pki}/{user}.crt"),
+            "client-key": format!("{pki}/{user}.key"),
+        } }],
+        "contexts": [{ "name": "e2e", "context": { "cluster": "e2e", "user": user } }],
+        "current-context": "e2e",
+    })
 }
 
 fn kube_proxy() -> Value {

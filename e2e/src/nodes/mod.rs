@@ -18,9 +18,11 @@ use std::{env, io};
 
 pub use assets::{Reason, supported};
 pub use authority::{Authority, Credentials};
+pub(crate) use config::kubeconfig;
 pub use history::{Boot, End};
 pub use machine::{BootMode, Distribution, Machine, System};
 pub use network::GATEWAY;
+pub(crate) use network::address;
 pub use node::Node;
 pub use spec::{BootState, NodeSpec};
 pub use start::{ControlPlane, RealNodes};

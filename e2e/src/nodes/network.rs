@@ -29,7 +29,7 @@ pub(super) const ALL_PODS: &str = "10.244.0.0/16";
 pub(super) const MAX_NODES: usize = 200;
 
 /// Returns the address of the node with this index, from 0.
-pub(super) fn address(index: u8) -> Ipv4Addr {
+pub(crate) fn address(index: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 99, 0, 11 + index)
 }
 
@@ -105,6 +105,22 @@ pub(super) fn connect_machine(control_namespace: &str) -> anyhow::Result<Cable> 
     })
 }
 
+fn port(index: u8) -> String {
+    format!("node{index}")
+}
+
+/// Returns the arguments of network.sh.
+pub(super) fn arguments(control_namespace: &str, node_namespace: &str, index: u8) -> [String; 6] {
+    [
+        control_namespace.to_owned(),
+        node_namespace.to_owned(),
+        port(index),
+        GATEWAY.to_string(),
+        address(index).to_string(),
+        pod_range(index),
+    ]
+}
+
 /// Creates the network namespace `node_namespace` and connects it to the bridge.
 pub(super) fn connect(
     script: &Path,
@@ -114,17 +130,11 @@ pub(super) fn connect(
 ) -> anyhow::Result<Cable> {
     let cable = Cable {
         control_namespace: control_namespace.to_owned(),
-        port: format!("node{index}"),
+        port: port(index),
     };
     let output = Command::new("sh")
         .arg(script)
-        .args([
-            control_namespace,
-            node_namespace,
-            &cable.port,
-            &GATEWAY.to_string(),
-        ])
-        .args([address(index).to_string(), pod_range(index)])
+        .args(arguments(control_namespace, node_namespace, index))
         .stdin(Stdio::null())
         .output()
         .context("failed to run network.sh")?;

@@ -1,6 +1,7 @@
 //! Describes a node before it boots.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// The boot state of a Kairos node, as the kernel command line shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -65,6 +66,10 @@ pub struct NodeSpec {
     pub can_fall_back: bool,
     /// True if privileged Pods can use loop devices. On a node with `kairos_disk`, they always can.
     pub loop_devices: bool,
+    /// Further files, by their paths below the node's root. Scripts with `#!` are executable.
+    pub files: BTreeMap<String, String>,
+    /// Further binaries of this machine for /usr/local/bin, which all nodes of a cluster share.
+    pub binaries: Vec<PathBuf>,
 }
 
 impl NodeSpec {

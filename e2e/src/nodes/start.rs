@@ -1,6 +1,6 @@
 //! Starts the nodes of a cluster, and the registry from which they pull images.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -95,7 +95,10 @@ impl RealNodes {
             .chain(has_disk.then_some(Tool::Ctr));
         let kubernetes = control_plane.kubernetes.map(str::to_owned);
         let gather = move || Parts::gather(tools, kubernetes.as_deref());
-        let parts = tokio::task::spawn_blocking(gather).await??;
+        let mut parts = tokio::task::spawn_blocking(gather).await??;
+        parts
+            .binaries
+            .extend(specs.iter().flat_map(|spec| spec.binaries.clone()));
         let images = start_registry(control_plane, &parts.root)?;
         let shared_files = SharedFiles::prepare(control_plane, &parts)?;
         let nodes = (0_u8..)
@@ -149,7 +152,7 @@ impl RealNodes {
 /// The root file system and the binaries of nodes.
 struct Parts {
     root: PathBuf,
-    binaries: Vec<PathBuf>,
+    binaries: BTreeSet<PathBuf>,
 }
 
 impl Parts {
@@ -304,7 +307,8 @@ impl SharedFiles {
             &own_name,
             index,
         )?;
-        let firmware = self.start_firmware(supervisor, spec, &directory, &own_name)?;
+        let network = network::arguments(control_plane.network_namespace, &own_name, index);
+        let firmware = self.start_firmware(supervisor, spec, &directory, &own_name, &network)?;
         Ok(Node {
             name: spec.name.clone(),
             address,
@@ -322,6 +326,7 @@ impl SharedFiles {
         spec: &NodeSpec,
         directory: &Path,
         own_name: &str,
+        network: &[String],
     ) -> anyhow::Result<ProcessHandle> {
         let mut groups = Vec::new();
         for hierarchy in control_groups::hierarchies() {
@@ -338,6 +343,8 @@ impl SharedFiles {
                 directory.display().to_string(),
             ),
             ("NODE_NAME".to_owned(), spec.name.clone()),
+            ("NODE_NAMESPACE".to_owned(), own_name.to_owned()),
+            ("NODE_NETWORK".to_owned(), network.join(" ")),
             ("NODE_LOWER".to_owned(), self.lower.clone()),
             ("NODE_CGROUPS".to_owned(), groups.join(" ")),
         ]);
@@ -352,12 +359,23 @@ fn write_files(directory: &Path, config: &NodeConfig<'_>) -> std::io::Result<()>
     for part in ["upper", "work", "root"] {
         fs::create_dir_all(directory.join(part))?;
     }
-    for (path, content) in config.files() {
+    let mut files: BTreeMap<&str, String> = config.files().into_iter().collect();
+    files.extend(
+        config
+            .spec
+            .files
+            .iter()
+            .map(|(path, content)| (path.as_str(), content.clone())),
+    );
+    for (path, content) in files {
         let path = directory.join("upper").join(path);
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent)?;
         }
-        fs::write(path, content)?;
+        fs::write(&path, &content)?;
+        if content.starts_with("#!") {
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
+        }
     }
     fs::write(
         directory.join("cmdline"),
