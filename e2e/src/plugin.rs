@@ -6,6 +6,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::process::Command;
@@ -22,7 +23,17 @@ pub async fn kairos(
     timeout: Duration,
     args: &[&str],
 ) -> [String; 2] {
-    run(cluster, namespace, timeout, args, 0).await
+    kairos_with(&cluster.kubeconfig(), namespace, timeout, args).await
+}
+
+/// Like [`kairos`], with any kubeconfig.
+pub async fn kairos_with(
+    kubeconfig: &Path,
+    namespace: &str,
+    timeout: Duration,
+    args: &[&str],
+) -> [String; 2] {
+    run(kubeconfig, namespace, timeout, args, 0).await
 }
 
 /// Like [`kairos`], for a command that must fail. Returns its standard error.
@@ -32,12 +43,12 @@ pub async fn kairos_error(
     timeout: Duration,
     args: &[&str],
 ) -> String {
-    let [_, stderr] = run(cluster, namespace, timeout, args, 1).await;
+    let [_, stderr] = run(&cluster.kubeconfig(), namespace, timeout, args, 1).await;
     stderr
 }
 
 async fn run(
-    cluster: &Cluster,
+    kubeconfig: &Path,
     namespace: &str,
     timeout: Duration,
     args: &[&str],
@@ -45,7 +56,7 @@ async fn run(
 ) -> [String; 2] {
     let running = Command::new(operator::binary("kubectl-kairos").unwrap())
         .arg("--kubeconfig")
-        .arg(cluster.kubeconfig())
+        .arg(kubeconfig)
         .args(["--namespace", namespace])
         .args(args)
         .kill_on_drop(true)

@@ -37,6 +37,7 @@ impl Reason {
             | Self::NodeNotReady
             | Self::HealthCheck
             | Self::TwoControlPlaneNodes
+            | Self::NoControlPlaneNodes
             | Self::NextBoot
             | Self::NodesNotExamined
             | Self::ReconcileFailed

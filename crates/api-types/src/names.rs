@@ -55,6 +55,15 @@ pub const FINALIZER_GO_OPERATOR_OSARTIFACT: &str = "build.kairos.io/osbuilder-fi
 /// Name of the container that runs a command of a NodeOp.
 pub const CONTAINER_NAME: &str = "nodeop";
 
+/// Labels of control-plane nodes, whatever their value. The NodeRestriction admission plugin keeps
+/// kubelets from setting them, unlike annotations and the role labels of k0s and `MicroK8s`.
+/// Source: `IsKubeletLabel` in k8s.io/kubelet.
+pub const CONTROL_PLANE_LABELS: [&str; 3] = [
+    "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/master",
+    "node-role.kubernetes.io/etcd",
+];
+
 /// Environment variable of the command's container: the path at which the node's root file system
 /// is mounted.
 pub const ENV_HOST_DIR: &str = "HOST_DIR";
@@ -161,6 +170,13 @@ pub const ENV_IMAGE_DIGEST: &str = "IMAGE_DIGEST";
 /// Environment variable of the preflight: `yes` if the operation had finished before it selected
 /// the node. Otherwise not set.
 pub const ENV_NODE_IS_NEW: &str = "NODE_IS_NEW";
+
+/// Environment variable of the command: `yes` if the Node has [`ANNOTATION_UNVERIFIED`]. Otherwise
+/// not set.
+pub const ENV_NODE_IS_UNVERIFIED: &str = "NODE_IS_UNVERIFIED";
+
+/// Environment variable of the verification: its timeout, which includes the start of its Pod.
+pub const ENV_VERIFY_TIMEOUT_SECONDS: &str = "VERIFY_TIMEOUT_SECONDS";
 
 /// Environment variable of the preflight: when the Node was created, in seconds since 1970.
 pub const ENV_NODE_CREATED_AT: &str = "NODE_CREATED_AT";

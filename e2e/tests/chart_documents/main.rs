@@ -41,6 +41,7 @@ const PAGES: &[&str] = &[
     "docs/one-node.md",
     "docs/auto-update.md",
     "docs/three-nodes.md",
+    "docs/k0s.md",
     "docs/many-clusters.md",
     "docs/nodeop.md",
     "docs/behavior/nodeop.md",

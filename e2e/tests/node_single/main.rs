@@ -14,7 +14,7 @@ use api_types::nodeop::{NodeOp, Phase};
 use e2e::chart;
 use e2e::cluster::Cluster;
 use e2e::nodes::{End, NodeSpec, RealNodes};
-use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
+use e2e::operator::NAMESPACE;
 use e2e::plugin::{kairos, kairos_error};
 use e2e::world::{World, is_cordoned};
 use e2e::{objects, wait};
@@ -96,7 +96,10 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     ]);
     let patch = json!({"spec": {"taints": taints}});
     objects::patch(&world.node_api(), NODE, patch).await;
-    install(&cluster, &nodes, &auto_update::values(world.name())).await;
+    let values = auto_update::values(world.name());
+    chart::install(&cluster.kubeconfig(), nodes.images(), &[&values])
+        .await
+        .unwrap();
     cluster.apply_yaml(WORKLOAD).await.unwrap();
     let before = pods(&world.client).await;
 
@@ -129,29 +132,6 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
         .a_bad_release_stops_updates_until_a_person_acts()
         .await;
     updates.the_job_uses_each_of_its_permissions();
-}
-
-/// Installs the chart with the binaries from this build.
-async fn install(cluster: &Cluster, nodes: &RealNodes, values: &str) {
-    for name in CONTROLLERS.into_iter().chain([PLUGIN]) {
-        let image = operator::controller_image(name).unwrap();
-        let name = format!("{REGISTRY}/{name}:{}", env!("CARGO_PKG_VERSION"));
-        nodes.images().put(&name, image).unwrap();
-    }
-    let mut helm = chart::helm(&cluster.directory().join("helm")).unwrap();
-    helm.args(["install", "kairos-operator"])
-        .arg(chart::directory())
-        .arg(format!("--kubeconfig={}", cluster.kubeconfig().display()))
-        .arg(format!("--namespace={NAMESPACE}"))
-        .arg(format!("--set=image.registry={REGISTRY}"))
-        .arg(values)
-        .args(["--create-namespace", "--wait", "--timeout=5m"]);
-    let installed = tokio::task::spawn_blocking(move || helm.output())
-        .await
-        .unwrap()
-        .unwrap();
-    let rejection = String::from_utf8_lossy(&installed.stderr);
-    assert!(installed.status.success(), "{rejection}");
 }
 
 /// Checks that the node has rebooted this many times and is schedulable again, and that an Event on
