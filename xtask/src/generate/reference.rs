@@ -6,6 +6,9 @@ use std::fmt::Write as _;
 use anyhow::Context as _;
 use serde_json::{Map, Value};
 
+/// How the description of a field starts that is only the bookkeeping of a controller.
+const INTERNAL: &str = "Unstable.";
+
 /// Returns the page of a CRD.
 pub(super) fn page(crd: &Value) -> anyhow::Result<String> {
     let version = &crd["spec"]["versions"][0];
@@ -72,7 +75,10 @@ fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
         "\n| field | type | default | rules | meaning |\n| --- | --- | --- | --- | --- |\n",
     );
     let mut nested = Vec::new();
-    for (name, field) in fields {
+    let (internal, public): (Vec<_>, Vec<_>) = fields
+        .iter()
+        .partition(|(_, field)| text(&field["description"]).starts_with(INTERNAL));
+    for (name, field) in public {
         let (kind, inner) = kind(field);
         let default = if inner.is_some() && field["default"].is_object() {
             // Its own table has the default of each field.
@@ -101,6 +107,17 @@ fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
         if let Some(inner) = inner {
             nested.push((name, inner));
         }
+    }
+    if !internal.is_empty() {
+        let names: Vec<String> = internal
+            .iter()
+            .map(|(name, _)| format!("`{name}`"))
+            .collect();
+        writeln!(
+            page,
+            "\nInternal fields may change in any version: {}.",
+            names.join(", ")
+        )?;
     }
     for (name, (suffix, inner)) in nested {
         let path = format!("{path}.{name}{suffix}");
@@ -276,6 +293,16 @@ mod tests {
             );
         }
         assert!(page.contains("Short: `th`."), "{page}");
+    }
+
+    #[test]
+    fn internal_fields_are_only_named() {
+        let timers = json!({"type": "string", "description": "Unstable. Time so far."});
+        let page = page(&crd(&json!({"timers": timers}))).unwrap();
+        assert!(
+            page.contains("any version: `timers`.") && !page.contains("so far"),
+            "{page}"
+        );
     }
 
     #[test]
