@@ -8,6 +8,7 @@
 )]
 
 mod after_last_node;
+mod bad_image;
 mod commands;
 mod control_plane;
 mod gitops;

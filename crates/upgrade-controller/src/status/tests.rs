@@ -221,3 +221,19 @@ fn a_node_in_progress_without_a_watchdog_says_so_and_why() {
     ];
     assert_eq!(messages, expected);
 }
+
+#[test]
+fn a_node_of_an_earlier_attempt_that_fails_now_is_counted_once() {
+    let mut upgrade = upgrade("image: i");
+    upgrade.status = Some(status("nodeStatuses: {a: {phase: Completed}}"));
+    let mut node_op = NodeOp::new("to-v2", NodeOpSpec::default());
+    node_op.spec.exclude_nodes = vec!["a".to_owned()];
+    let reported = "{nodeStatuses: {a: {phase: Failed}}, summary: {total: 2, failed: 1}}";
+    let status = mirror(
+        &upgrade,
+        &node_op,
+        &serde_saphyr::from_str(reported).unwrap(),
+    );
+    assert_eq!(status.node_statuses["a"].phase, NodePhase::Failed);
+    assert_eq!(status.summary.unwrap().done, "0/2");
+}
