@@ -89,7 +89,7 @@ fn is_on_its_way(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> 
     let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
     match Cause::of(pod) {
         Cause::Preparing(_) | Cause::Running => has_changed_within(timeout.max(MIN_START_TIME)),
-        // It may fit a node that is ahead of this one.
+        // The Pod may be scheduled once a node that was cordoned earlier is back.
         Cause::Unscheduled(_) => {
             entry.step == Some(NodeStep::Draining)
                 && pass

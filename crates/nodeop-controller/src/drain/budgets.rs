@@ -135,7 +135,7 @@ pub(crate) fn unhealthy(budget: &PodDisruptionBudget) -> usize {
     counter(budget, |status| status.expected_pods).saturating_sub(healthy)
 }
 
-/// Reports whether the PDB seems to wait for further Pods, which may be finished ones. Kubernetes
+/// Reports whether finished Pods may have inflated the PDB's `status.expectedPods`. Kubernetes
 /// expects every Pod that it selects if `minAvailable` is a number.
 pub(crate) fn may_expect_finished_pods(budget: &PodDisruptionBudget) -> bool {
     let minimum = budget

@@ -137,8 +137,9 @@ struct Replicas {
     replacement: Replacement,
 }
 
-/// A workload relies on its greatest Pod: one whose node is not being drained, and otherwise the
-/// newest. All drains come to the same choice, so two of them never rely on each other's Pod.
+/// Ranks the Ready Pods of a workload, so that the highest one stays: a Pod whose node is not being
+/// drained, and otherwise the newest. All drains come to the same choice, so two of them never rely
+/// on each other's Pod.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ReadyPod {
     is_safe_from_drains: bool,

@@ -93,7 +93,7 @@ impl DrainPlan {
         self.budgets.iter().map(budgets::full_name).collect()
     }
 
-    /// Returns those of the Pods that cannot run until the node is back.
+    /// Returns the PDBs of the Pods that cannot run until the node is back.
     pub(crate) fn staying_budgets(&self) -> &BTreeSet<String> {
         &self.choice.staying_budgets
     }

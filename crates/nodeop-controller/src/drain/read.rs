@@ -49,7 +49,7 @@ pub(super) fn target<'a>(
         stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
         own_controllers: own_controllers(pass.context),
         own_namespace: &pass.context.requests.lease_namespace,
-        // A crash or a lost response can keep the time of the claim from the status.
+        // `claimTime` is missing if the status write after the claim was lost.
         since: entry.map(|entry| entry.claim_time.as_ref().map_or(pass.now, |time| time.0)),
         now: pass.now,
     }
@@ -294,7 +294,8 @@ async fn discount_finished_pods(
     Ok(())
 }
 
-/// Waits for memory with the deadline of a request, because its holders wait for their requests.
+/// Reserves memory. Other drains hold it while they wait for the API server, so the wait has the
+/// same timeout as a request.
 async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
     let reservation = async { Ok(context.drain_memory.reserve(size).await) };
     let action = "list pods after the drains of other nodes";

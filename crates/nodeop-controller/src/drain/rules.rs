@@ -38,8 +38,8 @@ pub(super) enum Rule {
     Returns,
     /// Not Ready, and a PDB that is not an operator's denies its eviction.
     BrokenAndDenied,
-    /// `drainOptions` forbid its eviction, although it is Ready and not pinned, and its PDB can
-    /// never allow it to restart in place.
+    /// Ready and not pinned, but it can neither leave nor stay: `drainOptions` forbid its eviction,
+    /// and its PDB can never allow a restart in place.
     Forbidden,
     /// `drainOptions` forbid its eviction: it has no controller and `force` is false, or an
     /// emptyDir and `deleteEmptyDirData` is false.
@@ -61,8 +61,8 @@ pub(super) enum Rule {
     /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
     /// Pods, or replicas on other nodes that are all Ready and not being drained.
     SpareReplica,
-    /// Any other Pod, such as a single replica on a local volume, or a Pod in a single-node
-    /// cluster.
+    /// Any other Pod, such as a single replica on a local volume without a PDB, or a Pod in a
+    /// single-node cluster.
     Pinned,
 }
 

@@ -65,7 +65,7 @@ pub(super) async fn fail_upgraded_nodes(
             break;
         }
         let mut entry = completed_entry(pass, name).await?;
-        // The annotations come first, because nothing follows the status of a failed operation.
+        // Write the Node first: once the status says `Failed`, no reconcile would retry this.
         let workloads = evidence.iter().map(|(shortfall, _)| &shortfall.workload);
         let Some(node) = add_to_record(pass, name, record.only(workloads)).await? else {
             continue;
@@ -109,7 +109,8 @@ pub(super) async fn add_to_record(
     Ok(Some(node))
 }
 
-/// Returns the entry of an upgraded node. Only the upgrade has that of an earlier attempt.
+/// Returns the entry of an upgraded node. If an earlier NodeOp upgraded the node, the entry comes
+/// from the status of the NodeOpUpgrade.
 async fn completed_entry(pass: &ReconcileContext<'_>, name: &str) -> Result<NodeStatus> {
     if let Some(entry) = pass.recorded_entry(name) {
         return Ok(entry.clone());

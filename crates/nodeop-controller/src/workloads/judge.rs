@@ -101,7 +101,7 @@ impl<'a> BeforeCommand<'a> {
 /// Whether a Pod without a node may be waiting for a node that will come back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capacity {
-    /// It is not: the cluster has all the nodes that it is going to have.
+    /// No node is away, so waiting brings no further capacity.
     Complete,
     /// This operation has cordoned another node.
     NodeInProgress,
