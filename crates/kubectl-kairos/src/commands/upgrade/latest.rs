@@ -99,11 +99,7 @@ pub(super) async fn for_upgrade(
     let registry = flags.registry_or(prefix)?;
     if !is_published(tag) {
         let digest = registry.digest(name, tag).await?;
-        return Ok(choose::next_digest(
-            upgrade,
-            &format!("{repository}:{tag}"),
-            &digest,
-        ));
+        return choose::next_digest(upgrade, &format!("{repository}:{tag}"), &digest);
     }
     let selection = Selection::new(&connection.nodes().await?, node_selector)?;
     let current = selection.release_in(tag)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
+use api_types::conditions::Reason;
 use api_types::nodeop::{NodePhase, NodeReason, digest_in};
 use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase};
 use k8s_openapi::api::core::v1::Node;
@@ -42,6 +43,13 @@ pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Resul
         upgrade.phase() != Some(UpgradePhase::Failed),
         "{upgrade} has failed. It gets no newer image until you retry it or set an image by hand. \
          See {status}."
+    );
+    let conditions = &upgrade.status.conditions;
+    ensure!(
+        !conditions.iter().any(|it| it.reason == Reason::Restored),
+        "{upgrade} was restored without its history, so the newest image may be one that has \
+         failed before. Nothing was changed. Set an image by hand, or retry the upgrade to accept \
+         that."
     );
     Ok(())
 }
@@ -93,24 +101,41 @@ pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
         })
 }
 
-/// Chooses for a user's own image, whose `REPOSITORY:TAG` now has this digest.
-pub(super) fn next_digest(upgrade: &Operation, tagged: &str, digest: &str) -> Choice {
+/// Chooses for a user's own image, whose `REPOSITORY:TAG` now has this digest. Fails if the tag has
+/// moved back while the upgrade is still going to install the withdrawn image.
+pub(super) fn next_digest(
+    upgrade: &Operation,
+    tagged: &str,
+    digest: &str,
+) -> anyhow::Result<Choice> {
     let image = upgrade.spec["image"].as_str().unwrap_or_default();
     let resolved = upgrade
         .status
         .image
         .as_ref()
         .filter(|resolved| resolved.name == image);
-    if digest_in(image).or_else(|| resolved?.digest.as_deref()) == Some(digest) {
-        return Choice::Keep(format!("{tagged} is still {digest}."));
+    let current = digest_in(image).or_else(|| resolved?.digest.as_deref());
+    if current == Some(digest) {
+        return Ok(Choice::Keep(format!("{tagged} is still {digest}.")));
     }
-    let has_digest =
-        |entry: &HistoryEntry| digest_in(&entry.image).or(entry.digest.as_deref()) == Some(digest);
     let next = format!("{tagged}@{digest}");
-    if upgrade.status.history.iter().any(has_digest) {
-        return tried_before(&next);
+    let history = &upgrade.status.history;
+    if !history.iter().any(|entry| digest_of(entry) == Some(digest)) {
+        return Ok(Choice::Set(next));
     }
-    Choice::Set(next)
+    // The return to an earlier digest also waits with an image that the tag does not name.
+    let is_return = history.iter().any(|entry| digest_of(entry) == current);
+    let is_waiting = upgrade.phase().is_some() && !upgrade.is_finished();
+    ensure!(
+        !is_waiting || is_return,
+        "{tagged} has moved back to an earlier image, but {upgrade} is still going to install \
+         {image}. Nothing was changed. If that image was withdrawn, upgrade to {next} by hand."
+    );
+    Ok(tried_before(&next))
+}
+
+fn digest_of(entry: &HistoryEntry) -> Option<&str> {
+    digest_in(&entry.image).or(entry.digest.as_deref())
 }
 
 fn tried_before(image: &str) -> Choice {

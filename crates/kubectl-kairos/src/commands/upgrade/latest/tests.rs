@@ -236,11 +236,37 @@ fn a_digest_that_the_upgrade_has_or_had_is_not_set() {
         let mut upgrade = completed("os:stable", &[]);
         upgrade.status = serde_saphyr::from_str(status).unwrap();
         check(
-            &describe(Ok(choose::next_digest(&upgrade, "os:stable", DIGEST))),
+            &describe(choose::next_digest(&upgrade, "os:stable", DIGEST)),
             "keep",
             part,
         );
     }
+}
+
+#[test]
+fn a_tag_that_moves_back_while_the_upgrade_waits_is_reported() {
+    let history = "[{image: 'os:stable@sha256:new', result: Installed}, \
+                   {image: 'os:stable@sha256:old', result: Installed}]";
+    for (phase, digest, verb, part) in [
+        ("Pending", "withdrawn", "fail", "has moved back"),
+        ("Completed", "withdrawn", "keep", "history"),
+        ("Running", "old", "keep", "history"),
+    ] {
+        let mut upgrade = operation(phase, &[]);
+        upgrade.spec = json!({"image": format!("os:stable@sha256:{digest}")});
+        upgrade.status.history = serde_saphyr::from_str(history).unwrap();
+        let choice = choose::next_digest(&upgrade, "os:stable", DIGEST);
+        check(&describe(choice), verb, part);
+    }
+}
+
+#[tokio::test]
+async fn a_restored_upgrade_gets_no_image_because_its_history_is_lost() {
+    let mut upgrade = completed("os:stable", &[]);
+    let conditions = json!([{"type": "Complete", "status": "True", "message": "",
+        "reason": "Restored", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+    upgrade.status.conditions = serde_json::from_value(conditions).unwrap();
+    check(&outcome(Some(&upgrade), &[], "").await, "fail", "restored");
 }
 
 #[tokio::test]
