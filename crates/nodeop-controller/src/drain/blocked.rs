@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::SignedDuration;
-use kube::ResourceExt as _;
+use kube::ResourceExt;
 use operator_runtime::api::Result;
 
 use super::budgets;
@@ -53,7 +53,7 @@ impl DrainPlan {
         let namespaces: BTreeSet<String> = self
             .budgets
             .iter()
-            .filter_map(|budget| budget.namespace())
+            .filter_map(ResourceExt::namespace)
             .collect();
         let mut is_any_coming = false;
         for namespace in &namespaces {

@@ -21,7 +21,7 @@ use crate::workloads::workload::Workload;
 /// Label by which a Deployment of this operator selects its Pods.
 const LABEL_APP: &str = "app.kubernetes.io/name";
 
-/// Namespace and name of a PersistentVolumeClaim.
+/// Namespace and name of a `PersistentVolumeClaim`.
 pub(super) type ClaimName = (String, String);
 
 /// Everything that the rule of a Pod depends on, besides the Pod itself.

@@ -27,6 +27,10 @@ pub(super) struct Census {
 
 /// Where a Pod is, seen from the node whose workloads are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(
+    clippy::enum_variant_names,
+    reason = "`No` and `This` would not read as places"
+)]
 pub(super) enum Location {
     ThisNode,
     /// This node has completed the operation.

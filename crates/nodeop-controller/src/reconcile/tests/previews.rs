@@ -154,8 +154,8 @@ async fn the_preview_does_not_warn_about_our_own_controllers() {
         let mut world = rolling(&["a", "b"], &json!({"paused": true}));
         let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment",
             "name": "upgrade-controller", "uid": "u", "controller": true});
-        let owned = json!({"metadata": {"ownerReferences": [owner]}});
-        deploy(&world, "Deployment", "ours", &["a"], &owned);
+        let pod = json!({"metadata": {"ownerReferences": [owner]}});
+        deploy(&world, "Deployment", "ours", &["a"], &pod);
         move_to(&world, &pod_path("ours-0"), namespace);
         world.reconcile().await.unwrap();
         assert_eq!(previewed(&world, "warnings").len(), warnings, "{namespace}");
