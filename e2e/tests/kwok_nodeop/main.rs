@@ -59,7 +59,12 @@ async fn cluster() -> &'static Arc<Cluster> {
                 .argument("--pod-start-seconds=10")
                 .start(&cluster)
                 .unwrap();
-            upgrade.await.unwrap().start(&cluster).unwrap();
+            upgrade
+                .await
+                .unwrap()
+                .argument(&format!("--agent-image={AGENT_IMAGE}"))
+                .start(&cluster)
+                .unwrap();
             Arc::new(cluster)
         })
         .await
