@@ -139,10 +139,7 @@ impl Machines {
             PAGE.contains(&format!("kubectl kairos {command}")),
             "{command}"
         );
-        let command = command
-            .replace("NODE", node)
-            .replace("IMAGE", FIXED)
-            .replace("NAME", "kairos");
+        let command = command.replace("NODE", node).replace("IMAGE", FIXED);
         let args: Vec<&str> = command.split(' ').collect();
         let [output, _] = kairos(&self.world.cluster, self.world.name(), TIMEOUT, &args).await;
         output
@@ -168,7 +165,7 @@ async fn after_bad_image(name: &str, remedy: impl AsyncFnOnce(&Machines, &str)) 
         let failed = machines.wait_for(UpgradePhase::Failed).await;
         assert_eq!(failed, machines.running(BAD));
         assert_eq!(failed, machines.nodes[..1]);
-        let shown = machines.follow("status NAME", "").await;
+        let shown = machines.follow("status kairos", "").await;
         println!("{shown}");
         for text in ["CrashLoopBackOff", &format!("rollback {}`", failed[0])] {
             assert!(shown.contains(text), "{shown}");
