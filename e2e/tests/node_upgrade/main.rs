@@ -122,7 +122,8 @@ async fn a_failing_agent_stops_after_the_first_node(fixture: &Fixture) {
 }
 
 async fn the_plugin_upgrades_node_by_node(fixture: &Fixture) {
-    let line = format!("upgrade {EXAMPLE_IMAGE} -l kairos.io/managed=true");
+    // The failed upgrade selects the same nodes, so a second one needs a name.
+    let line = format!("upgrade {EXAMPLE_IMAGE} --name {EXAMPLE_NAME} -l kairos.io/managed=true");
     let args: Vec<&str> = line.split(' ').collect();
     let [progress, _] = kairos(&fixture.world.cluster, fixture.world.name(), TIMEOUT, &args).await;
     let created = format!("nodeopupgrade/{EXAMPLE_NAME} created\n");
