@@ -88,7 +88,9 @@ fn is_on_its_way(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> 
     }
     let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
     match Cause::of(pod) {
-        Cause::Preparing(_) | Cause::Running => has_changed_within(timeout.max(MIN_START_TIME)),
+        Cause::Preparing(_) | Cause::Running | Cause::JustStarted => {
+            has_changed_within(timeout.max(MIN_START_TIME))
+        }
         // The Pod may be scheduled once a node that was cordoned earlier is back.
         Cause::Unscheduled(_) => {
             entry.step == Some(NodeStep::Draining)

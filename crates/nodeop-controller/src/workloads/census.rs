@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 
-use super::pods::{Runs, is_available, is_steady};
+use super::pods::{Runs, is_available, is_steady, restarts};
 use super::record::Record;
 use super::unready::UnreadyPod;
 use super::workload::Workload;
@@ -73,7 +73,6 @@ impl Tally {
         }
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
-        // A container without a readiness probe is Ready between its crashes.
         let is_ready = match location {
             Location::UpgradedNode(_) => is_steady(pod, now),
             _ => is_available(pod) && !has_restarted,
@@ -93,7 +92,7 @@ impl Tally {
         }
         let is_upgraded = matches!(location, Location::UpgradedNode(_));
         if !is_upgraded || self.on_upgraded_nodes().count() < MAX_BLAMED_NODES {
-            let describe = if is_available(pod) {
+            let describe = if is_available(pod) && (has_restarted || restarts(pod) > 0) {
                 UnreadyPod::flapping
             } else {
                 UnreadyPod::of

@@ -102,8 +102,7 @@ fn run_id(pod: &Pod) -> String {
 /// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
 /// anew whenever the node does.
 pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Timestamp) -> bool {
-    let since = ready_condition(pod).and_then(|ready| ready.last_transition_time.as_ref());
-    since.is_some_and(|since| now.duration_since(since.0).abs() < soak.clamp(SETTLE, STABLE_RUN))
+    has_readiness_changed_within(pod, soak.clamp(SETTLE, STABLE_RUN), now)
         && containers(pod)
             .filter(|container| container.restart_count > 0)
             .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
@@ -116,9 +115,20 @@ pub(super) fn is_crash_looping(pod: &Pod, now: Timestamp) -> bool {
         && may_be_between_crashes(pod, STABLE_RUN, now)
 }
 
-/// Reports whether the Pod is Ready, and not just for the moment between two crashes.
+/// Reports whether the Pod is Ready, and not just for the moment before a crash. A container
+/// without a readiness probe is Ready as soon as it starts, so it has to run for a while.
 pub(crate) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
-    is_available(pod) && !may_be_between_crashes(pod, SETTLE, now)
+    let lacks_probe = pod
+        .spec
+        .iter()
+        .flat_map(|spec| &spec.containers)
+        .any(|container| container.readiness_probe.is_none());
+    let is_unproven = lacks_probe && has_readiness_changed_within(pod, SETTLE, now);
+    is_available(pod) && !is_unproven && !may_be_between_crashes(pod, SETTLE, now)
+}
+
+fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp) -> bool {
+    readiness_changed_at(pod).is_some_and(|changed| now.duration_since(changed).abs() < time)
 }
 
 /// Reports whether the Pod has ended, or will never be Ready again because a part of its work is
@@ -144,7 +154,7 @@ pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
         .flat_map(|status| status.container_statuses.iter().flatten())
 }
 
-fn restarts(pod: &Pod) -> i64 {
+pub(super) fn restarts(pod: &Pod) -> i64 {
     containers(pod)
         .map(|container| i64::from(container.restart_count))
         .sum()

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
 
-use super::pods::{containers, node_of};
+use super::pods::{containers, is_available, node_of};
 use crate::state::observed::phase;
 
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
@@ -29,6 +29,8 @@ pub(crate) enum Cause {
     Preparing(String),
     /// Its containers run, but a probe or a readiness gate has not passed.
     Running,
+    /// It is Ready, but only because its containers have just started.
+    JustStarted,
 }
 
 impl Cause {
@@ -52,6 +54,7 @@ impl Cause {
             .find_map(Self::of_container);
         match of_container {
             Some(cause) => cause,
+            None if is_available(pod) => Self::JustStarted,
             None if phase(pod) == Some("Running") => Self::Running,
             None => Self::Preparing("Pending".to_owned()),
         }
@@ -119,7 +122,9 @@ impl UnreadyPod {
             Cause::NotCreated(_) | Cause::Preparing(_) => {
                 format!("Run `kubectl -n {namespace} describe pod {name}`.")
             }
-            Cause::Running => "If the Pod is only slow, raise workloadTimeoutSeconds.".to_owned(),
+            Cause::Running | Cause::JustStarted => {
+                "If the Pod is only slow, raise workloadTimeoutSeconds.".to_owned()
+            }
         }
     }
 }
@@ -134,6 +139,7 @@ impl fmt::Display for UnreadyPod {
             | Cause::NotCreated(text)
             | Cause::Preparing(text) => text,
             Cause::Running => "running, but not Ready",
+            Cause::JustStarted => "just started",
         };
         match &self.node {
             Some(node) => write!(formatter, "Pod {} on {node}: {cause}", self.name),

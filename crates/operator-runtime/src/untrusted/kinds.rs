@@ -31,7 +31,8 @@ const SHORT_METADATA: Fields = fields! {
     "deletionTimestamp", "ownerReferences",
 };
 const CONDITION: Fields = fields! {"type", "status", "reason", "message", "lastTransitionTime"};
-const CONTAINER: Fields = fields! {"name", "image", "restartPolicy"};
+/// Of a probe, only its presence matters.
+const CONTAINER: Fields = fields! {"name", "image", "restartPolicy", "readinessProbe": {}};
 const CONTAINER_STATUS: Fields = fields! {
     "name", "image", "imageID", "state", "lastState", "ready", "started", "restartCount",
 };

@@ -132,6 +132,33 @@ async fn a_replacement_that_is_briefly_ready_at_each_restart_ends_the_drain() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replacement_without_a_readiness_probe_has_to_survive_its_start() {
+    let probe = json!({"httpGet": {"path": "/healthz", "port": 8080}});
+    for (probe, crashes) in [(&probe, false), (&Value::Null, false), (&Value::Null, true)] {
+        let mut world = failing_replacement(&json!({}), |_| {}).await;
+        let containers = json!([{"name": "web", "readinessProbe": probe}]);
+        world.patch(
+            &pod_path("web-1"),
+            json!({"spec": {"containers": containers}}),
+        );
+        set_pod_ready(&world, "web-1", true);
+        for _ in 0..8 {
+            world.reconcile().await.unwrap();
+        }
+        assert_eq!(is_written(&world, "b"), !probe.is_null());
+        if crashes {
+            assert!(message(&world, "b").contains("web-1 on a: just started"));
+            set_pod_ready(&world, "web-1", false);
+            run_for(&mut world, 650).await;
+            assert_only_first_node_failed(&world, "web-1 on a");
+        } else {
+            run_for(&mut world, 20).await;
+            assert!(is_written(&world, "b"));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_drain_outlasts_a_missed_probe_on_a_completed_node() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["a", "b", "b"], &json!({}));
