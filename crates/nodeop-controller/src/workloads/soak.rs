@@ -123,6 +123,14 @@ async fn check_workloads(
         timeouts.interrupt_soak(entry, pass.now);
         forget_runs(&mut wait);
     }
+    // A Pod may need a database that is down with another node. A DaemonSet is judged without delay.
+    let lacks_application = census
+        .shortfalls
+        .iter()
+        .any(|it| !it.workload.is_daemon_set());
+    if lacks_application && is_slower_node_away(pass, entry) {
+        restart_workloads(entry, pass.now);
+    }
     let remaining = timeouts.remaining(entry, Some(WaitReason::WorkloadsNotReady), pass.now);
     let deadline = Deadline::after(remaining);
     if deadline == Deadline::Passed && !census.shortfalls.is_empty() {
@@ -131,6 +139,16 @@ async fn check_workloads(
 
     let verdict = situation.judge(&census.shortfalls, deadline);
     act(pass, node, entry, wait, &record, &census, verdict).await
+}
+
+/// Reports whether a node that was cordoned before this one came back is still being written or
+/// rebooted. One that waits for its reboot does not count, because it may be waiting for this node.
+fn is_slower_node_away(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
+    use NodeStep::{Rebooting, Running, Verifying};
+    pass.recorded_entries().any(|other| {
+        matches!(other.step, Some(Running | Rebooting | Verifying))
+            && other.claim_time <= entry.since
+    })
 }
 
 async fn act(

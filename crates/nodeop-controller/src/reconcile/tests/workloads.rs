@@ -508,3 +508,21 @@ async fn a_server_does_not_answer_for_an_addon_that_was_crash_looping_or_whose_n
     wait_out_workload_timeout(&mut world).await;
     assert_eq!(world.entry("cp-1").phase, NodePhase::Completed);
 }
+
+/// The Pod may need a database that is down with the other node.
+#[tokio::test(start_paused = true)]
+async fn a_pod_on_a_rebooted_node_has_its_whole_timeout_after_a_slower_node_is_back() {
+    let mut world = draining_upgrade(&["a", "b"], &json!({"concurrency": 2}));
+    deploy(&world, "StatefulSet", "app", &["a"], &pinned());
+    world.reach("b", NodeStep::Rebooting).await;
+    world.reach("a", NodeStep::Verifying).await;
+    set_pod_ready(&world, "app-0", false);
+    pass_verification(&mut world).await;
+    run_for(&mut world, 700).await;
+    assert_eq!(world.entry("b").step, Some(NodeStep::Rebooting));
+    complete(&mut world, "b").await;
+    run_for(&mut world, 550).await;
+    assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
+    run_for(&mut world, 100).await;
+    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "app-0 on a");
+}
