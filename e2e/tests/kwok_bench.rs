@@ -1,5 +1,5 @@
 //! Runs the benchmark at its smallest size, so that it cannot break unnoticed. Its figures are not
-//! checked, because they depend on the machine. It starts seven clusters, so it runs only nightly.
+//! checked, because they depend on the machine. It starts eight clusters, so it runs only nightly.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -18,7 +18,7 @@ fn every_scenario_of_the_benchmark_reports_its_figures() {
         ("times as long", 2),
         ("of them for Events", 2),
         ("requests per node and minute", 1),
-        ("requests per minute", 2),
+        ("requests per minute", 3),
     ] {
         assert_eq!(report.matches(figure).count(), count, "{figure}:\n{report}");
     }

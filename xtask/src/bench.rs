@@ -28,8 +28,11 @@ pub(crate) struct Arguments {
     /// command: a plain command on all nodes. rolling: 8 of 200 nodes drained and rebooted one by
     /// one. blocked-drain: 20 drains that a PodDisruptionBudget blocks. min-ready: one node that
     /// waits out its minimum time in the Ready state. workloads: one rebooted node that waits for
-    /// ten workloads. builds: the time and disk space of three OSArtifacts, which needs root.
-    #[arg(value_parser = ["command", "rolling", "blocked-drain", "min-ready", "workloads", BUILDS])]
+    /// ten workloads. replacements: one drained node whose ten Pods do not start on a rebooted one.
+    /// builds: the time and disk space of three OSArtifacts, which needs root.
+    #[arg(value_parser = [
+        "command", "rolling", "blocked-drain", "min-ready", "workloads", "replacements", BUILDS,
+    ])]
     scenarios: Vec<String>,
     /// Number of nodes in the scenario `command`.
     #[arg(long, default_value_t = 500)]

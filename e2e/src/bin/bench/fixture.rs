@@ -34,7 +34,7 @@ const CONTROLLER: &str = "nodeop-controller";
 const ROLE_LABEL: &str = "bench";
 /// Name of the NodeOp and of each ReplicaSet.
 pub(crate) const NAME: &str = "bench";
-/// Number of workloads in [`Workload::Stuck`].
+/// Number of workloads in [`Workload::Stuck`] and [`Workload::Broken`].
 pub(crate) const STUCK_WORKLOADS: usize = 10;
 
 /// What runs on each selected node.
@@ -47,6 +47,8 @@ pub(crate) enum Workload {
     Blocked,
     /// One Pod each of several workloads in as many namespaces, whose replacements never start.
     Stuck,
+    /// The same, but not on the first node. The replacements move there, and never become Ready.
+    Broken,
 }
 
 /// Numbers of the controller's requests so far.
@@ -89,7 +91,7 @@ impl Fixture {
             client,
             cluster,
         };
-        if workload == Workload::Stuck {
+        if matches!(workload, Workload::Stuck | Workload::Broken) {
             for index in 0..STUCK_WORKLOADS {
                 let name = format!("team-{index}");
                 let namespace =
@@ -108,26 +110,32 @@ impl Fixture {
         let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), namespace);
         let has_account = wait::until(async || accounts.get("default").await.is_ok()).await;
         ensure!(has_account, "the default ServiceAccount was not created");
-        let count = self.selected.len();
+        // The stages leave a Pod with the image `unpullable` Pending.
+        let (nodes, replacement_image) = match (workload, &self.selected[..]) {
+            (Workload::Broken, [_, others @ ..]) => (others, "unpullable"),
+            (_, all) => (all, "app"),
+        };
+        let count = nodes.len();
         let (replicas, replacement_role) = match workload {
             Workload::None => return Ok(()),
             Workload::Evictable => (count, "spare"),
             Workload::Blocked => (count + 1, "nowhere"),
             Workload::Stuck => (count, "nowhere"),
+            Workload::Broken => (count, "selected"),
         };
         let labels = json!({"app": NAME});
-        let containers = json!([{"name": "app", "image": "app"}]);
-        // The ReplicaSet adopts these Pods, so each selected node has exactly one.
-        for node in &self.selected {
+        let containers = |image| json!([{"name": "app", "image": image}]);
+        // The ReplicaSet adopts these Pods, so each of the nodes has exactly one.
+        for node in nodes {
             self.apply(json!({
                 "apiVersion": "v1", "kind": "Pod",
                 "metadata": {"name": workload_pod(node), "namespace": namespace, "labels": labels},
-                "spec": {"nodeName": node, "containers": containers},
+                "spec": {"nodeName": node, "containers": containers("app")},
             }))
             .await?;
         }
-        let spec =
-            json!({"nodeSelector": {ROLE_LABEL: replacement_role}, "containers": containers});
+        let spec = json!({"nodeSelector": {ROLE_LABEL: replacement_role},
+            "containers": containers(replacement_image)});
         let metadata = json!({"name": NAME, "namespace": namespace});
         self.apply(json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata,

@@ -12,7 +12,7 @@ mod usage;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use api_types::nodeop::{NodeOpStatus, NodeStep, Phase};
+use api_types::nodeop::{NodeOpStatus, NodePhase, NodeStep, Phase};
 use clap::{Parser, ValueEnum};
 use e2e::world::has_finished;
 use serde_json::{Value, json};
@@ -42,6 +42,7 @@ enum Scenario {
     BlockedDrain,
     MinReady,
     Workloads,
+    Replacements,
     Builds,
 }
 
@@ -96,6 +97,7 @@ async fn main() -> anyhow::Result<()> {
             Scenario::BlockedDrain,
             Scenario::MinReady,
             Scenario::Workloads,
+            Scenario::Replacements,
         ],
         selected => selected,
     };
@@ -106,6 +108,7 @@ async fn main() -> anyhow::Result<()> {
             Scenario::BlockedDrain => Box::pin(blocked_drain(&scale)).await?,
             Scenario::MinReady => Box::pin(min_ready(&scale)).await?,
             Scenario::Workloads => Box::pin(workloads(&scale)).await?,
+            Scenario::Replacements => Box::pin(replacements(&scale)).await?,
             Scenario::Builds => Box::pin(builds::run()).await?,
         }
     }
@@ -174,6 +177,16 @@ async fn workloads(scale: &Scale) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn replacements(scale: &Scale) -> anyhow::Result<()> {
+    println!("replacements: one drained node waiting for {STUCK_WORKLOADS} replacements");
+    let fixture = Fixture::start(2, 2, Workload::Broken, scale.settle).await?;
+    let spec =
+        json!({"concurrency": 1, "drainOptions": {"enabled": true}, "rebootOnSuccess": true});
+    let rate = request_rate(&fixture, spec, NodeStep::Draining, scale.window).await?;
+    println!("  {rate:.1} requests per minute");
+    Ok(())
+}
+
 /// A NodeOp that has completed.
 struct Run {
     elapsed: Duration,
@@ -211,7 +224,7 @@ async fn complete(fixture: Fixture, spec: Value) -> anyhow::Result<Run> {
     Ok(Run { elapsed, created })
 }
 
-/// Returns the controller's requests per minute while all selected nodes stay at `step`.
+/// Returns the controller's requests per minute while all unfinished nodes stay at `step`.
 async fn request_rate(
     fixture: &Fixture,
     spec: Value,
@@ -224,7 +237,7 @@ async fn request_rate(
         status
             .node_statuses
             .values()
-            .filter(|entry| entry.step == Some(step))
+            .filter(|entry| entry.step == Some(step) || entry.phase == NodePhase::Completed)
             .count()
             == fixture.selected.len()
     };
@@ -232,7 +245,7 @@ async fn request_rate(
         let has_settled = |status: &NodeOpStatus| is_at_step(status) || has_finished(status);
         let status = fixture.wait_for_status(has_settled).await?;
         ensure!(
-            is_at_step(&status),
+            is_at_step(&status) && !has_finished(&status),
             "the nodes are not at {step:?}: {status:#?}"
         );
         Ok(())
