@@ -352,7 +352,7 @@ async fn unfinished(
         Progress::Failed(why) => wait(
             WaitReason::Retrying,
             format!(
-                "{}. The Job retries.",
+                "{}. The Job retries up to its backoffLimit.",
                 as_clause(&describe_failure("command", pod).unwrap_or(why))
             ),
         ),
