@@ -713,3 +713,20 @@ async fn an_operator_has_90_seconds_to_lift_its_pdb_before_the_drain_is_blocked(
     run_for(&mut world, 30).await;
     assert_eq!(reason(&world, "a"), "DrainBlocked");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_pod_keeps_its_volume_beside_an_operator_that_only_uses_storage() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "postgres", "a");
+    let claim = json!({"name": "pgdata", "persistentVolumeClaim": {"claimName": "postgres-0"}});
+    world.patch(
+        &pod_path("postgres-0"),
+        json!({"spec": {"volumes": [claim]}}),
+    );
+    deploy_with_volume(&world, "zigbee");
+    attach(&world, "zigbee");
+    settle(&mut world).await;
+    world.allow_all();
+    world.reach("a", NodeStep::Rebooting).await;
+    assert!(exists(&world, "zigbee-0"));
+}
