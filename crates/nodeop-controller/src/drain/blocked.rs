@@ -39,6 +39,8 @@ impl DrainPlan {
         let patience = match entry.reason {
             // It stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
+            // Storage keeps its PDB closed while the drain holds back a Pod with a volume.
+            _ if needs_operator && !self.choice.last_ready.is_empty() => return Ok(true),
             _ if needs_operator => PATIENCE,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
             _ => SignedDuration::ZERO,

@@ -86,13 +86,18 @@ impl DrainPlan {
         let deadline = Instant::now() + context.requests.timeout / 2;
         let (critical, others): (Vec<_>, Vec<_>) =
             choice.evict.iter().partition(|(pod, _)| is_critical(pod));
+        // The replacement of a last Ready Pod may need a pinned database in order to start.
+        let awaits_replacement = choice.last_ready.iter().any(|(pod, _)| !is_critical(pod));
+        let (deferred, others): (Vec<_>, Vec<_>) = others
+            .into_iter()
+            .partition(|(_, rule)| awaits_replacement && *rule == Rule::FreesVolume);
         let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
         let one = |pod| self.evict_one(context, node, pod, deadline);
         left.extend(run_evictions(others.into_iter().map(one).collect()).await);
         // Critical Pods wait until the others are gone, but not for those that are blocked:
         // Longhorn's PDB, for example, may be waiting for the volume of a critical Pod.
         let mut is_advancing = left.iter().any(|left| !left.is_blocked);
-        if !is_advancing && choice.last_ready.iter().all(|(pod, _)| is_critical(pod)) {
+        if !is_advancing && !awaits_replacement {
             left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
             is_advancing = left.iter().any(|left| !left.is_blocked);
         } else {
@@ -100,6 +105,8 @@ impl DrainPlan {
             left.extend(critical.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
         }
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
+        let why = "it fits no other node, so it is evicted after the Pods that do";
+        left.extend(deferred.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
         let progress = if is_advancing {
             Progress::Advancing
         } else if left.iter().any(|left| left.is_blocked)

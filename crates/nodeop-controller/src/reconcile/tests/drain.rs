@@ -730,3 +730,18 @@ async fn a_pinned_pod_keeps_its_volume_beside_an_operator_that_only_uses_storage
     world.reach("a", NodeStep::Rebooting).await;
     assert!(exists(&world, "zigbee-0"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_database_frees_its_volume_only_after_a_client_has_started_elsewhere() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "engine", "a");
+    deploy_with_volume(&world, "db");
+    attach(&world, "db");
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    run_for(&mut world, 150).await;
+    assert_eq!(reason(&world, "a"), "Draining");
+    assert!(exists(&world, "db-0") && !exists(&world, "web-0"));
+    add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+    settle(&mut world).await;
+    assert!(!exists(&world, "db-0"));
+}
