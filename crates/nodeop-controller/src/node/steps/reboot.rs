@@ -165,6 +165,7 @@ async fn create_reboot_pod(
     };
     // The status has to name these Pods before they restart.
     if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
+        kept_pods.log();
         return prepare_again;
     }
     let (Some(boot), Some(limit)) = (&entry.boot_id, limit(pass, entry)) else {
