@@ -22,6 +22,7 @@ use crate::workloads::workload::Workload;
 /// Without a reboot, nothing restarts in place: a Pod that an option protects is `Forbidden`, and a
 /// pinned one counts as `Movable`. A test keeps the table in `docs/behavior/nodeop.md` equal to this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter, IntoStaticStr)]
+#[cfg_attr(test, derive(strum::EnumMessage))]
 pub(super) enum Rule {
     /// A Pod that the controller cannot read.
     Unreadable,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_WORKLOADS};
 use serde_json::{Value, json};
+use strum::EnumMessage as _;
 
 use super::*;
 use crate::drain::tests::{Setting, nodes, options, owner, pod};
@@ -98,14 +99,14 @@ fn open_pdb() -> Given {
 #[test]
 fn the_documented_table_has_each_rule_in_order_with_its_action_and_reason() {
     let page = include_str!("../../../../../docs/behavior/nodeop.md");
-    let documented: Vec<[&str; 3]> = page
+    let documented: Vec<[&str; 4]> = page
         .lines()
         .skip_while(|line| !line.starts_with("| rule | Pod |"))
         .skip(2)
         .take_while(|line| line.starts_with('|'))
         .map(|line| {
             let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-            [cells[1].trim_matches('`'), cells[3], cells[4]]
+            [cells[1].trim_matches('`'), cells[2], cells[3], cells[4]]
         })
         .collect();
     let describe = |action| match action {
@@ -117,8 +118,11 @@ fn the_documented_table_has_each_rule_in_order_with_its_action_and_reason() {
         Action::AwaitReplacement => "Evicts it when a replacement is Ready.",
         Action::Evict => "Evicts it.",
     };
-    let expected: Vec<[&str; 3]> = Rule::iter()
-        .map(|rule| [rule.into(), describe(rule.action()), rule.why()])
+    let expected: Vec<[String; 4]> = Rule::iter()
+        .map(|rule| {
+            let comment = rule.get_documentation().unwrap().trim().replace('\n', " ");
+            [rule.into(), &*comment, describe(rule.action()), rule.why()].map(str::to_owned)
+        })
         .collect();
     assert_eq!(documented, expected);
 }
