@@ -181,12 +181,14 @@ impl World {
             .iter()
             .filter(|pod| !self.looks_unstable(pod, node))
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
+        let degraded = self.degraded_by_lost_node();
         let request = self.history.operations[operation].request.clone();
         self.history.node(node).claimed_for = Some(request);
         let attempt = self.history.attempt(operation, node);
         attempt.claimed_at = now;
         attempt.specs_since = specs_since;
         attempt.serving_before = serving;
+        attempt.degraded = degraded;
         attempt.awaited.clear();
         attempt.had_daemon |= has_daemon;
     }

@@ -1,7 +1,9 @@
 //! G9: a reboot respects PDBs, and a node keeps its slot until its workloads are back.
 
+use std::collections::BTreeSet;
+
 use super::REACTION;
-use crate::machines::claimant;
+use crate::machines::{claimant, is_ready};
 use crate::state::machine::Power;
 use crate::state::workload::Profile;
 use crate::store::Object;
@@ -117,6 +119,7 @@ impl World {
         let has_replicas = self.workload(profile).is_some_and(|it| it.nodes.len() > 1);
         if is_last
             && has_replicas
+            && !attempt.degraded.contains(&profile)
             && self.fits_elsewhere(pod, node)
             && self.now + REACTION < attempt.claimed_at + timeout
         {
@@ -124,6 +127,25 @@ impl World {
             self.violate("G9 last-ready-pod-evicted", explanation);
         }
         self.await_workload(operation, node, profile);
+    }
+
+    /// Returns the workloads that show at most one Ready Pod while a node is deleted, or is down
+    /// without being claimed.
+    pub(super) fn degraded_by_lost_node(&self) -> BTreeSet<Profile> {
+        let is_any_lost = self.machines.keys().any(|name| {
+            self.node(name)
+                .is_none_or(|node| !is_ready(&node) && claimant(&node).is_none())
+        });
+        let ready = |profile| {
+            self.pods_of(profile)
+                .into_iter()
+                .filter(shows_ready)
+                .count()
+        };
+        self.profiles()
+            .into_iter()
+            .filter(|&profile| is_any_lost && ready(profile) <= 1)
+            .collect()
     }
 
     /// Reports whether a Pod on this node cannot be told from one that is between two crashes.

@@ -1,7 +1,7 @@
 //! What the user has asked for, and what has happened to each machine because of it. Nothing here
 //! comes from the spec of a NodeOp that the upgrade-controller has generated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -44,6 +44,9 @@ pub(crate) struct Attempt {
     pub(crate) specs_since: Seconds,
     /// The number of Pods that each workload had serving at the claim.
     pub(crate) serving_before: BTreeMap<Profile, usize>,
+    /// The workloads with only one Ready Pod at the claim, while a node was lost. G9 treats them as
+    /// single replicas.
+    pub(crate) degraded: BTreeSet<Profile>,
     /// The workloads that were disrupted and are not back, each with the Pods that it needs.
     pub(crate) awaited: BTreeMap<Profile, usize>,
     /// The DaemonSet was serving on the node at any claim.
