@@ -89,9 +89,14 @@ pub(crate) struct DryRunFlags {
 }
 
 impl DryRunFlags {
+    /// Reports whether this is a dry run.
+    pub(crate) fn is_set(&self) -> bool {
+        self.dry_run.is_some()
+    }
+
     /// In a dry run, prints the manifest. Reports whether it is a dry run.
     pub(crate) fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
-        if self.dry_run.is_some() {
+        if self.is_set() {
             let text = serde_saphyr::to_string(manifest)?;
             if manifest["spec"]["nodeSelector"] == json!(no_node()) {
                 let comment =
@@ -100,7 +105,7 @@ impl DryRunFlags {
             }
             terminal::print(&[text.trim_end().to_owned()])?;
         }
-        Ok(self.dry_run.is_some())
+        Ok(self.is_set())
     }
 }
 

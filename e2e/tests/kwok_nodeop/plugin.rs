@@ -562,6 +562,11 @@ async fn no_second_upgrade_is_created_beside_that_of_the_cluster() {
     let namespace = format!("--namespace {}`", own.name());
     let text = expect(&world, &upgrade, 1, "upgrade os:2 --name kairos-upgrade").await;
     assert!(text.contains(&namespace) && !text.contains("preview"));
+    assert!(text.contains("keeps that selector"));
+    let flags = "--dry-run=client --registry mirror --ca-file ca.pem";
+    let latest = format!("upgrade --latest -l {LABEL}={} {flags}", own.name());
+    let text = expect(&world, &latest, 1, "--latest --name kairos-upgrade").await;
+    assert!(text.replace('\'', "").contains(flags), "{text}");
     let by_flux = json!({"metadata": {"labels": {FLUX: "apps"}}});
     objects::patch(&own.api::<NodeOpUpgrade>(), "kairos-upgrade", by_flux).await;
     expect(&world, &upgrade, 1, "Flux manages it").await;

@@ -53,6 +53,18 @@ pub(super) struct LatestFlags {
 }
 
 impl LatestFlags {
+    /// Returns the flags that say how to reach the registry, as words of a command.
+    pub(super) fn registry_words(&self) -> impl Iterator<Item = &str> {
+        let ca_file = self.ca_file.as_ref().and_then(|path| path.to_str());
+        [
+            ("--registry", self.registry.as_deref()),
+            ("--ca-file", ca_file),
+        ]
+        .into_iter()
+        .filter_map(|(flag, value)| Some([flag, value?]))
+        .flatten()
+    }
+
     fn registry_or(&self, default: &str) -> anyhow::Result<Registry> {
         Registry::new(
             self.registry.as_deref().unwrap_or(default),

@@ -69,6 +69,16 @@ async fn advice(
     if arguments.preview {
         words.push("--preview");
     }
+    if arguments.dry_run.is_set() {
+        words.push("--dry-run=client");
+    }
+    words.extend(arguments.latest.registry_words());
     let command = connection.command(&shlex::try_join(words)?);
-    Ok(format!("{namespace}/{name}: To use it, run {command}."))
+    let caveat = match arguments.rollout.selector {
+        Some(_) if !arguments.preview => " It then keeps that selector for later images.",
+        _ => "",
+    };
+    Ok(format!(
+        "{namespace}/{name}: To use it, run {command}.{caveat}"
+    ))
 }
