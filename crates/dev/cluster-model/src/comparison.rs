@@ -11,6 +11,7 @@ mod cluster;
 mod damage;
 mod generate;
 mod good_image;
+mod known_limit;
 mod limit;
 mod reference;
 mod shrink;
@@ -20,7 +21,7 @@ use std::fmt;
 
 pub use self::bad_image::{BadImage, DefectKind};
 pub use self::cluster::Cluster;
-use self::limit::KnownLimit;
+use self::known_limit::KnownLimit;
 pub use self::reference::Verdict;
 use crate::run::Controllers;
 use crate::script::FIRST_OPERATION;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::limit::KnownLimit;
+use super::known_limit::KnownLimit;
 use crate::catalog::{Entry, is_default};
 use crate::scenario::{NAMESPACE, Operation, Role, Scenario, Shape};
 use crate::setting::Setting;

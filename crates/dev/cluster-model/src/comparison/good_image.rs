@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::cluster::Cluster;
-use super::limit::{KnownLimit, is_single_and_rolled};
+use super::known_limit::{KnownLimit, is_single_and_rolled};
 use super::reference::{Reference, Verdict};
 use super::upgrade::End;
 use crate::machines::claimant;

@@ -1,0 +1,82 @@
+//! The documented limits of the guarantees, and their remedies.
+
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
+
+/// A case in which `docs/guarantees.md` promises less. It counts only if its remedy works.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub(super) enum KnownLimit {
+    /// A broken addon rolls out after the soak of the first server.
+    BrokenAddon,
+    /// The image breaks every replica of a webhook that has to admit the Pods of the fix.
+    BrokenWebhook,
+    /// The broken Pods come from their user's rollout.
+    ConcurrentRollout,
+    /// All replicas of an application share a node with the pinned database that they need.
+    CrowdedClients,
+    /// A node has two of three local Postgres instances, whose PDBs never spare two.
+    CrowdedPostgres,
+    /// The broken Pods end `Failed`, like those that have done their work badly.
+    FailedPods,
+    /// A drain cannot tell a lost device from a full cluster, so no node is marked for repair.
+    LostDevice,
+    /// A drain spares a single replica only if it meets the second Pod of a rolling update.
+    SingleReplica,
+    /// The Pods of an ordered StatefulSet together need longer than the timeout.
+    SlowStatefulSet,
+    /// The user's PDB keeps a broken Pod on its node, and Longhorn's stays closed for its volume.
+    UnhealthyPodBudget,
+}
+
+impl KnownLimit {
+    pub(super) fn class(self) -> String {
+        format!("limit {self}")
+    }
+
+    pub(super) fn of_class(class: &str) -> Option<Self> {
+        Self::VARIANTS
+            .iter()
+            .copied()
+            .find(|it| it.class() == class)
+    }
+
+    /// Changes an application as the remedy says. `hosts` are the nodes without a taint.
+    pub(super) fn apply_remedy(self, app: &mut App, hosts: &[&'static str]) {
+        match self {
+            Self::BrokenAddon | Self::ConcurrentRollout => {
+                app.is_checked |= app.owner == Owner::Deployment && app.harm.is_some();
+            }
+            Self::FailedPods => {
+                app.is_checked |= matches!(app.owner, Owner::NodeProcess(_) | Owner::Machine(_));
+            }
+            Self::CrowdedClients if app.function == Function::Client => spread(app, hosts),
+            Self::CrowdedPostgres if app.function == Function::Postgres => spread(app, hosts),
+            Self::SingleReplica if is_single_and_rolled(app) => {
+                app.nodes.push(app.nodes[0]);
+                if app.placement == Placement::OnePerNode {
+                    spread(app, hosts);
+                }
+            }
+            Self::UnhealthyPodBudget if app.budget.is_some() => {
+                app.unhealthy_pods = UnhealthyPods::AlwaysAllow;
+            }
+            // The other remedies change the cluster or the upgrade.
+            _ => {}
+        }
+    }
+}
+
+/// Gives each replica its own node.
+fn spread(app: &mut App, hosts: &[&'static str]) {
+    app.placement = Placement::OnePerNode;
+    app.nodes = hosts.iter().copied().take(app.nodes.len()).collect();
+}
+
+pub(super) fn is_single_and_rolled(app: &App) -> bool {
+    app.nodes.len() == 1 && app.change == Some(Change::Rolled)
+}
