@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 
+use super::pod::claims;
 use crate::state::observed::phase;
 use crate::workloads::pods::runs_to_completion;
 
@@ -209,6 +210,15 @@ pub(crate) fn is_managed(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
     covering(budgets, pod)
         .iter()
         .any(|budget| custom_resource(budget, pod).is_some())
+}
+
+/// Reports whether an operator may keep this Pod's PDB closed until the node's volumes are
+/// detached, as Longhorn does for its instance managers. A Pod with a claim, such as a database or
+/// a Kafka broker, only uses storage. Rook runs Deployments, and does not wait for a detach.
+pub(super) fn may_await_detach(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    is_managed(budgets, pod)
+        && custom_owner(&pod.metadata).is_some()
+        && claims(pod).next().is_none()
 }
 
 /// Returns the custom resource that the PDB or the Pod belongs to.

@@ -147,7 +147,7 @@ impl DrainPlan {
         let mut left = not_evicted(pod, &error, &self.budgets);
         // Longhorn lifts its PDB only when no volume is attached to the node.
         if let Some(kept) = self.choice.with_claims.first()
-            && budgets::is_managed(&self.budgets, pod)
+            && budgets::may_await_detach(&self.budgets, pod)
             && may_be_budget(&error)
         {
             left.why = format!(

@@ -259,9 +259,11 @@ async fn awaited_volumes(
 ) -> Result<BTreeSet<ClaimName>> {
     let is_managed = |pod: &Pod| budgets::is_managed(budgets, pod);
     let may_hold_volume = |pod: &&Pod| claims(pod).next().is_some() && !is_managed(pod);
-    // A Pod with a claim of its own, such as a database, uses storage and waits for no detach.
-    let may_serve_volumes = |pod: &Pod| is_managed(pod) && claims(pod).next().is_none();
-    if pods.iter().any(may_serve_volumes) && pinned.iter().any(may_hold_volume) {
+    if pods
+        .iter()
+        .any(|pod| budgets::may_await_detach(budgets, pod))
+        && pinned.iter().any(may_hold_volume)
+    {
         attached_claims(pass, node).await
     } else {
         Ok(BTreeSet::new())

@@ -57,7 +57,8 @@ pub(super) enum Rule {
     HandsOver,
     /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
     NeverEvictable,
-    /// Pinned, with an attached volume, beside a Pod with an operator's PDB and no volume claim.
+    /// Pinned, with an attached volume, beside a Pod that may serve it: one of a custom resource,
+    /// with a PDB and without a volume claim.
     FreesVolume,
     /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
     /// Pods, or replicas on other nodes that are all Ready and not being drained.

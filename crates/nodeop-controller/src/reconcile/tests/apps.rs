@@ -108,6 +108,12 @@ pub(super) async fn broken(kind: &str, app: &str, nodes: &[&str]) -> World {
 pub(super) fn deploy_managed(world: &World, app: &str, node: &str) {
     deploy(world, "InstanceManager", app, &[node], &pinned());
     set_budget(world, app, Pdb::of(1).requiring(1).healthy(1));
+    let owner = json!({"apiVersion": "longhorn.io/v1beta2", "kind": "InstanceManager",
+        "name": app, "uid": app, "controller": true});
+    world.patch(
+        &pod_path(&format!("{app}-0")),
+        json!({"metadata": {"ownerReferences": [owner]}}),
+    );
     world.patch(&budget_path(app), owned_by_custom_resource());
 }
 

@@ -457,9 +457,7 @@ async fn critical_pods_are_evicted_when_the_others_have_gone_or_may_not_go() {
 #[tokio::test(start_paused = true)]
 async fn a_blocked_storage_pod_names_the_kept_pods_with_volumes_and_the_option() {
     let mut world = rolling(&["a", "b"], &json!({}));
-    deploy(&world, "ReplicaSet", "engine", &["a"], &pinned());
-    set_budget(&world, "engine", Pdb::of(1).requiring(1).healthy(1));
-    world.patch(&budget_path("engine"), owned_by_custom_resource());
+    deploy_managed(&world, "engine", "a");
     let volumes = json!({"spec": {"volumes": [{"name": "cache", "emptyDir": {}},
         {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     deploy(&world, "StatefulSet", "db", &["a"], &volumes);
@@ -715,20 +713,27 @@ async fn an_operator_has_90_seconds_to_lift_its_pdb_before_the_drain_is_blocked(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pinned_pod_keeps_its_volume_beside_an_operator_that_only_uses_storage() {
-    let mut world = rolling(&["a", "b"], &json!({}));
-    deploy_managed(&world, "postgres", "a");
-    let claim = json!({"name": "pgdata", "persistentVolumeClaim": {"claimName": "postgres-0"}});
-    world.patch(
-        &pod_path("postgres-0"),
-        json!({"spec": {"volumes": [claim]}}),
-    );
-    deploy_with_volume(&world, "zigbee");
-    attach(&world, "zigbee");
-    settle(&mut world).await;
-    world.allow_all();
-    world.reach("a", NodeStep::Rebooting).await;
-    assert!(exists(&world, "zigbee-0"));
+async fn a_pinned_pod_keeps_its_volume_beside_kafka_or_ceph_and_is_not_blamed_for_their_pdb() {
+    let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-0"}});
+    let broker = json!({"spec": {"volumes": [claim]}});
+    let osd = json!({"metadata": {"ownerReferences": [{"apiVersion": "apps/v1",
+        "kind": "ReplicaSet", "name": "osd", "uid": "osd", "controller": true}]}});
+    for changes in [broker, osd] {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy_managed(&world, "managed", "a");
+        world.patch(&pod_path("managed-0"), changes);
+        deploy_with_volume(&world, "zigbee");
+        attach(&world, "zigbee");
+        settle(&mut world).await;
+        let message = message(&world, "a");
+        assert!(
+            message.contains("managed-0") && !message.contains("zigbee"),
+            "{message}"
+        );
+        world.allow_all();
+        world.reach("a", NodeStep::Rebooting).await;
+        assert!(exists(&world, "zigbee-0"));
+    }
 }
 
 #[tokio::test(start_paused = true)]
