@@ -132,7 +132,7 @@ async fn a_failed_start_shows_the_end_of_the_log() {
     assert!(error.contains("unknown flag: --no-such-flag"), "{error}");
 }
 
-/// The demo itself compares the final status with the README.
+/// The demo itself checks the final status.
 #[test]
 fn the_demo_shows_an_upgrade_without_real_nodes() {
     let mut demo = std::process::Command::new(e2e::operator::binary("demo").unwrap());

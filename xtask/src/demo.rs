@@ -1,11 +1,9 @@
 //! `cargo xtask demo`: builds the demo and the binaries that it starts, and starts the demo.
 
-mod recording;
-
 use std::{
     fs,
     path::PathBuf,
-    process::{Command, ExitCode, ExitStatus, Stdio},
+    process::{Command, ExitCode, ExitStatus},
 };
 
 use anyhow::{Context, ensure};
@@ -56,7 +54,7 @@ pub(crate) struct Arguments {
     /// Leave the cluster running until Ctrl-C, and print how to use it.
     #[arg(long, conflicts_with = "without_root")]
     keep: bool,
-    /// Also save the output as an animated SVG image. The README shows docs/demo.svg.
+    /// Also save the upgrade as an animated SVG image. The README shows docs/demo.svg.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["without_root", "keep", "kairos_vm"])]
     record: Option<PathBuf>,
     /// Start a virtual machine that boots Kairos as the only node instead, and leave it running
@@ -155,20 +153,16 @@ fn with_real_nodes(
         return run_to_end(demo.arg("machine"));
     }
     demo.arg(if arguments.keep { "keep" } else { "all" });
-    let Some(path) = &arguments.record else {
-        return run_to_end(&mut demo);
-    };
-    let mut child = demo
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("failed to start the demo")?;
-    let lines = recording::record(child.stdout.take().context("the demo has no output")?);
-    let status = child.wait().context("failed to wait for the demo")?;
-    if status.success() {
-        fs::write(path, recording::svg(&lines?)?)
-            .with_context(|| format!("failed to write {}", path.display()))?;
+    if let Some(path) = &arguments.record {
+        // If the demo created the file, it would belong to root.
+        fs::File::options()
+            .append(true)
+            .create(true)
+            .open(path)
+            .with_context(|| format!("failed to open {}", path.display()))?;
+        demo.arg(std::path::absolute(path)?);
     }
-    Ok(exit_code(status))
+    run_to_end(&mut demo)
 }
 
 /// Returns the variable that tells the demo how many seconds have passed before its start.

@@ -3,13 +3,13 @@
 //! Ctrl-C stops everything that the demo started.
 
 mod availability;
-mod readme;
+mod recording;
 mod stand_in;
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
+use std::{env, fs};
 
 use anyhow::{Context as _, ensure};
 use e2e::assets::{self, Progress, Tool, Visibility};
@@ -21,6 +21,8 @@ use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::{self, Controller};
 use tokio::process::Command;
 use tokio::task::{block_in_place, spawn_blocking};
+
+use recording::Scene;
 
 const INSTALL: &str = "helm install kairos-operator charts/kairos-operator --create-namespace \
     -f e2e/src/bin/demo/values.yaml -n kairos-operator --wait --hide-notes";
@@ -45,12 +47,17 @@ const LEFT_OUT: &str = "\
 const WORKLOADS_RUN: &str =
     "kubectl rollout status statefulset/database deployment/web --timeout 3m";
 
-/// The commands of the README, in its order. It shows their output in this demo.
 const PREVIEW: &str = "kubectl kairos upgrade \
     quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1 --preview";
 const UPGRADE: &str = "kubectl apply -f deploy/examples/nodeopupgrade.yaml";
 const STATUS: &str = "kubectl kairos status kairos";
 const REPAIR: &str = "kubectl kairos upgrade registry.example.com/kairos/hadron:v4.1.3";
+const WATCH: &str = "kubectl kairos status kairos --watch";
+/// What the status shows after the first upgrade: some parts of two of its lines.
+const FALLBACK: [[&str; 3]; 2] = [
+    [UNLUCKY, "Failed", "v4.1.2 did not boot"],
+    ["control-plane", "Completed", "Upgraded v4.1.2"],
+];
 
 /// The Kairos image of the upgrade. The registry of the nodes has a stand-in under this name.
 const KAIROS: &str = "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1";
@@ -90,7 +97,10 @@ async fn main() -> anyhow::Result<()> {
     match env::args().nth(1).as_deref() {
         Some("without-root") => Box::pin(without_root()).await,
         Some("machine") => Box::pin(machine()).await,
-        keep => Box::pin(everything(keep == Some("keep"))).await,
+        keep => {
+            let recording = env::args_os().nth(2).map(PathBuf::from);
+            Box::pin(everything(keep == Some("keep"), recording.as_deref())).await
+        }
     }
 }
 
@@ -139,7 +149,7 @@ async fn without_root() -> anyhow::Result<()> {
     };
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
     shell.run(STATUS).await?;
-    shell.compare_with_readme(STATUS).await?;
+    shell.check_fallback().await?;
     conclude(started_at, &format!("{LEFT_OUT}\n{NEXT_STEPS}"));
     Ok(())
 }
@@ -161,8 +171,8 @@ async fn machine() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs all commands on four real nodes.
-async fn everything(keep: bool) -> anyhow::Result<()> {
+/// Runs all commands on four real nodes, and saves the upgrade as an image in `recording`.
+async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> {
     let started_at = start_of_command();
     println!("starting a control plane and four real nodes");
     let node = |name: &str| {
@@ -204,7 +214,7 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
 
     let images = nodes.images().clone();
     let last_step = spawn_blocking(move || prepare_last_step(&images));
-    show_upgrade(&shell, &cluster).await?;
+    show_upgrade(&shell, &cluster, recording).await?;
     heading(
         "Run a command on all nodes",
         "A NodeOp runs it with the node's root file system at /host.",
@@ -254,19 +264,29 @@ async fn everything(keep: bool) -> anyhow::Result<()> {
 }
 
 /// Shows an upgrade that stops at the node whose new system does not boot, and its repair.
-async fn show_upgrade(shell: &Shell, cluster: &Cluster) -> anyhow::Result<()> {
+async fn show_upgrade(
+    shell: &Shell,
+    cluster: &Cluster,
+    recording: Option<&Path>,
+) -> anyhow::Result<()> {
     heading(
         "Preview an upgrade",
         "The preview checks the image on the nodes and shows their order. It changes nothing.",
     );
     shell.run(PREVIEW).await?;
-    let samples = availability::sample(cluster, fail_and_repair(shell)).await?;
+    let samples =
+        availability::sample(cluster, Box::pin(fail_and_repair(shell, recording))).await?;
     println!("\n{}", availability::summary(&samples)?);
     shell.run(LABELED_AGAIN).await?;
     shell.run(NODES).await
 }
 
-async fn fail_and_repair(shell: &Shell) -> anyhow::Result<()> {
+async fn fail_and_repair(shell: &Shell, recording: Option<&Path>) -> anyhow::Result<()> {
+    let [mut failure, mut repair] = [Scene::new(), Scene::new()];
+    let show = async |command: &str, scene: &mut Scene| match recording {
+        Some(_) => shell.record(command, scene).await,
+        None => shell.show(command).await,
+    };
     heading(
         "Upgrade, with one broken node",
         &format!(
@@ -274,16 +294,29 @@ async fn fail_and_repair(shell: &Shell) -> anyhow::Result<()> {
              previous image, and the upgrade stops there."
         ),
     );
-    shell.run(UPGRADE).await?;
-    let has_succeeded = shell.show(&format!("{STATUS} --watch")).await?;
+    ensure!(show(UPGRADE, &mut failure).await?, "{UPGRADE} failed");
+    let has_succeeded = show(WATCH, &mut failure).await?;
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
     shell.run(STATUS).await?;
-    shell.compare_with_readme(STATUS).await?;
+    shell.check_fallback().await?;
     heading(
         "Set a fixed image",
         "The same upgrade gets an image that boots, and completes on all nodes.",
     );
-    shell.run(REPAIR).await
+    ensure!(show(REPAIR, &mut repair).await?, "{REPAIR} failed");
+    if let Some(path) = recording {
+        fs::write(path, recording::svg(&[failure, repair])?)
+            .with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Reports whether a text has the lines of [`FALLBACK`].
+fn shows_fallback(text: &str) -> bool {
+    FALLBACK.iter().all(|parts| {
+        text.lines()
+            .any(|line| parts.iter().all(|part| line.contains(part)))
+    })
 }
 
 /// Returns when the user started `cargo xtask demo`, which has compiled this binary since.
@@ -403,23 +436,39 @@ impl Shell {
 
     /// Shows a command and its output, and reports whether the command has succeeded.
     async fn show(&self, command: &str) -> anyhow::Result<bool> {
-        let elapsed = self.started_at.elapsed().as_secs_f64();
-        println!("\n{elapsed:>6.1} s  $ {command}");
+        self.prompt(command);
         let status = self.command(command).status().await;
         Ok(status.context("failed to start sh")?.success())
     }
 
-    /// Runs a command again silently. Fails if the README shows output that it does not print.
-    async fn compare_with_readme(&self, command: &str) -> anyhow::Result<()> {
-        let output = self.command(command).output().await;
+    /// Like [`show`](Self::show), in a terminal that is recorded.
+    async fn record(&self, command: &str, scene: &mut Scene) -> anyhow::Result<bool> {
+        self.prompt(command);
+        let mut child = self
+            .command(&recording::in_terminal(command))
+            // At the end of its input, `script` would type Ctrl-D.
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("failed to start sh")?;
+        let output = child.stdout.take().context("sh has no output")?;
+        scene.record(command, output).await?;
+        Ok(child.wait().await?.success())
+    }
+
+    fn prompt(&self, command: &str) {
+        let elapsed = self.started_at.elapsed().as_secs_f64();
+        println!("\n{elapsed:>6.1} s  $ {command}");
+    }
+
+    /// Fails unless the upgrade has stopped as in the README's recording.
+    async fn check_fallback(&self) -> anyhow::Result<()> {
+        let output = self.command(STATUS).output().await;
         let output = output.context("failed to start sh")?.stdout;
-        let output = String::from_utf8_lossy(&output);
-        for shown in readme::output_of(command) {
-            ensure!(
-                readme::is_printed(shown, &output),
-                "README.md shows {shown:?}, but `{command}` printed no such line"
-            );
-        }
+        ensure!(
+            shows_fallback(&String::from_utf8_lossy(&output)),
+            "`{STATUS}` printed no lines with {FALLBACK:?}"
+        );
         Ok(())
     }
 
@@ -438,42 +487,15 @@ impl Shell {
     }
 }
 
-#[test]
-fn the_readme_has_the_commands_of_the_demo() {
-    assert_eq!(readme::commands(), [PREVIEW, UPGRADE, STATUS, REPAIR]);
-}
-
-#[test]
-fn the_readme_shows_only_output_that_the_demo_compares() {
-    let has_output = |command| readme::output_of(command).next().is_some();
-    assert_eq!(
-        [PREVIEW, UPGRADE, STATUS, REPAIR].map(has_output),
-        [false, false, true, false]
-    );
-}
-
 /// If this fails, run `cargo xtask demo --record docs/demo.svg`.
 #[test]
-fn the_recording_has_the_commands_of_the_demo_and_the_output_in_the_readme() {
+fn the_recording_shows_the_commands_of_the_demo_and_their_results_within_25_seconds() {
     let svg = include_str!("../../../../docs/demo.svg");
-    let recording = svg
-        .lines()
-        .filter_map(|line| {
-            let (_, text) = line.strip_suffix("</text>")?.split_once('>')?;
-            Some(text)
-        })
-        .collect::<Vec<_>>()
-        .join("\n");
-    let mut rest = &recording[..];
-    for command in [
-        INSTALL, LABELED, NODES, PREVIEW, UPGRADE, STATUS, REPAIR, COMMAND, BUILD, DOWNLOAD,
-    ] {
-        // The recording wraps long lines.
-        let found = rest.find(&format!("$ {command:.110}"));
-        assert!(found.is_some(), "the recording lacks {command}");
-        rest = &rest[found.unwrap()..];
-    }
-    for shown in readme::output_of(STATUS) {
-        assert!(readme::is_printed(shown, &recording), "{shown}");
-    }
+    let (failure, repair) = svg.split_once(REPAIR).unwrap();
+    assert!(failure.contains(UPGRADE) && failure.contains(WATCH));
+    assert!(shows_fallback(failure) && !shows_fallback(repair));
+    assert!(repair.contains("4 of 4 nodes done"));
+    let (_, animation) = svg.split_once("animation:play ").unwrap();
+    let (seconds, _) = animation.split_once('s').unwrap();
+    assert!(seconds.parse::<f64>().unwrap() <= 25.0);
 }
