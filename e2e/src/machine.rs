@@ -3,31 +3,34 @@
 //!
 //! With a plain kubelet, the control plane and the controllers are processes of the host. With k3s,
 //! everything runs on the machine, and the operator is installed as docs/one-node.md describes.
+//! With k0s, everything runs there too, and Helm installs the operator.
 
 mod page;
 mod versions;
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fmt, fs};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use api_types::nodeop::{NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
+use tokio::process::Command;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
+use crate::assets::{self, Release, Tool};
 use crate::cluster::Cluster;
 use crate::images::{Image, ImageConfig, Store};
 use crate::nodes::{BootMode, Distribution, Machine, RealNodes, System};
 use crate::operator::{self, CONTROLLERS, Controller};
 use crate::supervisor::ProcessHandle;
 use crate::world::has_finished;
-use crate::{objects, progress, wait};
+use crate::{chart, objects, progress, wait};
 use page::Computer;
 pub use versions::{DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, image};
 
@@ -47,13 +50,13 @@ pub struct Fixture {
     pub machine: Machine,
     /// How the machine runs Kubernetes.
     pub distribution: Distribution,
-    /// The controllers that run on the host. Empty with k3s, where they are Pods.
+    /// The controllers that run on the host. Empty with k0s and k3s, where they are Pods.
     pub controllers: Vec<ProcessHandle>,
     /// The time of each step so far.
     pub times: Times,
     computer: Computer,
-    // Fields are dropped in order, so this is dropped last. With k3s, this cluster provides only
-    // the registry and the network.
+    // Fields are dropped in order, so this is dropped last. With k0s and k3s, this cluster provides
+    // only the registry and the network.
     _cluster: Arc<Cluster>,
 }
 
@@ -87,10 +90,15 @@ impl Fixture {
         let (computer, controllers) = match &distribution {
             Distribution::Kubelet => {
                 let controllers = start_controllers(&cluster, &nodes).await?;
-                (
-                    Computer::for_test_cluster(&cluster, home, &machine)?,
-                    controllers,
-                )
+                let kubeconfig = fs::read_to_string(cluster.kubeconfig())?;
+                let kubeconfig = kubeconfig.replace(&cluster.url(), cluster.inner_url());
+                let computer = Computer::with_plugin(&kubeconfig, home, &machine)?;
+                (computer, controllers)
+            }
+            Distribution::K0s(_) => {
+                chart::install(machine.kubeconfig(), nodes.images(), &[]).await?;
+                let computer = Computer::with_plugin(&machine.inner_kubeconfig()?, home, &machine)?;
+                (computer, Vec::new())
             }
             Distribution::K3s(k3s) => {
                 let computer = Computer::for_k3s(&cluster, home, &machine, k3s)?;
@@ -109,7 +117,7 @@ impl Fixture {
             _cluster: cluster,
         };
         match fixture.distribution {
-            Distribution::Kubelet => fixture.wait_for_labels().await?,
+            Distribution::Kubelet | Distribution::K0s(_) => fixture.wait_for_labels().await?,
             Distribution::K3s(_) => fixture.wait_for_operator().await?,
         }
         fixture.times.end("install the operator");
@@ -118,9 +126,9 @@ impl Fixture {
 
     /// Returns a version of Kairos as the operator reports it for this machine.
     pub fn reported(&self, version: &str) -> String {
-        match &self.distribution {
-            Distribution::Kubelet => version.to_owned(),
-            Distribution::K3s(k3s) => format!("{version}-k3s{}", k3s.version),
+        match self.distribution.release() {
+            None => version.to_owned(),
+            Some(release) => format!("{version}-{}{}", release.name, release.version),
         }
     }
 
@@ -162,19 +170,36 @@ impl Fixture {
     }
 
     /// Returns a line for each controller's container: its restart count, its Pod, and its last
-    /// termination state. Only for k3s.
+    /// termination state. Only for k0s and k3s.
     pub async fn restarts(&self) -> anyhow::Result<String> {
         let container = ".status.containerStatuses[0]";
-        let script = format!(
-            "k3s kubectl get pods --namespace kairos-operator --no-headers \
+        self.kubectl(&format!(
+            "get pods --namespace kairos-operator --no-headers \
              --output custom-columns=RESTARTS:{container}.restartCount,NAME:.metadata.name,\
              END:{container}.lastState.terminated"
-        );
-        // The API server is slow after its start.
-        let mut response = self.machine.run(&script).await;
+        ))
+        .await
+    }
+
+    /// Runs kubectl with these arguments, which spaces separate, and returns its output. Retries,
+    /// because the API server is slow after its start.
+    pub async fn kubectl(&self, arguments: &str) -> anyhow::Result<String> {
+        let run = async || {
+            let running = Command::new(assets::tool(Tool::Kubectl)?)
+                .args(arguments.split(' '))
+                .env("KUBECONFIG", self.machine.kubeconfig())
+                .kill_on_drop(true)
+                .output();
+            let failed = || format!("kubectl {arguments} failed");
+            let output = timeout(REQUEST, running).await.with_context(failed)??;
+            let cause = String::from_utf8_lossy(&output.stderr);
+            ensure!(output.status.success(), "{}: {cause}", failed());
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        };
+        let mut response = run().await;
         wait::within(START, async || {
             if response.is_err() {
-                response = self.machine.run(&script).await;
+                response = run().await;
             }
             response.is_ok()
         })
@@ -369,13 +394,13 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     put(DOES_NOT_BOOT, &|layer| {
         layer.file("boot/initrd", 0o644, b"no initrd")
     })?;
-    let node_binary = match system.distribution() {
-        Distribution::Kubelet => "usr/bin/kubelet",
-        Distribution::K3s(_) => "usr/bin/k3s",
+    let node_binary = match system.distribution().release() {
+        None => "usr/bin/kubelet".to_owned(),
+        Some(Release { name, .. }) => format!("usr/bin/{name}"),
     };
     put(DOES_NOT_JOIN, &|layer| {
         layer.file(
-            node_binary,
+            &node_binary,
             0o755,
             b"#!/bin/sh\necho unknown flag\nexit 1\n",
         )

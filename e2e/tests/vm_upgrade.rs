@@ -59,10 +59,6 @@ debugfs -R 'cat /etc/kairos-release' /run/partition/cOS/recovery.img | sed -n 's
 umount --lazy /run/partition
 ";
 
-/// Prints the containers that the kubelet killed because they did not respond.
-const KILLED: &str =
-    "k3s kubectl get events --all-namespaces | grep 'failed liveness probe' || true";
-
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_boot() {
@@ -185,20 +181,23 @@ fn has_one_image(status: &NodeOpUpgradeStatus, published: &[Option<String>], rec
 struct ControllerPods {
     /// The output of [`Fixture::restarts`].
     restarts: String,
-    /// The output of [`KILLED`].
+    /// The Events about containers that the kubelet killed because they did not respond.
     killed: String,
 }
 
 impl ControllerPods {
     /// Returns `None` with a plain kubelet, where the controllers are not Pods.
     async fn read(fixture: &Fixture) -> Option<Self> {
-        match fixture.distribution {
-            Distribution::Kubelet => None,
-            Distribution::K3s(_) => Some(Self {
-                restarts: fixture.restarts().await.unwrap(),
-                killed: fixture.machine.run(KILLED).await.unwrap(),
-            }),
-        }
+        fixture.distribution.release()?;
+        let events = fixture.kubectl("get events --all-namespaces").await;
+        Some(Self {
+            restarts: fixture.restarts().await.unwrap(),
+            killed: events
+                .unwrap()
+                .lines()
+                .filter(|line| line.contains("failed liveness probe"))
+                .collect(),
+        })
     }
 }
 

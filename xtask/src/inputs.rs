@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use assets::{K3S_VARIABLE, K3s, KAIROS_TOOLS_VARIABLE};
+use assets::{K0S, K3S, KAIROS_TOOLS_VARIABLE};
 
 use crate::{image, workspace::Workspace};
 
@@ -26,7 +26,13 @@ pub(crate) fn parse_kairos_tools(source: &str) -> anyhow::Result<String> {
 /// Parses the path of a k3s binary, and checks that it is one.
 pub(crate) fn parse_k3s(path: &str) -> anyhow::Result<PathBuf> {
     let binary = fs::canonicalize(path).context("no such file")?;
-    Ok(K3s::inspect(binary)?.binary)
+    Ok(K3S.inspect(binary)?.binary)
+}
+
+/// Parses the path of a k0s binary, and checks that it is one.
+pub(crate) fn parse_k0s(path: &str) -> anyhow::Result<PathBuf> {
+    let binary = fs::canonicalize(path).context("no such file")?;
+    Ok(K0S.inspect(binary)?.binary)
 }
 
 /// Fails if a non-root user supplies k3s. With k3s, the test installs the plugin with cargo as
@@ -52,7 +58,7 @@ pub(crate) fn prepare_k3s(
 ) -> anyhow::Result<[(&'static str, String); 2]> {
     let bundle = image::k3s_bundle(workspace)?;
     Ok([
-        (K3S_VARIABLE, binary.display().to_string()),
+        (K3S.variable, binary.display().to_string()),
         (BUNDLE_VARIABLE, bundle.display().to_string()),
     ])
 }

@@ -16,6 +16,15 @@ fi
 for group in $NODE_CGROUPS; do
     echo 0 > "$group/init/cgroup.procs"
 done
+# k0s uses cgroups with fixed names, such as /kubepods, so its node gets a cgroup namespace whose
+# root is "init". cgroup v2 allows no process in that root.
+if [ -e "$node/upper/etc/k0s" ]; then
+    [ -n "${NODE_CGROUP_NAMESPACE:-}" ] || NODE_CGROUP_NAMESPACE=yes exec unshare --cgroup sh "$0"
+    for group in $NODE_CGROUPS; do
+        mkdir "$group/init/init"
+        echo 0 > "$group/init/init/cgroup.procs"
+    done
+fi
 echo "$NODE_NAME" > /proc/sys/kernel/hostname
 cat /proc/sys/kernel/random/uuid > "$node/boot-id"
 
@@ -53,7 +62,7 @@ if [ -e "$node/state/active" ]; then
 fi
 
 # An overlay cannot be part of another overlay, so containers and volumes need a plain directory.
-for directory in containerd kubelet; do
+for directory in containerd kubelet k0s; do
     mkdir -p "$node/$directory" "$root/var/lib/$directory"
     mount --bind "$node/$directory" "$root/var/lib/$directory"
 done
@@ -61,6 +70,12 @@ done
 # A new sysfs shows the devices of this network namespace. The cgroups belong to the machine.
 mount -t sysfs sysfs "$root/sys"
 mount --rbind /sys/fs/cgroup "$root/sys/fs/cgroup"
+if [ -n "${NODE_CGROUP_NAMESPACE:-}" ]; then
+    for group in $NODE_CGROUPS; do
+        umount "$root${group%/*}"
+        mount --bind "$group/init" "$root${group%/*}"
+    done
+fi
 if [ -e "$root/sys/class/dmi/id/product_uuid" ]; then
     mount --bind "$node/system-uuid" "$root/sys/class/dmi/id/product_uuid"
 fi

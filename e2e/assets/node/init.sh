@@ -60,14 +60,18 @@ fi
 # As the unit of containerd 2 does. Tools that assume 1048576 open files fail on such nodes.
 # shellcheck disable=SC3045 # dash and busybox have both options.
 [ "$(ulimit -Hn)" -le 524288 ] || ulimit -n 524288
-supervise containerd --config /etc/containerd/config.toml --log-level info &
-until [ -S /run/containerd/containerd.sock ]; do
-    sleep 0.1
-done
 name=$(cat /etc/hostname)
-[ ! -e /etc/node/member ] || . /usr/local/lib/node/member.sh
-supervise kubelet --config /etc/kubernetes/kubelet.yaml --kubeconfig /etc/kubernetes/kubelet.kubeconfig \
-    --hostname-override "$name" --node-ip "$(cat /etc/node/address)" &
+if [ -e /etc/k0s ]; then
+    . /usr/local/lib/node/k0s.sh
+else
+    supervise containerd --config /etc/containerd/config.toml --log-level info &
+    until [ -S /run/containerd/containerd.sock ]; do
+        sleep 0.1
+    done
+    [ ! -e /etc/node/member ] || . /usr/local/lib/node/member.sh
+    supervise kubelet --config /etc/kubernetes/kubelet.yaml --kubeconfig /etc/kubernetes/kubelet.kubeconfig \
+        --hostname-override "$name" --node-ip "$(cat /etc/node/address)" &
+fi
 supervise kube-proxy --config /etc/kubernetes/kube-proxy.yaml --hostname-override "$name" &
 
 # Reaps orphans.

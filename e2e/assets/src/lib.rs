@@ -13,7 +13,8 @@
 //! | a Go build of a module in `e2e/tools` | `build` | all others |
 //!
 //! [`tool_for`] builds another Kubernetes version, from a module that `kubernetes` generates. The
-//! real Kairos binaries ([`kairos_binary`]) and [`K3s`] are opt-in: the developer supplies them.
+//! real Kairos binaries ([`kairos_binary`]) and each [`Distribution`] are opt-in: the developer
+//! supplies them.
 //!
 //! Real nodes need more, and require root. [`real_nodes_possible`] installs their packages and
 //! checks the kernel, [`root_file_system`] builds their Debian system, and [`control_groups`] finds
@@ -31,8 +32,8 @@ mod cache;
 mod conda;
 pub mod control_groups;
 mod debian;
+mod distribution;
 mod host;
-mod k3s;
 mod kairos;
 mod kubernetes;
 mod progress;
@@ -52,8 +53,8 @@ pub use buildah::{BUILDAH_VERSION, buildah_files};
 pub use cache::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, cache_directory};
 pub use conda::conda_binary;
 pub use debian::{debian_binary, faketime, file as debian_file};
+pub use distribution::{Distribution, K0S, K3S, Release};
 pub use host::is_root;
-pub use k3s::{K3S_VARIABLE, K3s};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
 pub use progress::{Progress, Visibility, print, progress, set_progress, with_progress};
 pub use renovate::renovate;

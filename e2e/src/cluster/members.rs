@@ -7,24 +7,32 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Node as KubernetesNode;
+use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
+use kube::{Api, Client, Config};
 use rcgen::KeyPair;
+use serde_json::json;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::builder::requested_kubernetes;
 use super::identities::KUBERNETES_SERVICE;
 use super::network::{self, DNS_ADDRESS};
+use crate::assets::{K0S, Release, Tool};
 use crate::dumps::dump_directory;
 use crate::forwarder::forward;
-use crate::nodes::{self, Authority, ControlPlane, Node, NodeSpec, RealNodes, kubeconfig};
+use crate::nodes::{
+    self, Authority, ControlPlane, GATEWAY, Node, NodeSpec, RealNodes, k0s, kubeconfig,
+};
 use crate::port::Port;
 use crate::supervisor::Supervisor;
-use crate::{assets, wait};
+use crate::{assets, images, wait};
 
 const MEMBER: &str = include_str!("../../assets/node/member.sh");
+const K0S_MEMBER: &str = include_str!("../../assets/node/k0s.sh");
 const ROLLBACK: &str = include_str!("../../assets/node/rollback.sh");
 
 const NAMES: [&str; 3] = ["member-1", "member-2", "member-3"];
@@ -34,8 +42,9 @@ const LOCAL_API_SERVER: &str = "https://127.0.0.1:6443";
 /// Timeout for a request. A member that goes down never answers.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Three control-plane nodes, each with etcd and the servers of Kubernetes. A node gives its
-/// controller manager the flag in a line `CONTROLLER_MANAGER_FLAG=NAME=VALUE` of its release file.
+/// Three control-plane nodes, each with etcd and the servers of Kubernetes. With `--k0s`, k0s starts
+/// those, and deploys CoreDNS. A node gives its controller manager the flag in a line
+/// `CONTROLLER_MANAGER_FLAG=NAME=VALUE` of its release file.
 pub struct Members {
     /// The members.
     pub all: Vec<Member>,
@@ -79,15 +88,25 @@ impl Members {
         }
 
         let kubernetes = requested_kubernetes();
-        let mut spec = block_in_place(|| with_servers(&authority, kubernetes.as_deref()))?;
+        let k0s = K0S.supplied()?;
+        let mut spec = block_in_place(|| match &k0s {
+            Some(k0s) => with_k0s(&authority, k0s, supervisor.directory()),
+            None => with_servers(&authority, kubernetes.as_deref()),
+        })?;
         for command in ["mount", "grub-editenv"] {
             spec.files
                 .insert(format!("usr/sbin/{command}"), ROLLBACK.to_owned());
         }
-        let specs = NAMES.map(|name| NodeSpec {
-            name: name.to_owned(),
-            ..spec.clone().kairos_release(release)
-        });
+        let specs: Vec<NodeSpec> = addresses()
+            .map(|(name, address)| {
+                let mut spec = spec.clone().kairos_release(release);
+                name.clone_into(&mut spec.name);
+                if k0s.is_some() {
+                    spec.files.extend(k0s_config(address));
+                }
+                spec
+            })
+            .collect();
         let control_plane = ControlPlane {
             supervisor: &supervisor,
             client: endpoints[0].client.clone(),
@@ -107,11 +126,39 @@ impl Members {
             .zip(endpoints)
             .map(|(node, endpoint)| Member { node, endpoint })
             .collect();
-        Ok(Self {
+        let members = Self {
             all,
             nodes,
             supervisor,
-        })
+        };
+        if k0s.is_some() {
+            members
+                .wait_for_k0s()
+                .await
+                .inspect_err(|_| save_logs(&members.supervisor))?;
+        }
+        Ok(members)
+    }
+
+    /// Supplies CoreDNS, and waits until it runs and k0s has set the role labels.
+    async fn wait_for_k0s(&self) -> anyhow::Result<()> {
+        let binary = block_in_place(|| assets::tool(Tool::CoreDns))?;
+        let image = images::binary_with_libraries("/coredns", &binary)?;
+        self.nodes.images().put(k0s::COREDNS, image)?;
+        let with_role = ListParams::default().labels("node-role.kubernetes.io/control-plane");
+        let is_complete = async |client: Client| {
+            let nodes = Api::<KubernetesNode>::all(client.clone());
+            let deployments = Api::<Deployment>::namespaced(client, "kube-system");
+            let dns = deployments.get("coredns").await?.status.unwrap_or_default();
+            let is_labeled = nodes.list(&with_role).await?.items.len() == NAMES.len();
+            Ok(is_labeled && dns.ready_replicas >= Some(2))
+        };
+        let holds = async || self.all[0].request(&is_complete).await.unwrap_or(false);
+        ensure!(
+            wait::until(holds).await,
+            "CoreDNS is not Ready, or k0s has not set the role labels"
+        );
+        Ok(())
     }
 
     /// Sends a request to one member after the other until it succeeds. It may take effect twice.
@@ -191,15 +238,20 @@ fn addresses() -> impl Iterator<Item = (&'static str, Ipv4Addr)> {
     NAMES.into_iter().zip((0..).map(nodes::address))
 }
 
+/// Returns the value of etcd's flag `--initial-cluster`.
+fn etcd_members(scheme: &str) -> String {
+    let peers: Vec<String> = addresses()
+        .map(|(name, address)| format!("{name}={scheme}://{address}:2380"))
+        .collect();
+    peers.join(",")
+}
+
 /// Describes a node with the files and binaries that member.sh needs (blocking).
 fn with_servers(authority: &Authority, kubernetes: Option<&str>) -> anyhow::Result<NodeSpec> {
     let pki = "etc/kubernetes/pki";
-    let peers: Vec<String> = addresses()
-        .map(|(name, address)| format!("{name}=http://{address}:2380"))
-        .collect();
     let token_key = KeyPair::generate()?;
     let mut files = BTreeMap::from([
-        ("etc/node/member".to_owned(), peers.join(",")),
+        ("etc/node/member".to_owned(), etcd_members("http")),
         ("usr/local/lib/node/member.sh".to_owned(), MEMBER.to_owned()),
         (format!("{pki}/sa.key"), token_key.serialize_pem()),
         (format!("{pki}/sa.pub"), token_key.public_key_pem()),
@@ -227,6 +279,45 @@ fn with_servers(authority: &Authority, kubernetes: Option<&str>) -> anyhow::Resu
         binaries,
         ..NodeSpec::default().control_plane()
     })
+}
+
+/// Describes a node with the binary and the keys that k0s.sh needs (blocking).
+fn with_k0s(authority: &Authority, k0s: &Release, directory: &Path) -> anyhow::Result<NodeSpec> {
+    // Released files have the version in their name.
+    let binary = directory.join(k0s.name);
+    fs::copy(&k0s.binary, &binary).context("failed to copy k0s")?;
+    let etcd = Authority::new()?;
+    let token_key = KeyPair::generate()?;
+    let files = [
+        ("etc/node/member", String::new()),
+        ("usr/local/lib/node/k0s.sh", K0S_MEMBER.to_owned()),
+        // CoreDNS does not start without a server to forward to.
+        ("etc/resolv.conf", format!("nameserver {GATEWAY}\n")),
+        ("etc/k0s/pki/ca.crt", authority.certificate()),
+        ("etc/k0s/pki/ca.key", authority.key()),
+        ("etc/k0s/pki/etcd/ca.crt", etcd.certificate()),
+        ("etc/k0s/pki/etcd/ca.key", etcd.key()),
+        ("etc/k0s/pki/sa.key", token_key.serialize_pem()),
+        ("etc/k0s/pki/sa.pub", token_key.public_key_pem()),
+    ];
+    Ok(NodeSpec {
+        files: files
+            .map(|(path, content)| (path.to_owned(), content))
+            .into(),
+        binaries: vec![binary],
+        ..NodeSpec::default()
+    })
+}
+
+/// Returns the configuration of one k0s controller. member.sh says why etcd has these flags.
+fn k0s_config(address: Ipv4Addr) -> impl Iterator<Item = (String, String)> {
+    let etcd = json!({
+        "initial-cluster": etcd_members("https"),
+        "unsafe-no-fsync": "true", "heartbeat-interval": "250", "election-timeout": "4000",
+    });
+    k0s::files(address, &etcd)
+        .into_iter()
+        .map(|(path, content)| (path.to_owned(), content))
 }
 
 /// Copies the logs of the servers and the Pods, which are removed with the cluster.

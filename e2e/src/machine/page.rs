@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::versions::{NEXT, NODE, REGISTRY};
-use crate::assets::{self, K3s, Tool};
+use crate::assets::{self, Release, Tool};
 use crate::cluster::Cluster;
 use crate::nodes::{Authority, GATEWAY, Machine};
 use crate::supervisor::Process;
@@ -50,7 +50,7 @@ impl Computer {
         cluster: &Cluster,
         directory: PathBuf,
         machine: &Machine,
-        k3s: &K3s,
+        k3s: &Release,
     ) -> anyhow::Result<Self> {
         let installation = env::var_os(INSTALLATION).map(PathBuf::from).context(
             "the k3s bundle is missing; \
@@ -68,10 +68,10 @@ impl Computer {
         Self::new(directory, machine)
     }
 
-    /// Prepares a computer that already has the plugin and a kubeconfig of the test cluster, as
-    /// after the section "Install the operator".
-    pub(super) fn for_test_cluster(
-        cluster: &Cluster,
+    /// Prepares a computer that already has the plugin and a kubeconfig with this content, as after
+    /// the section "Install the operator".
+    pub(super) fn with_plugin(
+        kubeconfig: &str,
         directory: PathBuf,
         machine: &Machine,
     ) -> anyhow::Result<Self> {
@@ -79,8 +79,6 @@ impl Computer {
         let plugin = "kubectl-kairos";
         fs::create_dir_all(&bin)?;
         symlink(operator::binary(plugin)?, bin.join(plugin))?;
-        let kubeconfig = fs::read_to_string(cluster.kubeconfig())?;
-        let kubeconfig = kubeconfig.replace(&cluster.url(), cluster.inner_url());
         fs::write(directory.join("kairos.yaml"), kubeconfig)?;
         Self::new(directory, machine)
     }

@@ -10,7 +10,7 @@ pub const INSTALLED: &str = "v3.6.0";
 pub const NEXT: &str = "v3.7.0";
 /// A version whose kernel finds no initrd.
 pub const DOES_NOT_BOOT: &str = "v3.8.0";
-/// A version that boots, but its kubelet or k3s exits at once.
+/// A version that boots, but its kubelet, k0s or k3s exits at once.
 pub const DOES_NOT_JOIN: &str = "v3.9.0";
 /// Another version that boots.
 pub const LATEST: &str = "v3.10.0";

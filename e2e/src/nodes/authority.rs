@@ -47,6 +47,11 @@ impl Authority {
         self.issuer.pem()
     }
 
+    /// Returns the CA's private key in PEM.
+    pub fn key(&self) -> String {
+        self.issuer.key().serialize_pem()
+    }
+
     /// Returns the CA certificate in DER.
     pub fn certificate_der(&self) -> Vec<u8> {
         self.issuer.der().to_vec()

@@ -30,7 +30,7 @@ pub(super) struct NodeConfig<'a> {
 }
 
 /// Path below the node's root, and content.
-pub(super) type Files = Vec<(&'static str, String)>;
+pub(crate) type Files = Vec<(&'static str, String)>;
 
 impl NodeConfig<'_> {
     pub(super) fn files(&self) -> Files {
@@ -110,7 +110,7 @@ base_runtime_spec = "/etc/containerd/base.json"
     }
 
     fn kubelet(&self) -> Value {
-        json!({
+        let mut config = json!({
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             "authentication": {
@@ -124,23 +124,11 @@ base_runtime_spec = "/etc/containerd/base.json"
             "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock",
             "cgroupDriver": if self.control_group.is_some() { "cgroupfs" } else { "systemd" },
             "cgroupRoot": self.control_group.as_deref().unwrap_or("/"),
-            "failCgroupV1": false,
-            "failSwapOn": false,
-            // All nodes share one machine's memory and disk, so memory or disk pressure must not
-            // evict Pods.
-            "enforceNodeAllocatable": [],
-            "evictionHard": {
-                "memory.available": "0%", "nodefs.available": "0%",
-                "nodefs.inodesFree": "0%", "imagefs.available": "0%", "imagefs.inodesFree": "0%",
-            },
-            "evictionPressureTransitionPeriod": "1s",
-            "imageGCHighThresholdPercent": 100,
             "clusterDNS": [self.cluster_dns],
             "clusterDomain": "cluster.local",
-            // Short, because tests wait for the status.
-            "nodeStatusUpdateFrequency": "2s",
-            "serializeImagePulls": false,
-        })
+        });
+        json_patch::merge(&mut config, &kubelet_on_shared_machine());
+        config
     }
 
     fn mirror(&self) -> String {
@@ -169,6 +157,26 @@ base_runtime_spec = "/etc/containerd/base.json"
             ],
         })
     }
+}
+
+/// Returns the settings that a kubelet needs in tests, whichever distribution starts it.
+pub(super) fn kubelet_on_shared_machine() -> Value {
+    json!({
+        "failCgroupV1": false,
+        "failSwapOn": false,
+        // All nodes share one machine's memory and disk, so memory or disk pressure must not evict
+        // Pods.
+        "enforceNodeAllocatable": [],
+        "evictionHard": {
+            "memory.available": "0%", "nodefs.available": "0%",
+            "nodefs.inodesFree": "0%", "imagefs.available": "0%", "imagefs.inodesFree": "0%",
+        },
+        "evictionPressureTransitionPeriod": "1s",
+        "imageGCHighThresholdPercent": 100,
+        // Short, because tests wait for the status.
+        "nodeStatusUpdateFrequency": "2s",
+        "serializeImagePulls": false,
+    })
 }
 
 /// Returns a kubeconfig for `ca.crt`, `USER.crt` and `USER.key` in the directory `pki`.
@@ -206,7 +214,7 @@ fn kube_proxy() -> Value {
 
 /// Version 2 of the configuration, which containerd 1 and 2 read. `restrict_oom_score_adj`: without
 /// `CAP_SYS_RESOURCE` every Pod sandbox would fail to write `/proc/self/oom_score_adj`.
-fn containerd() -> String {
+pub(super) fn containerd() -> String {
     format!(
         r#"version = 2
 [plugins."io.containerd.grpc.v1.cri"]

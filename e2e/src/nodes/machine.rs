@@ -1,5 +1,5 @@
 //! A virtual machine that boots Kairos: firmware, boot loader, kernel and systemd are real. It runs
-//! either a plain kubelet that joins the test cluster, or k3s as a cluster of its own.
+//! either a plain kubelet that joins the test cluster, or k0s or k3s as a cluster of its own.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -19,12 +19,13 @@ use tokio::time::timeout;
 
 use super::config::NodeConfig;
 use super::disk::run_script;
+use super::k0s;
 use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LINK, MAX_NODES};
 use super::node::has_condition_ready;
 use super::spec::NodeSpec;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
 use super::trusted_boot::{self, Signing, TrustedBoot};
-use crate::assets::{self, K3s, Tool, root_file_system};
+use crate::assets::{self, K0S, K3S, Release, Tool, root_file_system};
 use crate::dumps::dump_directory;
 use crate::forwarder::forward;
 use crate::images::{self, Image, PAUSE};
@@ -36,6 +37,7 @@ const SYSTEM: &str = include_str!("../../assets/machine/system.sh");
 const DISK: &str = include_str!("../../assets/machine/disk.sh");
 const CONTAINERD_UNIT: &str = include_str!("../../assets/machine/containerd.service");
 const KUBELET_UNIT: &str = include_str!("../../assets/machine/kubelet.service");
+const K0S_UNIT: &str = include_str!("../../assets/machine/k0scontroller.service");
 const K3S_UNIT: &str = include_str!("../../assets/machine/k3s.service");
 
 /// Debian packages that make and start a machine.
@@ -116,7 +118,7 @@ const RELEASE_FILE: &str = "etc/kairos-release";
 /// The file with the cloud config, in the directory of the machine.
 const CLOUD_CONFIG: &str = "cloud-config.yaml";
 
-/// Port of the API server of k3s.
+/// Port of the API server of k0s and k3s.
 const API_SERVER_PORT: u16 = 6443;
 
 /// MAC addresses of the network card and of the link to the control plane.
@@ -145,13 +147,36 @@ pub enum Distribution {
     /// A plain kubelet and containerd, which join the test cluster.
     Kubelet,
     /// k3s, as the only node of its own cluster. It uses only the registry of the test cluster.
-    K3s(K3s),
+    K3s(Release),
+    /// k0s, in the same way.
+    K0s(Release),
 }
 
 impl Distribution {
-    /// Returns k3s if the developer supplied it with `--k3s`, and a plain kubelet otherwise.
+    /// Returns what the developer supplied with `--k0s` or `--k3s`, and a plain kubelet otherwise.
     pub fn from_environment() -> anyhow::Result<Self> {
-        Ok(K3s::from_environment()?.map_or(Self::Kubelet, Self::K3s))
+        Ok(match (K0S.supplied()?, K3S.supplied()?) {
+            (Some(k0s), _) => Self::K0s(k0s),
+            (None, Some(k3s)) => Self::K3s(k3s),
+            (None, None) => Self::Kubelet,
+        })
+    }
+
+    /// Returns the release that the machine runs, if it is a cluster of its own.
+    pub fn release(&self) -> Option<&Release> {
+        match self {
+            Self::Kubelet => None,
+            Self::K0s(release) | Self::K3s(release) => Some(release),
+        }
+    }
+
+    /// Returns the path of the admin kubeconfig on the machine, and the host that it names.
+    fn kubeconfig(&self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Self::Kubelet => None,
+            Self::K0s(_) => Some(("/var/lib/k0s/pki/admin.conf", "localhost")),
+            Self::K3s(_) => Some(("/etc/rancher/k3s/k3s.yaml", "127.0.0.1")),
+        }
     }
 
     /// Writes the directories `bin` and `units` that `system.sh` installs (blocking).
@@ -168,6 +193,10 @@ impl Distribution {
                 }
                 fs::write(units.join("containerd.service"), CONTAINERD_UNIT)?;
                 fs::write(units.join("kubelet.service"), KUBELET_UNIT)?;
+            }
+            Self::K0s(k0s) => {
+                symlink(&k0s.binary, bin.join("k0s"))?;
+                fs::write(units.join("k0scontroller.service"), K0S_UNIT)?;
             }
             Self::K3s(k3s) => {
                 symlink(&k3s.binary, bin.join("k3s"))?;
@@ -243,8 +272,8 @@ impl System {
                 .then(|| TrustedBoot::new(directory, version))
                 .transpose()?,
         };
-        if let Distribution::K3s(k3s) = &system.distribution {
-            let release = release_with_k3s(&system.file(RELEASE_FILE)?, &k3s.version);
+        if let Some(Release { name, version, .. }) = system.distribution.release() {
+            let release = standard_release(&system.file(RELEASE_FILE)?, name, version);
             fs::write(system.root.join(RELEASE_FILE), release)?;
         }
         Ok(system)
@@ -307,12 +336,12 @@ impl System {
     }
 }
 
-/// Adds the keys to /etc/kairos-release that the published Kairos images with k3s have.
-fn release_with_k3s(release: &str, version: &str) -> String {
+/// Adds the keys to /etc/kairos-release that the published Kairos images with Kubernetes have.
+fn standard_release(release: &str, distribution: &str, version: &str) -> String {
     let keys = [
         ("KAIROS_VARIANT", "standard"),
         ("KAIROS_SOFTWARE_VERSION", version),
-        ("KAIROS_SOFTWARE_VERSION_PREFIX", "k3s"),
+        ("KAIROS_SOFTWARE_VERSION_PREFIX", distribution),
     ];
     let is_replaced = |line: &str| {
         keys.iter()
@@ -334,8 +363,8 @@ pub struct Machine {
     process: ProcessHandle,
     kubeconfig: PathBuf,
     client: Client,
-    /// The port at which this process reaches the API server of k3s.
-    k3s_port: Option<Port>,
+    /// The port at which this process reaches the machine's own API server.
+    api_port: Option<Port>,
 }
 
 impl Machine {
@@ -388,16 +417,16 @@ impl Machine {
                 .join("admin.kubeconfig"),
             client: control_plane.client.clone(),
             network_namespace,
-            k3s_port: None,
+            api_port: None,
         };
-        if let Distribution::K3s(_) = system.distribution {
+        if let Some((path, host)) = system.distribution.kubeconfig() {
             let port = Port::reserve()?;
             let inside = SocketAddr::new(MACHINE_LINK[1].into(), API_SERVER_PORT);
             let supervisor = control_plane.supervisor;
             forward(supervisor, &machine.network_namespace, port.address, inside)?;
             machine.kubeconfig = directory.join("kubeconfig");
-            machine.client = machine.connect(port.address).await?;
-            machine.k3s_port = Some(port);
+            machine.client = machine.connect(path, host, port.address).await?;
+            machine.api_port = Some(port);
         }
         machine.wait_ready("").await?;
         if system.trusted_boot.is_none() {
@@ -406,16 +435,21 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Waits until k3s has written its kubeconfig, and returns an admin client.
-    async fn connect(&self, api_server: SocketAddr) -> anyhow::Result<Client> {
+    /// Waits until the machine has written its kubeconfig for `host`, and returns an admin client.
+    async fn connect(
+        &self,
+        path: &str,
+        host: &str,
+        api_server: SocketAddr,
+    ) -> anyhow::Result<Client> {
         let mut text = Err(anyhow!("it was not requested"));
         let has_started = wait::within(BOOT, async || {
-            text = self.run("cat /etc/rancher/k3s/k3s.yaml").await;
+            text = self.run(&format!("cat {path}")).await;
             text.is_ok() || self.process.exit().is_some()
         })
         .await;
-        ensure!(has_started, "k3s has not started within {BOOT:?}");
-        let own = format!("127.0.0.1:{API_SERVER_PORT}");
+        ensure!(has_started, "{path} was not written within {BOOT:?}");
+        let own = format!("{host}:{API_SERVER_PORT}");
         let text = text?.replace(&own, &api_server.to_string());
         fs::write(&self.kubeconfig, &text)?;
         let kubeconfig = Kubeconfig::from_yaml(&text)?;
@@ -432,6 +466,15 @@ impl Machine {
     /// Returns the admin kubeconfig of the machine's cluster.
     pub fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
+    }
+
+    /// Returns the content of that kubeconfig for [`Machine::network_namespace`]. Only for a machine
+    /// that is a cluster of its own.
+    pub fn inner_kubeconfig(&self) -> anyhow::Result<String> {
+        let port = self.api_port.as_ref();
+        let outer = port.context("the machine has no API server")?.address;
+        let inner = format!("{}:{API_SERVER_PORT}", self.address());
+        Ok(fs::read_to_string(&self.kubeconfig)?.replace(&outer.to_string(), &inner))
     }
 
     /// Returns the file with the output of the serial console. It stays after the end of the
@@ -612,6 +655,11 @@ fn cloud_config(
             let needed = ["etc/kubernetes/", "etc/containerd/", "etc/cni/"];
             files.retain(|(path, _)| needed.iter().any(|prefix| path.starts_with(prefix)));
         }
+        Distribution::K0s(_) => {
+            let needed = ["etc/containerd/certs.d/", "etc/cni/"];
+            files.retain(|(path, _)| needed.iter().any(|prefix| path.starts_with(prefix)));
+            files.extend(k0s::files(MACHINE_LINK[1], &json!({})));
+        }
         Distribution::K3s(_) => {
             files.retain(|(path, _)| path.starts_with("etc/cni/"));
             files.push(("etc/rancher/k3s/config.yaml", k3s_config(name).to_string()));
@@ -692,6 +740,6 @@ mod tests {
         let core = "KAIROS_VARIANT=\"core\"\nKAIROS_VERSION=\"v3.6.0\"\n";
         let expected = "KAIROS_VERSION=\"v3.6.0\"\nKAIROS_VARIANT=\"standard\"\n\
             KAIROS_SOFTWARE_VERSION=\"v1.35.1+k3s1\"\nKAIROS_SOFTWARE_VERSION_PREFIX=\"k3s\"\n";
-        assert_eq!(release_with_k3s(core, "v1.35.1+k3s1"), expected);
+        assert_eq!(standard_release(core, "k3s", "v1.35.1+k3s1"), expected);
     }
 }

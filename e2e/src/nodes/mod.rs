@@ -6,6 +6,7 @@ mod authority;
 mod config;
 mod disk;
 mod history;
+pub(crate) mod k0s;
 mod machine;
 mod network;
 mod node;

@@ -218,7 +218,7 @@ impl Node {
 
     /// Returns the last lines of the node's own logs, for messages.
     pub fn diagnosis(&self) -> String {
-        let services = ["containerd", "kubelet", "kube-proxy"].map(|service| {
+        let services = ["containerd", "kubelet", "kube-proxy", "k0s"].map(|service| {
             let log = self
                 .written_file(&format!("var/log/{service}.log"))
                 .unwrap_or_default();

@@ -8,7 +8,7 @@ mod runner;
 use std::{path::PathBuf, process::ExitCode, time::Instant};
 
 use anyhow::{bail, ensure};
-use assets::{KairosTools, requirements};
+use assets::{K0S, KairosTools, requirements};
 use clap::ValueEnum as _;
 
 use crate::{
@@ -51,6 +51,15 @@ pub(crate) struct Arguments {
     /// Run this released k3s binary on the virtual machine instead of a plain kubelet.
     #[arg(long, value_name = "FILE", requires = "suites", value_parser = inputs::parse_k3s)]
     k3s: Option<PathBuf>,
+    /// Run this k0s binary on the virtual machine, and on the three nodes of `node_control_plane`.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "suites",
+        conflicts_with_all = ["k3s", "kubernetes"],
+        value_parser = inputs::parse_k0s
+    )]
+    k0s: Option<PathBuf>,
 }
 
 impl Arguments {
@@ -64,6 +73,9 @@ impl Arguments {
         }
         if let Some(version) = &self.kubernetes {
             environment.push(("KAIROS_E2E_KUBERNETES", version.clone()));
+        }
+        if let Some(binary) = &self.k0s {
+            environment.push((K0S.variable, binary.display().to_string()));
         }
         match &self.kairos_tools {
             Some(source) => environment.push(inputs::kairos_tools_variable(source)),
@@ -86,6 +98,10 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     ensure!(
         arguments.k3s.is_none() || has_vm,
         "--k3s works only with the suite vm"
+    );
+    ensure!(
+        arguments.k0s.is_none() || named.iter().any(|suite| suite.needs_real_nodes()),
+        "--k0s works only with the suites nodes and vm"
     );
     let known = suites::files(workspace, &named, &arguments.only);
     if let Some(file) = arguments
