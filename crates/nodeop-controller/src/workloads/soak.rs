@@ -69,7 +69,8 @@ pub(crate) async fn soaking(
     Ok(StepOutcome::Completed(verify_output))
 }
 
-/// Starts the soak again if the node has not been Ready all along. Its Pods are not to blame.
+/// Starts the soak again if the node has not been Ready all along. Restarts of Pods during that
+/// outage do not count.
 fn restart_after_outage(node: &Node, entry: &mut NodeStatus) {
     let has_recovered = readiness(node).is_ok()
         && !matches!(entry.reason, None | Some(NodeReason::WorkloadsNotReady));
@@ -142,13 +143,21 @@ async fn check_workloads(
 }
 
 /// Reports whether a node that was cordoned before this one came back is still being written or
-/// rebooted. One that waits for its reboot does not count, because it may be waiting for this node.
+/// rebooted. One that waits for its reboot counts only if the user holds it back, because otherwise
+/// it may be waiting for this node.
 fn is_slower_node_away(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
-    use NodeStep::{Rebooting, Running, Verifying};
-    pass.recorded_entries().any(|other| {
-        matches!(other.step, Some(Running | Rebooting | Verifying))
-            && other.claim_time <= entry.since
-    })
+    let is_away = |other: &NodeStatus| match other.step {
+        Some(NodeStep::Running | NodeStep::Rebooting | NodeStep::Verifying) => true,
+        Some(NodeStep::AwaitingReboot) => {
+            matches!(
+                other.reason,
+                Some(NodeReason::Paused | NodeReason::Protected)
+            )
+        }
+        _ => false,
+    };
+    pass.recorded_entries()
+        .any(|other| is_away(other) && other.claim_time <= entry.since)
 }
 
 async fn act(
@@ -267,7 +276,8 @@ fn situation<'a>(
 ) -> AfterReboot<'a> {
     // A retry reinstalls no node, so it does not expect the other failed nodes to recover.
     let follows_failure = record.inherited && entry.recheck.is_none();
-    // Healthy control-plane nodes would get the image before the repair of a worker.
+    // Defer only to a repair of the same role. Otherwise, healthy control-plane nodes would get the
+    // image before the broken worker.
     let is_next_in_order = |other: &&str| {
         pass.nodes
             .get(*other)

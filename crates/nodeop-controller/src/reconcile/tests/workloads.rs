@@ -526,3 +526,18 @@ async fn a_pod_on_a_rebooted_node_has_its_whole_timeout_after_a_slower_node_is_b
     run_for(&mut world, 100).await;
     assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "app-0 on a");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_on_a_rebooted_node_does_not_time_out_while_a_pause_keeps_a_slower_node_drained() {
+    let mut world = draining_upgrade(&["a", "b"], &json!({"concurrency": 2}));
+    deploy(&world, "StatefulSet", "app", &["a"], &pinned());
+    world.reach("b", NodeStep::Running).await;
+    protect(&world, "b", Some("true"));
+    world.reach("a", NodeStep::Verifying).await;
+    world.patch(NODE_OP, json!({"spec": {"paused": true}}));
+    set_pod_ready(&world, "app-0", false);
+    pass_verification(&mut world).await;
+    run_for(&mut world, 700).await;
+    assert_eq!(world.entry("b").step, Some(NodeStep::AwaitingReboot));
+    assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
+}
