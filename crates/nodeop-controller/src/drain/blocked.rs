@@ -11,7 +11,8 @@ use operator_runtime::api::Result;
 
 use super::budgets;
 use super::plan::DrainPlan;
-use super::pod::is_late;
+use super::pod::{claims, is_late};
+use super::rules::Rule;
 use crate::cluster::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, PATIENCE};
 use crate::workloads::pods::{is_available, readiness_changed_at};
@@ -39,8 +40,8 @@ impl DrainPlan {
         let patience = match entry.reason {
             // It stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
-            // Storage keeps its PDB closed while the drain holds back a Pod with a volume.
-            _ if needs_operator && !self.choice.last_ready.is_empty() => return Ok(true),
+            // Longhorn's PDB stays closed while the drain itself delays a Pod with a volume.
+            _ if needs_operator && self.delays_pod_with_volume() => return Ok(true),
             _ if needs_operator => PATIENCE,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
             _ => SignedDuration::ZERO,
@@ -73,6 +74,15 @@ impl DrainPlan {
             }
         }
         Ok(is_any_coming)
+    }
+
+    /// Reports whether a Pod with a volume is evicted only when some replacement is Ready.
+    fn delays_pod_with_volume(&self) -> bool {
+        let choice = &self.choice;
+        let has_claim = |(pod, _): &(Pod, _)| claims(pod).next().is_some();
+        let frees_volume = |(_, rule): &(Pod, Rule)| *rule == Rule::FreesVolume;
+        choice.last_ready.iter().any(has_claim)
+            || (!choice.last_ready.is_empty() && choice.evict.iter().any(frees_volume))
     }
 }
 

@@ -750,3 +750,13 @@ async fn a_pinned_database_frees_its_volume_only_after_a_client_has_started_else
     settle(&mut world).await;
     assert!(!exists(&world, "db-0"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_blocks_the_drain_although_a_pod_without_a_volume_awaits_its_replacement() {
+    let mut world = rolling(&["a", "b"], &json!({}));
+    deploy_managed(&world, "engine", "a");
+    deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+    run_for(&mut world, 150).await;
+    assert!(exists(&world, "web-1"));
+    assert_eq!(reason(&world, "a"), "DrainBlocked");
+}
