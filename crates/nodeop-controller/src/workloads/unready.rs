@@ -12,6 +12,8 @@ use crate::state::observed::phase;
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
 const MAX_REASON_BYTES: usize = 40;
 const MAX_SCHEDULER_BYTES: usize = 200;
+/// The API server allows no longer name of a container.
+const MAX_NAME_BYTES: usize = 63;
 
 /// Why a Pod is not Ready. Of a container, only the reason is quoted, because its messages may
 /// contain a tenant's data.
@@ -47,12 +49,7 @@ impl Cause {
             let (first, _) = said.split_once(". ").unwrap_or((said, ""));
             return Self::Unscheduled(one_line(first.trim_end_matches('.'), MAX_SCHEDULER_BYTES));
         }
-        let of_container = status
-            .iter()
-            .flat_map(|status| status.init_container_statuses.iter().flatten())
-            .chain(containers(pod))
-            .find_map(Self::of_container);
-        match of_container {
+        match all_containers(pod).find_map(Self::of_container) {
             Some(cause) => cause,
             None if is_available(pod) => Self::JustStarted,
             None if phase(pod) == Some("Running") => Self::Running,
@@ -83,6 +80,13 @@ impl Cause {
     }
 }
 
+fn all_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status
+        .iter()
+        .flat_map(|status| status.init_container_statuses.iter().flatten())
+        .chain(containers(pod))
+}
+
 /// A Pod that a workload is waiting for.
 #[derive(Clone, Debug)]
 pub(super) struct UnreadyPod {
@@ -90,11 +94,19 @@ pub(super) struct UnreadyPod {
     name: String,
     node: Option<String>,
     cause: Cause,
+    /// The container that has the cause, if the Pod has several.
+    container: Option<String>,
 }
 
 impl UnreadyPod {
     pub(super) fn of(pod: &Pod) -> Self {
+        let container = if all_containers(pod).count() > 1 {
+            all_containers(pod).find(|container| Cause::of_container(container).is_some())
+        } else {
+            None
+        };
         Self {
+            container: container.map(|container| one_line(&container.name, MAX_NAME_BYTES)),
             namespace: pod.namespace().unwrap_or_default(),
             name: pod.name_any(),
             node: node_of(pod).map(str::to_owned),
@@ -117,7 +129,12 @@ impl UnreadyPod {
         } = self;
         match self.cause {
             Cause::Unscheduled(_) => "Check the node's labels, devices and capacity.".to_owned(),
-            Cause::Crashes(_) => format!("Run `kubectl -n {namespace} logs {name}`."),
+            Cause::Crashes(_) => match &self.container {
+                Some(container) => {
+                    format!("Run `kubectl -n {namespace} logs {name} -c {container}`.")
+                }
+                None => format!("Run `kubectl -n {namespace} logs {name}`."),
+            },
             Cause::NoImage(_) => "Check the Pod's image and its registry.".to_owned(),
             Cause::NotCreated(_) | Cause::Preparing(_) => {
                 format!("Run `kubectl -n {namespace} describe pod {name}`.")
@@ -191,6 +208,19 @@ mod tests {
         }
         let slow = unready(Some("a"), &json!({"phase": "Running"}));
         assert!(slow.next_step().contains("workloadTimeoutSeconds"));
+    }
+
+    /// Without the flag, kubectl only says that the main container is waiting.
+    #[test]
+    fn the_command_for_the_logs_names_an_init_container_that_crashes() {
+        let mut init = waiting("CrashLoopBackOff");
+        init[0]["name"] = json!("migrate");
+        let status =
+            json!({"initContainerStatuses": init, "containerStatuses": waiting("PodInitializing")});
+        assert_eq!(
+            unready(Some("a"), &status).next_step(),
+            "Run `kubectl -n shop logs web -c migrate`."
+        );
     }
 
     #[test]
