@@ -618,6 +618,9 @@ async fn under_git_the_plugin_ends_its_own_pause_but_not_that_of_the_manifest() 
     apply(&running).await;
     expect(&world, "resume", 0, "resumed").await;
     assert!(!upgrades.get("os").await.unwrap().spec.paused);
+    paused["spec"]["paused"] = json!(false);
+    apply(&paused).await;
+    expect(&world, "pause", 0, "which will end this pause").await;
 }
 
 #[tokio::test]

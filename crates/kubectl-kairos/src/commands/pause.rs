@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::build::rbac::Permissions;
 use crate::client::{find, upgrades};
 use crate::flags::ConnectionFlags;
-use crate::output::terminal::print;
+use crate::output::terminal::{note, print};
 use crate::state::gitops;
 use crate::state::operation::{Kind, Operation};
 
@@ -73,12 +73,13 @@ pub(crate) async fn run(
         upgrades::named_or_only(flags, PERMISSIONS, arguments.operation.as_deref()).await?;
     let operation = find::operation(&connection, &name).await?;
     check(&operation)?;
+    let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
+    let is_paused = operation.spec["paused"] == true;
     let paused = match action {
         Action::Pause => json!(true),
         Action::Resume => {
-            let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
             // Nodes would start until the tool pauses the operation again.
-            if operation.spec["paused"] == true && gitops::has_set_paused(&metadata) {
+            if is_paused && gitops::has_set_paused(&metadata) {
                 let remedy = "Remove spec.paused from its manifest in Git.";
                 gitops::ensure_unmanaged(&operation, &metadata, remedy)?;
             }
@@ -89,6 +90,11 @@ pub(crate) async fn run(
     let patch = json!({"spec": {"paused": paused}});
     connection.patch(&operation, &patch).await?;
     print(&[format!("{operation} {}", describe(&operation, action))])?;
+    if matches!(action, Action::Pause) && !is_paused && gitops::has_set_paused(&metadata) {
+        note(
+            "Warning: Git has spec.paused: false, which will end this pause. Set it to true there.",
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 
