@@ -7,7 +7,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use api_types::nodeop::digest_in;
 use oci_client::Reference;
 use serde_json::{Value, json};
@@ -96,6 +96,12 @@ pub(super) async fn for_upgrade(
     let status = connection.command(&format!("kubectl kairos status {}", upgrade.name()));
     choose::ensure_healthy(upgrade, &status)?;
     if choose::is_under_way(upgrade) {
+        let resume = connection.command(&format!("kubectl kairos resume {}", upgrade.name()));
+        ensure!(
+            upgrade.spec["paused"] != true,
+            "{upgrade} was paused after it had started a node. It gets no newer image until it has \
+             finished. Run {resume}."
+        );
         return Ok(Choice::Keep(
             "It has started a node, and has to finish first.".to_owned(),
         ));

@@ -261,6 +261,15 @@ fn a_tag_that_moves_back_while_the_upgrade_waits_is_reported() {
 }
 
 #[tokio::test]
+async fn a_pause_in_the_middle_of_a_rollout_is_reported_because_it_stops_all_updates() {
+    for (state, verb, part) in [("Completed", "fail", "resume"), ("Waiting", "set", DIGEST)] {
+        let mut upgrade = operation("Running", &[("a".to_owned(), testing::node(state, ""))]);
+        upgrade.spec = json!({"image": "os:stable", "paused": true});
+        check(&outcome(Some(&upgrade), &[], "").await, verb, part);
+    }
+}
+
+#[tokio::test]
 async fn a_restored_upgrade_gets_no_image_because_its_history_is_lost() {
     let mut upgrade = completed("os:stable", &[]);
     let conditions = json!([{"type": "Complete", "status": "True", "message": "",
