@@ -12,11 +12,15 @@ pub(super) fn is_reboot(command: &[&str]) -> bool {
     };
     match (path.rsplit('/').next().unwrap_or(path), args) {
         ("reboot", _) => true,
-        ("systemctl", _) => args.iter().find(|arg| !arg.starts_with('-')) == Some(&"reboot"),
+        ("systemctl", _) => matches!(
+            args.iter().find(|arg| !arg.starts_with('-')),
+            Some(&("reboot" | "soft-reboot" | "kexec"))
+        ),
         ("shutdown", _) => args.contains(&"-r") || args.contains(&"--reboot"),
         ("sudo", inner) | ("chroot", [_, inner @ ..]) => is_reboot(inner),
         ("sh" | "bash", ["-c", script, ..]) => {
-            let words = shlex::split(&script.replace(';', " ; ")).unwrap_or_default();
+            let spaced = script.replace([';', '\n'], " ; ").replace("&&", " && ");
+            let words = shlex::split(&spaced).unwrap_or_default();
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             words
                 .split(|word| [";", "&&", "||"].contains(word))
@@ -52,6 +56,9 @@ mod tests {
             ("chroot /host shutdown -r now", true),
             ("sync; reboot", true),
             ("touch /oem/a && systemctl reboot", true),
+            ("sync&&reboot", true),
+            ("sync\nreboot", true),
+            ("systemctl kexec", true),
             ("last reboot", false),
             ("systemctl status reboot", false),
             ("shutdown -c", false),
