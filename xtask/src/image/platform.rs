@@ -126,7 +126,9 @@ mod tests {
     #[test]
     fn each_missing_part_of_a_toolchain_is_named_by_the_command_that_installs_it() {
         let native = Platform::of_machine().unwrap();
-        assert_eq!(native.missing("rustc", "cc"), [""; 0]);
+        // The static C library is optional for these tests, and a package of its own on Fedora.
+        let has_library = prints_existing_path("cc", &["-print-file-name=libc.a"]);
+        assert_eq!(native.missing("rustc", "cc").is_empty(), has_library);
         let (foreign, target, packages) = match native {
             Platform::Amd64 => (
                 Platform::Arm64,
