@@ -55,6 +55,7 @@ jobs:
         persist-credentials: false
     - run: |
         cargo install cargo-auditable --locked
+        export KAIROS_OPERATOR_VERSION="${GITHUB_REF_NAME#v}"
         mkdir plugin
         for machine in aarch64:arm64 x86_64:amd64; do
           target="${machine%:*}-apple-darwin"

@@ -40,7 +40,7 @@ jobs:
       matrix:
         suite: ${{ fromJSON(inputs.suites || '["unit", "model", "api", "kwok", "nodes"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     permissions:
       contents: read
     steps:
@@ -50,6 +50,7 @@ jobs:
     - uses: ./.github/actions/setup
       with:
         cache: ${{ !inputs.release }}
+        cache-key: ${{ matrix.suite }}
         free-disk: true
     # sudo would replace PATH.
     - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask test --strict ${SUITE:+"$SUITE"}

@@ -4,6 +4,9 @@ inputs:
   cache:
     description: Whether to use the build cache. A release uses none, because any job can poison it.
     default: "true"
+  cache-key:
+    description: Tells apart the jobs of a matrix that build different files.
+    default: ""
   free-disk:
     description: Whether to remove large SDKs, because a runner guarantees only 14 GiB.
     default: "false"
@@ -28,6 +31,7 @@ runs:
   - if: inputs.cache == 'true'
     uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
     with:
+      key: ${{ inputs.cache-key }}
       save-if: ${{ github.ref == 'refs/heads/main' }}
   - shell: bash
     run: cargo fetch --locked
