@@ -14,7 +14,6 @@ use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
 use rcgen::KeyPair;
-use serde_json::json;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -102,7 +101,9 @@ impl Members {
                 let mut spec = spec.clone().kairos_release(release);
                 name.clone_into(&mut spec.name);
                 if k0s.is_some() {
-                    spec.files.extend(k0s_config(address));
+                    for (path, content) in k0s::files(address, Some(&etcd_members("https"))) {
+                        spec.files.insert(path.to_owned(), content);
+                    }
                 }
                 spec
             })
@@ -307,17 +308,6 @@ fn with_k0s(authority: &Authority, k0s: &Release, directory: &Path) -> anyhow::R
         binaries: vec![binary],
         ..NodeSpec::default()
     })
-}
-
-/// Returns the configuration of one k0s controller. member.sh says why etcd has these flags.
-fn k0s_config(address: Ipv4Addr) -> impl Iterator<Item = (String, String)> {
-    let etcd = json!({
-        "initial-cluster": etcd_members("https"),
-        "unsafe-no-fsync": "true", "heartbeat-interval": "250", "election-timeout": "4000",
-    });
-    k0s::files(address, &etcd)
-        .into_iter()
-        .map(|(path, content)| (path.to_owned(), content))
 }
 
 /// Copies the logs of the servers and the Pods, which are removed with the cluster.

@@ -126,6 +126,8 @@ base_runtime_spec = "/etc/containerd/base.json"
             "cgroupRoot": self.control_group.as_deref().unwrap_or("/"),
             "clusterDNS": [self.cluster_dns],
             "clusterDomain": "cluster.local",
+            // Short, because tests wait for the status. It is also the timeout of those requests.
+            "nodeStatusUpdateFrequency": "2s",
         });
         json_patch::merge(&mut config, &kubelet_on_shared_machine());
         config
@@ -173,8 +175,6 @@ pub(super) fn kubelet_on_shared_machine() -> Value {
         },
         "evictionPressureTransitionPeriod": "1s",
         "imageGCHighThresholdPercent": 100,
-        // Short, because tests wait for the status.
-        "nodeStatusUpdateFrequency": "2s",
         "serializeImagePulls": false,
     })
 }

@@ -17,8 +17,15 @@ const UNPRIVILEGED_PORTS: &str = r#"version = 2
 enable_unprivileged_ports = true
 "#;
 
-/// Returns the files in /etc/k0s of a controller. `etcd` has further flags of etcd, by their names.
-pub(crate) fn files(address: Ipv4Addr, etcd: &Value) -> Files {
+/// Returns the files in /etc/k0s of a controller. `etcd_members` is the value of etcd's flag
+/// `--initial-cluster`, if there are several.
+pub(crate) fn files(address: Ipv4Addr, etcd_members: Option<&str>) -> Files {
+    // member.sh says why.
+    let mut etcd =
+        json!({"unsafe-no-fsync": "true", "heartbeat-interval": "250", "election-timeout": "4000"});
+    if let Some(members) = etcd_members {
+        etcd["initial-cluster"] = members.into();
+    }
     let config = json!({
         "apiVersion": "k0s.k0sproject.io/v1beta1",
         "kind": "ClusterConfig",

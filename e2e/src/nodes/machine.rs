@@ -658,7 +658,7 @@ fn cloud_config(
         Distribution::K0s(_) => {
             let needed = ["etc/containerd/certs.d/", "etc/cni/"];
             files.retain(|(path, _)| needed.iter().any(|prefix| path.starts_with(prefix)));
-            files.extend(k0s::files(MACHINE_LINK[1], &json!({})));
+            files.extend(k0s::files(MACHINE_LINK[1], None));
         }
         Distribution::K3s(_) => {
             files.retain(|(path, _)| path.starts_with("etc/cni/"));
