@@ -464,7 +464,7 @@ spec:
          minimum: 180.0
          type: integer
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, the node fails. A drain waits up to twice as long for such a Pod. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer

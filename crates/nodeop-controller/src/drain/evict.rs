@@ -82,7 +82,7 @@ impl DrainPlan {
     ) -> Result<Drain> {
         let context = pass.context;
         let choice = &self.choice;
-        // Other nodes may be waiting for the memory of this plan.
+        // A plan holds memory that the drains of other nodes wait for, so stop evicting in time.
         let deadline = Instant::now() + context.requests.timeout / 2;
         let (critical, others): (Vec<_>, Vec<_>) =
             choice.evict.iter().partition(|(pod, _)| is_critical(pod));

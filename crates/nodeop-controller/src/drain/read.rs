@@ -210,7 +210,8 @@ async fn bound_workloads(
     Ok(bound)
 }
 
-/// Returns [`Facts::served_elsewhere`]. `recorded` saves the requests about single replicas.
+/// Returns [`Facts::served_elsewhere`]. A workload that has one replica in `recorded` is skipped
+/// without a request.
 ///
 /// All Pods have to be Ready, because an ordered StatefulSet creates none while one is not.
 async fn served_elsewhere(
@@ -462,7 +463,7 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 }
 
 /// Removes each Pod whose controller has another running Pod that the Pod's only PDB does not
-/// select.
+/// select. Such a PDB covers only a role, such as the primary, which an operator can move.
 pub(super) async fn remove_pods_with_sibling_outside(
     context: &Context,
     pods: &mut Vec<(Pod, Rule)>,

@@ -51,14 +51,14 @@ pub(super) enum Rule {
     Movable,
     /// Pinned, with an operator's PDB, such as a Postgres primary.
     OperatorDecides,
-    /// Pinned, owned by a custom resource, running but not Ready, and without a PDB, such as that
-    /// primary during its switchover. No other node of its workload is in progress, and no
+    /// Pinned, and in a switchover, as that primary may be: owned by a custom resource, running but
+    /// not Ready, and without a PDB. Not while another node of its workload is in progress, or if an
     /// administrator has cordoned this one.
     HandsOver,
     /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
     NeverEvictable,
-    /// Pinned, with an attached volume, beside a Pod that may serve it: one of a custom resource,
-    /// with a PDB and without a volume claim.
+    /// Pinned, with an attached volume, on a node with a storage Pod such as Longhorn's instance
+    /// manager: one that a custom resource owns, with a PDB and without a volume claim.
     FreesVolume,
     /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
     /// Pods, or replicas on other nodes that are all Ready and not being drained.
@@ -165,7 +165,9 @@ impl Rule {
             Self::FreesVolume => {
                 "Storage such as Longhorn keeps its PDB closed until the volume is detached."
             }
-            Self::SpareReplica => "A Pod that dies with its node gets requests for another minute.",
+            Self::SpareReplica => {
+                "Otherwise its Service sends it requests for a minute after the node goes down."
+            }
             Self::Pinned => {
                 "It serves until the reboot, and the drain or the command may depend on it."
             }
@@ -258,7 +260,8 @@ fn can_ever_be_evicted(pod: &Pod, facts: &Facts<'_>) -> bool {
     match (&facts.budgets_of(pod)[..], &facts.losses_of(pod)[..]) {
         ([], _) => true,
         ([_], [loss]) => loss.may_become_allowed(pod),
-        // Either the PDB requires no Pod, or no other node can run a replica.
+        // This PDB has no `Loss`. Either it requires no Pod, and so allows the eviction, or no other
+        // node can run a replica, and so it never will.
         ([budget], _) => !budgets::requires_pods(budget),
         // The API server rejects the eviction of a Pod with several PDBs.
         _ => false,

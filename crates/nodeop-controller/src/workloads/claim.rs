@@ -20,7 +20,7 @@ use crate::state::timeouts::min_ready;
 /// Maximum number of addons that a control-plane node adds to its record.
 const MAX_ADDONS: usize = 200;
 
-/// Completes the record for the claim of a node, which has what the plan of its drain says.
+/// Adds the node's workloads to `record`, which so far has only the facts from the drain's plan.
 pub(crate) async fn record(
     pass: &ReconcileContext<'_>,
     node: &Node,

@@ -144,8 +144,9 @@ pub(super) enum SoakVerdict<'a> {
 pub(super) type Evidence<'a> = (&'a Shortfall, Option<&'a UnreadyPod>);
 
 impl<'a> AfterReboot<'a> {
-    /// At first, every workload is awaited. Later, other nodes are drained, so only a shortfall
-    /// that would fail a node matters.
+    /// Reports whether the node waits for this shortfall. While its workloads return, it waits for
+    /// each. Later, the drains of other nodes cause shortfalls too, so it waits only for one that
+    /// would fail a node.
     pub(super) fn matters(self, shortfall: &Shortfall) -> bool {
         self.phase == WorkloadPhase::Returning
             || self.against_this_node(shortfall).is_some()
