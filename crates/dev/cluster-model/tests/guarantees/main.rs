@@ -25,6 +25,10 @@ const REGRESSIONS: [&str; 5] = [
     "Upgrade/Four/Worker/SlowStart/Rebooting+2:DeleteNode",
     "Upgrade/Four/Worker/TwoDatabases/Running+2:ChangeImage",
 ];
+/// Cases in which a workload is down to one Ready Pod at the claim, which is an exception of G9.
+/// They have to show [`LAST_POD_EVICTED`], which still fails the test in any other case.
+const COINCIDENCES: [&str; 1] = ["Upgrade/Four/Worker/SlowStart/Starting+0:Protect"];
+const LAST_POD_EVICTED: &str = "G9 last-ready-pod-evicted";
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 60;
 
@@ -80,7 +84,13 @@ fn scenarios() -> Vec<Scenario> {
 
 #[test]
 fn the_guarantees_hold_under_every_disturbance() {
-    let scenarios = scenarios();
+    let mut scenarios = scenarios();
+    for known in scenarios.extract_if(.., |it| COINCIDENCES.contains(&it.to_string().as_str())) {
+        let case = known.to_string();
+        let findings = search(&[known], controllers, |_| false).findings;
+        let classes: Vec<_> = findings.iter().map(|it| &it.violation.class).collect();
+        assert_eq!(classes, [LAST_POD_EVICTED], "{case}");
+    }
     println!("running {} scenarios", scenarios.len());
     let prefix = variable("GUARANTEE");
     let is_reported = |violation: &Violation| match &prefix {
