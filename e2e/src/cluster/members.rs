@@ -41,8 +41,8 @@ const LOCAL_API_SERVER: &str = "https://127.0.0.1:6443";
 /// Timeout for a request. A member that goes down never answers.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Three control-plane nodes, each with etcd and the servers of Kubernetes. With `--k0s`, k0s starts
-/// those, and deploys CoreDNS. A node gives its controller manager the flag in a line
+/// Three control-plane nodes, each with etcd and the servers of Kubernetes. With `--k0s`, k0s
+/// starts those, and deploys CoreDNS. A node gives its controller manager the flag in a line
 /// `CONTROLLER_MANAGER_FLAG=NAME=VALUE` of its release file.
 pub struct Members {
     /// The members.

@@ -468,8 +468,8 @@ impl Machine {
         &self.kubeconfig
     }
 
-    /// Returns the content of that kubeconfig for [`Machine::network_namespace`]. Only for a machine
-    /// that is a cluster of its own.
+    /// Returns the content of that kubeconfig for [`Machine::network_namespace`]. Only for a
+    /// machine that is a cluster of its own.
     pub fn inner_kubeconfig(&self) -> anyhow::Result<String> {
         let port = self.api_port.as_ref();
         let outer = port.context("the machine has no API server")?.address;

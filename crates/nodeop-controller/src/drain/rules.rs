@@ -52,8 +52,8 @@ pub(super) enum Rule {
     /// Pinned, with an operator's PDB, such as a Postgres primary.
     OperatorDecides,
     /// Pinned, and in a switchover, as that primary may be: owned by a custom resource, running but
-    /// not Ready, and without a PDB. Not while another node of its workload is in progress, or if an
-    /// administrator has cordoned this one.
+    /// not Ready, and without a PDB. Not while another node of its workload is in progress, or if
+    /// an administrator has cordoned this one.
     HandsOver,
     /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
     NeverEvictable,
@@ -260,8 +260,8 @@ fn can_ever_be_evicted(pod: &Pod, facts: &Facts<'_>) -> bool {
     match (&facts.budgets_of(pod)[..], &facts.losses_of(pod)[..]) {
         ([], _) => true,
         ([_], [loss]) => loss.may_become_allowed(pod),
-        // This PDB has no `Loss`. Either it requires no Pod, and so allows the eviction, or no other
-        // node can run a replica, and so it never will.
+        // This PDB has no `Loss`. Either it requires no Pod, and so allows the eviction, or no
+        // other node can run a replica, and so it never will.
         ([budget], _) => !budgets::requires_pods(budget),
         // The API server rejects the eviction of a Pod with several PDBs.
         _ => false,

@@ -124,7 +124,8 @@ async fn check_workloads(
         timeouts.interrupt_soak(entry, pass.now);
         forget_runs(&mut wait);
     }
-    // A Pod may need a database that is down with another node. A DaemonSet is judged without delay.
+    // A Pod may need a database that is down with another node. A DaemonSet is judged without
+    // delay.
     let lacks_application = census
         .shortfalls
         .iter()
