@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{self, Read as _},
+    io::{self, BufRead as _, BufReader},
     process::{Command, Stdio},
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
@@ -24,11 +24,14 @@ pub(crate) fn is_verbose() -> bool {
 }
 
 /// Runs a command, and returns whether it has succeeded, and its stdout and stderr in the order in
-/// which it wrote them.
-pub(crate) fn capture(mut command: Command) -> anyhow::Result<(bool, String)> {
+/// which it wrote them. Calls `on_line` as soon as a line is complete.
+pub(crate) fn capture(
+    mut command: Command,
+    mut on_line: impl FnMut(&str),
+) -> anyhow::Result<(bool, String)> {
     let failed = format!("failed to run {}", command.get_program().display());
     let run = move || -> io::Result<(bool, String)> {
-        let (mut reader, writer) = io::pipe()?;
+        let (reader, writer) = io::pipe()?;
         command
             .stdin(Stdio::null())
             .stdout(writer.try_clone()?)
@@ -36,19 +39,21 @@ pub(crate) fn capture(mut command: Command) -> anyhow::Result<(bool, String)> {
         let mut child = command.spawn()?;
         // It holds the writing ends, so the pipe would never close.
         drop(command);
-        let mut output = Vec::new();
-        reader.read_to_end(&mut output)?;
-        Ok((
-            child.wait()?.success(),
-            String::from_utf8_lossy(&output).into_owned(),
-        ))
+        let mut output = String::new();
+        for line in BufReader::new(reader).split(b'\n') {
+            let line = line?;
+            let line = String::from_utf8_lossy(&line);
+            on_line(&line);
+            output.extend([&line, "\n"]);
+        }
+        Ok((child.wait()?.success(), output))
     };
     run().context(failed)
 }
 
 /// Runs a command, and reports whether it has succeeded. Prints its output if it has not.
 pub(crate) fn passes(command: Command) -> anyhow::Result<bool> {
-    let (has_passed, output) = capture(command)?;
+    let (has_passed, output) = capture(command, |_| {})?;
     if (!has_passed || is_verbose()) && !output.is_empty() {
         assets::print(output.trim_end());
     }
@@ -79,7 +84,20 @@ mod tests {
     fn both_streams_of_a_command_are_captured_in_order() {
         let mut command = Command::new("sh");
         command.args(["-c", "echo a; echo b >&2; echo c; exit 1"]);
-        assert_eq!(capture(command).unwrap(), (false, "a\nb\nc\n".to_owned()));
+        let captured = capture(command, |_| {}).unwrap();
+        assert_eq!(captured, (false, "a\nb\nc\n".to_owned()));
+    }
+
+    #[test]
+    fn a_line_is_passed_on_while_its_command_runs() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = Command::new("timeout");
+        let script = "echo seen; until [ -e seen ]; do sleep 0.1; done";
+        command.args(["60", "sh", "-c", script]);
+        command.current_dir(directory.path());
+        let create = |name: &str| fs::write(directory.path().join(name), "").unwrap();
+        let (has_passed, _) = capture(command, create).unwrap();
+        assert!(has_passed);
     }
 
     #[test]

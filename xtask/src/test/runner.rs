@@ -159,13 +159,20 @@ fn next_file<'a>(queues: &[&Mutex<VecDeque<&'a str>>]) -> Option<&'a str> {
     })
 }
 
-/// Runs a test file, and prints its result. Also prints its output if it fails.
+/// Runs a test file, and prints its result. Also prints its output if it fails. A file that runs
+/// only on request can take hours, so its output appears as it is written.
 fn run_file(workspace: &Workspace, plan: &Plan, file: &str) -> anyhow::Result<Row> {
     let _shown = Progress::show(&format!("testing {file}"));
     let start = Instant::now();
-    let (counts, text) = run(workspace, &plan.arguments(file), &plan.environment)?;
+    let is_live = suites::is_on_request(file);
+    let on_line = |line: &str| {
+        if is_live {
+            assets::print(line);
+        }
+    };
+    let (counts, text) = run(workspace, &plan.arguments(file), &plan.environment, on_line)?;
     let row = Row::ran(file, counts, start.elapsed());
-    if !row.is_good() || output::is_verbose() || suites::is_on_request(file) {
+    if !is_live && (!row.is_good() || output::is_verbose()) {
         assets::print(text);
     }
     let Counts { passed, failed, .. } = counts;
@@ -182,12 +189,13 @@ fn run(
     workspace: &Workspace,
     selection: &[String],
     environment: &[(&str, String)],
+    mut on_line: impl FnMut(&str),
 ) -> anyhow::Result<(Counts, String)> {
     let mut cargo = workspace.cargo(["test", "--workspace", "--no-fail-fast"]);
     cargo
         .args(selection)
         .envs(environment.iter().map(|(name, value)| (name, value)));
-    let (has_passed, mut text) = output::capture(cargo)?;
+    let (has_passed, mut text) = output::capture(cargo, &mut on_line)?;
     let mut counts = Counts::default();
     let mut without_summary = 0;
     for line in text.lines() {
@@ -199,14 +207,18 @@ fn run(
             without_summary -= 1;
         }
     }
+    let mut add_line = |line: &str| {
+        on_line(line);
+        text.extend([line, "\n"]);
+    };
     if without_summary > 0 {
-        text.push_str(
+        add_line(
             "a test binary exited without its summary: one of its tests aborted the process, \
-             or hung\n",
+             or hung",
         );
     }
     if counts == Counts::default() {
-        text.push_str("no test has run\n");
+        add_line("no test has run");
     }
     let is_good = has_passed && without_summary == 0 && counts.passed > 0;
     if !is_good && counts.failed == 0 {
