@@ -49,7 +49,7 @@ pub fn helm(home: &Path) -> anyhow::Result<Command> {
 }
 
 /// Installs the chart with these flags and the binaries from this build, on a cluster whose nodes
-/// pull from `images`. Waits until the controllers are Ready.
+/// pull from `images`. Waits until the controllers are Ready. Can be repeated after a failure.
 pub async fn install(kubeconfig: &Path, images: &Store, values: &[&str]) -> anyhow::Result<()> {
     let registry = "registry.example.com";
     for name in operator::CONTROLLERS.into_iter().chain([operator::PLUGIN]) {
@@ -57,7 +57,7 @@ pub async fn install(kubeconfig: &Path, images: &Store, values: &[&str]) -> anyh
         images.put(&reference, operator::controller_image(name)?)?;
     }
     let output = tokio::process::Command::from(helm(&kubeconfig.with_file_name("helm"))?)
-        .args(["install", "kairos-operator"])
+        .args(["upgrade", "--install", "kairos-operator"])
         .arg(directory())
         .arg(format!("--kubeconfig={}", kubeconfig.display()))
         .arg(format!("--namespace={NAMESPACE}"))

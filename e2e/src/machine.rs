@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use api_types::nodeop::{NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use k8s_openapi::api::core::v1::Node;
@@ -96,7 +96,9 @@ impl Fixture {
                 (computer, controllers)
             }
             Distribution::K0s(_) => {
-                chart::install(machine.kubeconfig(), nodes.images(), &[]).await?;
+                // The emulated API server may exceed its own limit of 34 seconds for a CRD.
+                retry(async || chart::install(machine.kubeconfig(), nodes.images(), &[]).await)
+                    .await?;
                 let computer = Computer::with_plugin(&machine.inner_kubeconfig()?, home, &machine)?;
                 (computer, Vec::new())
             }
@@ -184,7 +186,7 @@ impl Fixture {
     /// Runs kubectl with these arguments, which spaces separate, and returns its output. Retries,
     /// because the API server is slow after its start.
     pub async fn kubectl(&self, arguments: &str) -> anyhow::Result<String> {
-        let run = async || {
+        retry(async || {
             let running = Command::new(assets::tool(Tool::Kubectl)?)
                 .args(arguments.split(' '))
                 .env("KUBECONFIG", self.machine.kubeconfig())
@@ -195,16 +197,8 @@ impl Fixture {
             let cause = String::from_utf8_lossy(&output.stderr);
             ensure!(output.status.success(), "{}: {cause}", failed());
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        };
-        let mut response = run().await;
-        wait::within(START, async || {
-            if response.is_err() {
-                response = run().await;
-            }
-            response.is_ok()
         })
-        .await;
-        response
+        .await
     }
 
     /// Returns the status of an upgrade, or `None` if the API server does not respond, because it
@@ -341,6 +335,20 @@ impl Upgrade {
             format!("to-{}", self.version)
         }
     }
+}
+
+/// Repeats an action until it succeeds, for at most [`START`]. Returns its last result.
+async fn retry<T>(action: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let mut result = Err(anyhow!("the action has not run"));
+    wait::within(START, async || {
+        result = action().await;
+        if let Err(error) = &result {
+            progress(format!("retrying after an error: {error:#}"));
+        }
+        result.is_ok()
+    })
+    .await;
+    result
 }
 
 /// Starts the controllers that upgrades need as processes of the host.
