@@ -4,12 +4,15 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _};
+use std::time::Duration;
 use std::{fmt, io};
 
 use anyhow::Context as _;
+use api_types::names::ENV_VERIFY_TIMEOUT_SECONDS;
 use kairos_host::root::HostRoot;
 use rustix::fs::OFlags;
 
+use crate::container::Container;
 use crate::files::{remove_file, write_atomically};
 
 /// The names of the components that have to be back after an upgrade, one per line.
@@ -21,6 +24,8 @@ const IPV6_SOCKETS: &str = "proc/1/net/tcp6";
 const MAX_TABLE_BYTES: u64 = 4 << 20;
 /// `TCP_LISTEN` in the column `st` of a socket table.
 const LISTEN: &str = "0A";
+/// Seconds between two reads of the ports on which the node listens.
+const INTERVAL_SECONDS: u64 = 3;
 
 /// A server of the control plane, and its default port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +57,7 @@ impl fmt::Display for Component {
 }
 
 /// Returns the components that listen on the node now, on any address.
-pub(crate) fn listening(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
+fn listening(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
     let read =
         |table| listening_ports(node, table).with_context(|| format!("failed to read /{table}"));
     let mut ports = read(IPV4_SOCKETS)?;
@@ -86,7 +91,7 @@ fn listening_port(row: &str) -> Option<u16> {
 }
 
 /// Returns the components that an upgrade has recorded.
-pub(crate) fn recorded(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
+fn recorded(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
     let record = node.read_text(RECORD)?.unwrap_or_default();
     Ok(COMPONENTS
         .into_iter()
@@ -114,6 +119,57 @@ pub(crate) fn forget(node: &HostRoot) -> anyhow::Result<()> {
         remove_file(&node.join(RECORD))?;
     }
     Ok(())
+}
+
+/// Returns for how long a verification waits for the components: half of its timeout. The rest is
+/// for the start of its Pod. At the timeout, nobody would name the component.
+pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> {
+    let seconds: u64 = container
+        .variable(ENV_VERIFY_TIMEOUT_SECONDS)?
+        .parse()
+        .with_context(|| format!("{ENV_VERIFY_TIMEOUT_SECONDS} is not a number"))?;
+    Ok(seconds / 2)
+}
+
+/// Waits up to `seconds` for the recorded components, and returns the missing ones. Each has to
+/// listen twice in a row, because one that crashes at its start may listen briefly.
+pub(crate) fn wait(
+    container: &Container<'_>,
+    node: &HostRoot,
+    seconds: u64,
+) -> anyhow::Result<BTreeSet<Component>> {
+    let expected = recorded(node)?;
+    let mut missing = expected.clone();
+    let mut logged = BTreeSet::new();
+    for _ in 0..(seconds / INTERVAL_SECONDS).max(1) {
+        if missing.is_empty() {
+            break;
+        }
+        if missing != logged {
+            let line = format!("waiting for {}", names(&missing));
+            container.commands.log(&line);
+            logged = missing;
+        }
+        let before = listening(node)?;
+        let interval = Duration::from_secs(INTERVAL_SECONDS);
+        container.kernel.sleep(interval);
+        let steady = &before & &listening(node)?;
+        missing = &expected - &steady;
+    }
+    Ok(missing)
+}
+
+fn names(components: &BTreeSet<Component>) -> String {
+    components
+        .iter()
+        .map(Component::to_string)
+        .collect::<Vec<_>>()
+        .join(" and ")
+}
+
+/// Says in a sentence that an image has booted without these components.
+pub(crate) fn not_back(image: &str, missing: &BTreeSet<Component>) -> String {
+    format!("{image} booted, but {} did not come back.", names(missing))
 }
 
 /// Returns the warning for a list of components that cannot be read or written.

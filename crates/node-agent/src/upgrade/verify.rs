@@ -1,25 +1,19 @@
 //! Checks after the reboot that the node runs the new system, with its control-plane components.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
-use api_types::names::ENV_VERIFY_TIMEOUT_SECONDS;
 use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
 use super::watchdog::{self, Network};
 use crate::container::Exit;
-use crate::control_plane::{self, Component};
+use crate::control_plane;
 
 /// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
 /// minimum of `verifyTimeoutSeconds` is longer.
 const NETWORK_ATTEMPTS: u32 = 12;
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Seconds between two reads of the ports on which the node listens.
-const COMPONENT_INTERVAL_SECONDS: u64 = 3;
 
 /// After a fallback, GRUB may try the failed system again at the next boot.
 const AFTER_FALLBACK: &str = "Do not reboot it. Set spec.image to a working image.";
@@ -73,16 +67,15 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     let check = OverridableCheck::MissingComponent;
     let is_allowed = target.options.allows(check);
-    // The rest is for the start of this Pod. At the timeout, nobody would name the component.
     let seconds = if is_allowed {
         0
     } else {
-        timeout_seconds(target)? / 2
+        control_plane::timeout_seconds(target.container)?
     };
-    let warning = match wait_for_components(target, seconds) {
+    let warning = match control_plane::wait(target.container, &target.node_root, seconds) {
         Ok(missing) if missing.is_empty() => None,
         Ok(missing) => {
-            let cause = format!("{new} booted, but {} did not come back.", names(&missing));
+            let cause = control_plane::not_back(new, &missing);
             if !is_allowed {
                 let next_step = format!(
                     "Find the cause in the node's logs, and repair or roll back the node. If this \
@@ -123,50 +116,6 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         (BootState::Unknown, _) => success("The node runs the image. Its boot state is unknown."),
         _ => success(""),
     }
-}
-
-fn timeout_seconds(target: &Target<'_>) -> anyhow::Result<u64> {
-    target
-        .container
-        .variable(ENV_VERIFY_TIMEOUT_SECONDS)?
-        .parse()
-        .with_context(|| format!("{ENV_VERIFY_TIMEOUT_SECONDS} is not a number"))
-}
-
-/// Waits up to `seconds` for the recorded control-plane components, and returns the missing ones.
-/// Each has to listen twice in a row, because one that crashes at its start may listen briefly.
-fn wait_for_components(target: &Target<'_>, seconds: u64) -> anyhow::Result<BTreeSet<Component>> {
-    let node = &target.node_root;
-    let expected = control_plane::recorded(node)?;
-    let mut missing = expected.clone();
-    let mut logged = BTreeSet::new();
-    for _ in 0..(seconds / COMPONENT_INTERVAL_SECONDS).max(1) {
-        if missing.is_empty() {
-            break;
-        }
-        if missing != logged {
-            target
-                .commands
-                .log(&format!("waiting for {}", names(&missing)));
-            logged = missing;
-        }
-        let before = control_plane::listening(node)?;
-        target
-            .container
-            .kernel
-            .sleep(Duration::from_secs(COMPONENT_INTERVAL_SECONDS));
-        let steady = &before & &control_plane::listening(node)?;
-        missing = &expected - &steady;
-    }
-    Ok(missing)
-}
-
-fn names(components: &BTreeSet<Component>) -> String {
-    components
-        .iter()
-        .map(Component::to_string)
-        .collect::<Vec<_>>()
-        .join(" and ")
 }
 
 /// Returns false if the watchdog still finds no network at the end of the wait. A control-plane
