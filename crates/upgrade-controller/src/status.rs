@@ -38,6 +38,10 @@ const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 /// armed.
 const FALLBACK_FAILED_TOO: &str =
     "The previous image has not come up either, so the new image is probably not the cause.";
+/// Appended instead if the previous image may not read the node's datastore.
+const FALLBACK_NEEDS_SNAPSHOT: &str = "The node does not fall back by itself (KubernetesChange). \
+    Repair it at its console. Do not boot the previous image unless you also restore a snapshot of \
+    the datastore.";
 /// The remedy if the new system boots but its kubelet does not start, and there is no automatic
 /// fallback. Kairos itself falls back only if the system does not boot.
 const MANUAL_FALLBACK: &str = "To boot the previous image, run";
@@ -191,6 +195,7 @@ fn all_nodes(
             };
             let manual = format!("{MANUAL_FALLBACK} `{select} && reboot` on the node.");
             let advice = match blocker {
+                Some(WatchdogBlocker::KubernetesChange) => FALLBACK_NEEDS_SNAPSHOT.to_owned(),
                 Some(blocker) => {
                     format!("The node does not fall back by itself ({blocker}). {manual}")
                 }

@@ -22,7 +22,7 @@ use crate::client::connection::Connection;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags};
 use crate::output::terminal;
-use crate::state::inventory::is_ready;
+use crate::state::inventory::{has_control_plane_label, is_ready};
 use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;
 
@@ -286,11 +286,17 @@ fn check(known: &[Node], names: &[&str]) -> anyhow::Result<()> {
         let node = known.iter().find(|node| node.name_any() == *name);
         let node = node
             .with_context(|| format!("there is no node {name}. `kubectl get nodes` lists them."))?;
+        let caution = if has_control_plane_label(node) {
+            " If that image has an older Kubernetes minor version, do so only together with a \
+             restore of the datastore from a snapshot."
+        } else {
+            ""
+        };
         ensure!(
             is_ready(node),
             "node {name} is not Ready, so nothing can be run there. Choose the entry \"Kairos \
              (fallback)\" at its console, and run this command again when the node is Ready, to \
-             make this last."
+             make this last.{caution}"
         );
     }
     Ok(())
@@ -298,6 +304,8 @@ fn check(known: &[Node], names: &[&str]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::slice;
+
     use api_types::nodeop::RebootStatus;
 
     use super::*;
@@ -403,5 +411,19 @@ mod tests {
         let rejection = check(&known, &["worker-3"]).unwrap_err();
         let expected = "there is no node worker-3";
         assert!(rejection.to_string().starts_with(expected), "{rejection}");
+    }
+
+    #[test]
+    fn only_a_control_plane_node_that_is_down_is_told_about_its_datastore() {
+        let mut node = ready_node("a", "False");
+        let rejection = |node: &Node| {
+            check(slice::from_ref(node), &["a"])
+                .unwrap_err()
+                .to_string()
+        };
+        assert!(!rejection(&node).contains("snapshot"));
+        let role = "node-role.kubernetes.io/control-plane";
+        node.labels_mut().insert(role.to_owned(), "true".to_owned());
+        assert!(rejection(&node).contains("snapshot"));
     }
 }

@@ -83,10 +83,9 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Outcome::Failed(exit) => return Ok(exit),
     }
     let report = match options.fallback_after_seconds {
-        Some(seconds) if options.stage.writes_active() => {
-            watchdog_report(watchdog::arm(target, seconds)?)
-        }
-        _ => StepResult::default(),
+        _ if !options.stage.writes_active() => StepResult::default(),
+        Some(seconds) => watchdog_report(watchdog::arm(target, seconds)?),
+        None => report_without_watchdog(target)?,
     };
     target.container.kernel.sync();
     Ok(success(report, &warnings))
@@ -109,6 +108,12 @@ fn watchdog_report(blocker: Option<WatchdogBlocker>) -> StepResult {
         None => StepResult::new(UpgradeCode::WatchdogArmed, ""),
         Some(blocker) => StepResult::new(blocker, watchdog::describe(blocker)),
     }
+}
+
+fn report_without_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
+    Ok(watchdog::blocker_of_grub_fallback(target)?
+        .map(|blocker| watchdog_report(Some(blocker)))
+        .unwrap_or_default())
 }
 
 fn success(mut result: StepResult, warnings: &[String]) -> Exit {
@@ -149,8 +154,7 @@ fn install_signed_files(
         Outcome::Failed(Exit::failure(result))
     });
     target.container.kernel.sync();
-    // Reported even if no watchdog was requested, because it selects the advice after a timeout.
-    let report = watchdog_report(Some(WatchdogBlocker::TrustedBoot));
+    let report = report_without_watchdog(target)?;
     Ok(match outcome {
         Outcome::Installed { warnings } => success(report, &[earlier_warnings, warnings].concat()),
         Outcome::Failed(exit) => exit,

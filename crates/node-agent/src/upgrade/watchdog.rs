@@ -27,11 +27,8 @@ const MAX_QUOTED_CHARACTERS: usize = 200;
 /// Returns why the watchdog cannot be armed, as far as an unprivileged container can tell.
 pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
     let has = |binary| target.commands.find(binary).is_some();
-    let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
-    Ok(if target.boot.is_trusted() {
-        Some(WatchdogBlocker::TrustedBoot)
-    } else if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
-        Some(WatchdogBlocker::KubernetesChange)
+    Ok(if let Some(blocker) = blocker_of_grub_fallback(target)? {
+        Some(blocker)
     } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
         Some(WatchdogBlocker::NoSystemd)
     } else if !target.boot_loader().can_fall_back() {
@@ -45,6 +42,21 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
     } else {
         None
     })
+}
+
+/// Returns why GRUB's fallback entry is no remedy, not even by hand. The node reports this even if
+/// no watchdog was requested, because it selects the advice after a reboot timeout.
+pub(super) fn blocker_of_grub_fallback(
+    target: &Target<'_>,
+) -> anyhow::Result<Option<WatchdogBlocker>> {
+    let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
+    if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
+        return Ok(Some(WatchdogBlocker::KubernetesChange));
+    }
+    Ok(target
+        .boot
+        .is_trusted()
+        .then_some(WatchdogBlocker::TrustedBoot))
 }
 
 /// Says in a sentence why a node gets no watchdog.

@@ -437,6 +437,15 @@ fn the_digest_follows_its_system_through_a_fallback() {
     }
 }
 
+/// The status recommends the previous image unless the report has this code.
+#[test]
+fn a_control_plane_node_reports_a_change_of_kubernetes_rather_than_trusted_boot() {
+    let mut node = Node::new();
+    node.0.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
+    let report = node.0.run(&["run", "fallback-after=1800"]).termination;
+    assert!(report.starts_with("KubernetesChange; "), "{report}");
+}
+
 #[test]
 fn the_preview_and_the_status_say_that_there_is_no_watchdog() {
     let mut node = Node::new();

@@ -55,6 +55,20 @@ fn the_upgrade_leaves_a_cloud_config_that_starts_the_watchdog() {
     assert_eq!(read(&node.path("host").join(CONFIG)), "");
 }
 
+/// The status recommends the previous image unless the report has this code.
+#[test]
+fn a_change_of_kubernetes_is_reported_even_if_no_watchdog_was_requested() {
+    let mut node = test_node(FACTS);
+    node.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
+    for (root, minor) in [("host", 33), ("image", 34)] {
+        let release =
+            format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.3+k0s.0\n");
+        node.write(&format!("{root}/etc/kairos-release"), &release);
+    }
+    let report = node.run(&["run", "active", "--"]).termination;
+    assert!(report.starts_with("KubernetesChange; "), "{report}");
+}
+
 #[test]
 fn a_node_that_cannot_fall_back_automatically_gets_no_watchdog_and_the_report_says_why() {
     let kubernetes =

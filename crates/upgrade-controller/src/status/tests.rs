@@ -92,6 +92,18 @@ fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
     );
 }
 
+#[test]
+fn a_reboot_timeout_after_a_change_of_kubernetes_names_the_snapshot_and_no_command() {
+    let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, \
+        report: KubernetesChange, message: x}}";
+    let reported = serde_saphyr::from_str(entries).unwrap();
+    let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
+    let status = mirror(&upgrade("image: i"), &node_op, &reported);
+    let message = status.node_statuses["a"].message.as_deref().unwrap();
+    assert!(message.contains("snapshot"), "{message}");
+    assert!(!message.contains("reboot`"), "{message}");
+}
+
 /// Each row: the last entry of a node, the reason of its Event, and the label of its metric.
 const NODE_RESULTS: &str = "
 - ['{phase: Completed, report: Upgraded v2}', NodeUpgraded, Upgraded]
