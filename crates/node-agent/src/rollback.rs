@@ -66,10 +66,7 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                 .variable(ENV_NODE_ROLE)?
                 .parse()
                 .context("failed to read the role of the node")?;
-            let has_datastore = DATASTORES
-                .iter()
-                .any(|path| host.exists(&format!("var/lib/{path}")));
-            if role == NodeRole::ControlPlane || has_datastore {
+            if has_datastore(&host, role) {
                 let passive = match uki {
                     Some(uki) => uki.release().ok_or_else(|| {
                         failure(
@@ -191,8 +188,16 @@ fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Exit
     Ok(passive?)
 }
 
+/// Reports whether the node has a datastore, by its role or by its files.
+pub(crate) fn has_datastore(host: &HostRoot, role: NodeRole) -> bool {
+    role == NodeRole::ControlPlane
+        || DATASTORES
+            .iter()
+            .any(|path| host.exists(&format!("var/lib/{path}")))
+}
+
 /// Fails if the passive image has an older minor version of Kubernetes than the running system.
-fn keeps_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
+pub(crate) fn keeps_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
     if let Some((previous, current)) = passive.kubernetes_minor().zip(running.kubernetes_minor())
         && previous < current
     {

@@ -17,6 +17,7 @@ use kairos_host::root::HostRoot;
 
 use super::args::UpgradeArgs;
 use crate::container::Container;
+use crate::rollback;
 use crate::trusted_boot;
 
 /// Records the last image that was written to the active slot. /run is empty after each boot.
@@ -219,10 +220,12 @@ impl<'a> Target<'a> {
             })
     }
 
-    /// Returns a recommendation to roll back if the passive image has the requested version.
-    /// Detecting this requires debugfs in the image.
+    /// Returns a recommendation to roll back if the passive image has the requested version, unless
+    /// the rollback would reject its Kubernetes. Detecting this requires debugfs in the image.
     pub(super) fn rollback_advice(&self) -> Option<String> {
-        if self.boot.state != BootState::Active || self.was_moved_to_passive() {
+        let is_rejected = rollback::has_datastore(&self.node_root, self.role().ok()?)
+            && rollback::keeps_kubernetes_minor(&self.node, &self.image).is_err();
+        if self.boot.state != BootState::Active || self.was_moved_to_passive() || is_rejected {
             return None;
         }
         let passive = self.node_root.join(&grub::image_path(Slot::Passive));

@@ -225,19 +225,24 @@ fn k0s_permits_workers_that_are_one_minor_version_older() {
     );
 }
 
-/// This happens after a revert in Git. The node can roll back without an upgrade.
-#[test]
-fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
-    let [old, new] = [("v1.35.9+k3s1"), ("v1.36.3+k3s1")].map(|one| release("hadron", "k3s", one));
-    let mut node = node(&new, &old);
-    node.write("fake/previous", &old);
+/// Returns a node that is offered its previous image, as after a revert in Git.
+fn reverted(running: &str, previous: &str) -> TestNode {
+    let node = node(running, previous);
+    node.write("fake/previous", previous);
     node.fake_command(
         "debugfs",
         "#!/bin/sh\n[ \"$2\" != 'cat /etc/kairos-release' ] || cat \"$FAKE/previous\"\n",
     );
+    node
+}
+
+#[test]
+fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
+    let [old, new] = ["ubuntu", "hadron"].map(|flavor| release(flavor, "k3s", "v1.36.3+k3s1"));
+    let mut node = reverted(&new, &old);
     let cluster = ["control-plane", "1.36", "1.36"];
     let advice = "To boot it, run kubectl kairos rollback NODE. To upgrade anyway, add \
-        KubernetesDowngrade to spec.allow.";
+        OtherDistribution to spec.allow.";
     let outcome = preflight(&mut node, cluster, &[]);
     assert!(
         outcome.termination.ends_with(advice),
@@ -248,18 +253,25 @@ fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
     assert!(result.text.len() + result.next_step.unwrap().len() <= 256);
     // The passive image has another version, or is the one that is running.
     node.write("fake/previous", &new);
-    assert!(
-        preflight(&mut node, cluster, &[])
-            .termination
-            .contains("next step: Use an image with 1.36. To upgrade anyway")
-    );
+    let message = preflight(&mut node, cluster, &[]).termination;
+    assert!(message.starts_with("OtherDistribution"), "{message}");
+    assert!(!message.contains("rollback"), "{message}");
     node.write("fake/previous", &old);
     node.boots("root=LABEL=COS_PASSIVE");
-    assert!(
-        preflight(&mut node, cluster, &[])
-            .termination
-            .contains("next step: Use an image with 1.36. To upgrade anyway")
+    assert_eq!(preflight(&mut node, cluster, &[]).termination, message);
+}
+
+#[test]
+fn a_rollback_is_not_recommended_where_it_would_be_rejected() {
+    let [old, new] = ["v1.33.4+k0s.0", "v1.34.3+k0s.0"].map(|one| release("hadron", "k0s", one));
+    rejects(
+        reverted(&new, &old),
+        ["control-plane", "1.33 1.34", "1.33"],
+        "KubernetesDowngrade; The image has Kubernetes 1.33, which may not read the 1.34 datastore \
+         of this control-plane node.\nnext step: Use an image with 1.34.",
     );
+    let message = preflight(&mut reverted(&new, &old), ["worker", "1.35", ""], &[]).termination;
+    assert!(message.contains("kubectl kairos rollback"), "{message}");
 }
 
 /// With a default, a control-plane node would be treated as a worker.
