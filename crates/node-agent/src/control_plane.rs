@@ -15,8 +15,6 @@ use rustix::fs::OFlags;
 use crate::container::Container;
 use crate::files::{remove_file, write_atomically};
 
-/// The names of the components that have to be back after an upgrade, one per line.
-const RECORD: &str = "usr/local/.kairos/control-plane-components";
 /// The TCP sockets of the node. /proc/net would show those of this Pod.
 const IPV4_SOCKETS: &str = "proc/1/net/tcp";
 const IPV6_SOCKETS: &str = "proc/1/net/tcp6";
@@ -26,6 +24,24 @@ const MAX_TABLE_BYTES: u64 = 4 << 20;
 const LISTEN: &str = "0A";
 /// Seconds between two reads of the ports on which the node listens.
 const INTERVAL_SECONDS: u64 = 3;
+
+/// A file on the node with the names of the components that have to be back, one per line.
+#[derive(Clone, Copy)]
+pub(crate) enum Record {
+    /// For the verification of an upgrade.
+    Upgrade,
+    /// For the verification of a rollback that follows a failed upgrade.
+    Rollback,
+}
+
+impl Record {
+    fn path(self) -> &'static str {
+        match self {
+            Self::Upgrade => "usr/local/.kairos/control-plane-components",
+            Self::Rollback => "usr/local/.kairos/control-plane-components-for-rollback",
+        }
+    }
+}
 
 /// A server of the control plane, and its default port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,35 +106,47 @@ fn listening_port(row: &str) -> Option<u16> {
     u16::from_str_radix(port, 16).ok()
 }
 
-/// Returns the components that an upgrade has recorded.
-fn recorded(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
-    let record = node.read_text(RECORD)?.unwrap_or_default();
+/// Returns the components in a record.
+fn recorded(node: &HostRoot, record: Record) -> anyhow::Result<BTreeSet<Component>> {
+    let names = node.read_text(record.path())?.unwrap_or_default();
     Ok(COMPONENTS
         .into_iter()
-        .filter(|component| record.lines().any(|name| name == component.name))
+        .filter(|component| names.lines().any(|name| name == component.name))
         .collect())
 }
 
-/// Adds the components that listen now to the record.
+/// Adds the components that listen now to the record of the upgrade.
 pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
-    let names: String = recorded(node)?
+    let names: String = recorded(node, Record::Upgrade)?
         .union(&listening(node)?)
         .flat_map(|component| [component.name, "\n"])
         .collect();
-    let path = node.join(RECORD);
+    let file = Record::Upgrade.path();
+    let path = node.join(file);
     path.parent()
         .map_or(Ok(()), fs::create_dir_all)
         .and_then(|()| write_atomically(&path, names.as_bytes()))
-        .with_context(|| format!("failed to write /{RECORD}"))
+        .with_context(|| format!("failed to write /{file}"))
 }
 
-/// Removes the record, if there is one.
-pub(crate) fn forget(node: &HostRoot) -> anyhow::Result<()> {
-    // On a read-only file system, it is an error even to remove a file that is missing.
-    if node.exists(RECORD) {
-        remove_file(&node.join(RECORD))?;
+/// Makes the record of the upgrade that of the rollback, if there is one.
+pub(crate) fn pass_to_rollback(node: &HostRoot) -> anyhow::Result<()> {
+    let [from, to] = [Record::Upgrade, Record::Rollback].map(Record::path);
+    if node.exists(from) {
+        fs::rename(node.join(from), node.join(to))
+            .with_context(|| format!("failed to rename /{from}"))?;
     }
     Ok(())
+}
+
+/// Removes both records.
+pub(crate) fn forget(node: &HostRoot) -> anyhow::Result<()> {
+    [Record::Upgrade, Record::Rollback]
+        .map(Record::path)
+        .into_iter()
+        // On a read-only file system, it is an error even to remove a file that is missing.
+        .filter(|path| node.exists(path))
+        .try_for_each(|path| remove_file(&node.join(path)))
 }
 
 /// Returns for how long a verification waits for the components: half of its timeout. The rest is
@@ -136,9 +164,10 @@ pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> 
 pub(crate) fn wait(
     container: &Container<'_>,
     node: &HostRoot,
+    record: Record,
     seconds: u64,
 ) -> anyhow::Result<BTreeSet<Component>> {
-    let expected = recorded(node)?;
+    let expected = recorded(node, record)?;
     let mut missing = expected.clone();
     let mut logged = BTreeSet::new();
     for _ in 0..(seconds / INTERVAL_SECONDS).max(1) {

@@ -5,7 +5,7 @@
 
 use anyhow::Context as _;
 use api_types::agent::{NodeRole, Step, StepResult};
-use api_types::names::ENV_NODE_ROLE;
+use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_ROLE};
 use kairos_host::boot::{Boot, BootState};
 use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
 use kairos_host::commands::Commands;
@@ -13,7 +13,7 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
-use crate::control_plane;
+use crate::control_plane::{self, Record};
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
 
@@ -91,8 +91,12 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                     USE_CONSOLE,
                 ));
             }
-            // The next upgrade expects what the previous image runs.
-            if let Err(error) = control_plane::forget(&host) {
+            // Either way, the next upgrade expects what the previous image runs.
+            let updated = match commands.variable(ENV_NODE_IS_UNVERIFIED) {
+                Some(_) => control_plane::pass_to_rollback(&host),
+                None => control_plane::forget(&host),
+            };
+            if let Err(error) = updated {
                 commands.log(&format!("{error:#}"));
             }
             Ok(Exit::SILENT)
@@ -104,10 +108,28 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                     USE_CONSOLE,
                 ));
             }
-            Ok(Exit::success(StepResult::plain(
-                "The node runs its previous image, and boots it until the next upgrade.",
-            )))
+            let warning = verify_components(container, &host)?;
+            Ok(Exit::success(StepResult {
+                warning,
+                ..StepResult::plain(
+                    "The node runs its previous image, and boots it until the next upgrade.",
+                )
+            }))
         }
+    }
+}
+
+/// Fails unless the control-plane components from before a failed upgrade are back. After two bad
+/// images in a row, the previous image is the first of them. Returns a warning if that is unknown.
+fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Option<String>, Exit> {
+    let seconds = control_plane::timeout_seconds(container)?;
+    match control_plane::wait(container, host, Record::Rollback, seconds) {
+        Ok(missing) if missing.is_empty() => Ok(None),
+        Ok(missing) => Err(failure(
+            control_plane::not_back("The previous image", &missing),
+            "Find the cause in the node's logs, and repair the node before you upgrade it again.",
+        )),
+        Err(error) => Ok(Some(control_plane::not_checked(&error))),
     }
 }
 

@@ -8,7 +8,7 @@ use kairos_host::boot::BootState;
 use super::target::{Comparison, Target};
 use super::watchdog::{self, Network};
 use crate::container::Exit;
-use crate::control_plane;
+use crate::control_plane::{self, Record};
 
 /// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
 /// minimum of `verifyTimeoutSeconds` is longer.
@@ -72,14 +72,15 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     } else {
         control_plane::timeout_seconds(target.container)?
     };
-    let warning = match control_plane::wait(target.container, &target.node_root, seconds) {
+    let node = &target.node_root;
+    let warning = match control_plane::wait(target.container, node, Record::Upgrade, seconds) {
         Ok(missing) if missing.is_empty() => None,
         Ok(missing) => {
             let cause = control_plane::not_back(new, &missing);
             if !is_allowed {
                 let next_step = format!(
-                    "Find the cause in the node's logs, and repair or roll back the node. If this \
-                     is intended, add {check} to spec.allow, and retry."
+                    "Find the cause in the node's logs, correct it, and retry. If this is \
+                     intended, add {check} to spec.allow, and retry."
                 );
                 let result = StepResult::new(check, cause).with_version(running.as_deref());
                 return Ok(Exit::failure(result.with_next_step(next_step)));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use api_types::agent::{Step, rollback_command};
 
-use crate::test_node::{TestNode, read};
+use crate::test_node::{Outcome, TestNode, read};
 
 const IPV4: &str = "host/proc/1/net/tcp";
 const IPV6: &str = "host/proc/1/net/tcp6";
@@ -53,14 +53,30 @@ fn upgrade(node: &TestNode, ports: &[u16]) -> String {
     outcome.termination
 }
 
-/// Returns the message of a verification, as an error if it fails.
 fn verify(node: &TestNode) -> Result<String, String> {
-    let outcome = node.run(&["verify"]);
+    message(node.run(&["verify"]))
+}
+
+/// Returns the message of a step, as an error if it has failed.
+fn message(outcome: Outcome) -> Result<String, String> {
     if outcome.status == 0 {
         Ok(outcome.termination)
     } else {
         Err(outcome.termination)
     }
+}
+
+fn roll_back(node: &TestNode) {
+    for command in ["mount", "grub-editenv"] {
+        node.executable(&format!("host/bin/{command}"), "#!/bin/sh\n");
+    }
+    assert_eq!(node.run_agent(&rollback_command(Step::Apply)).status, 0);
+}
+
+/// Boots the previous image, and returns the message of its verification.
+fn verify_rollback(node: &TestNode) -> Result<String, String> {
+    node.boots("root=LABEL=COS_PASSIVE");
+    message(node.run_agent(&rollback_command(Step::Verify)))
 }
 
 fn seconds_waited(node: &TestNode) -> u32 {
@@ -178,12 +194,39 @@ fn a_retry_and_another_image_expect_the_same_components_until_a_rollback() {
     upgrade(&node, &broken);
     assert!(verify(&node).unwrap_err().starts_with(MISSING));
 
-    for command in ["mount", "grub-editenv"] {
-        node.executable(&format!("host/bin/{command}"), "#!/bin/sh\n");
-    }
-    assert_eq!(node.run_agent(&rollback_command(Step::Apply)).status, 0);
+    roll_back(&node);
     upgrade(&node, &broken);
     assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
+}
+
+/// After two bad images in a row, the previous image is the first of them.
+#[test]
+fn a_rollback_after_a_failed_upgrade_has_to_bring_the_components_back() {
+    let mut node = control_plane_node(K0S);
+    upgrade(&node, &without(10257));
+    node.variables
+        .push(("NODE_IS_UNVERIFIED", "yes".to_owned()));
+    // The Job may run twice.
+    roll_back(&node);
+    roll_back(&node);
+    let message = verify_rollback(&node).unwrap_err();
+    let cause = "The previous image booted, but kube-controller-manager (port 10257) did not come";
+    assert!(message.starts_with(cause), "{message}");
+    assert_eq!(seconds_waited(&node), 90);
+
+    listen(&node, K0S);
+    assert!(!verify_rollback(&node).unwrap().contains("warning"));
+    node.remove(IPV4);
+    assert!(verify_rollback(&node).unwrap().contains("warning"));
+}
+
+/// The user may have turned a component off since then.
+#[test]
+fn a_rollback_after_a_successful_upgrade_expects_no_component() {
+    let node = control_plane_node(K0S);
+    upgrade(&node, &without(10259));
+    roll_back(&node);
+    verify_rollback(&node).unwrap();
 }
 
 #[test]
