@@ -1,5 +1,6 @@
 # Backs up k0s as the pre-rollout Job of an upgrade that sets
 # beforeFirstNode: {cronJob: k0s-backup}
+# Every controller needs the file /etc/k0s/k0s.yaml; see docs/k0s.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: k0s-backup, namespace: default}
