@@ -400,7 +400,7 @@ impl Machine {
         fs::create_dir_all(dump_directory(name))?;
         // Outside the cluster's directory, which is removed when the cluster stops.
         let console = dump_directory(name).join(format!("{log}.log"));
-        let command = qemu(&firmware, &disk, &console);
+        let command = qemu(&system.distribution, &firmware, &disk, &console);
         let process = Process::new(name, command, directory.join("qemu.log"))
             .network_namespace(&network_namespace);
         let process = control_plane.supervisor.spawn(&process)?;
@@ -590,11 +590,14 @@ fn boot_id(node: &KubernetesNode) -> String {
 /// Returns the QEMU command line. It emulates an old CPU model, because emulating newer
 /// instructions costs more than they save, and one CPU, because emulated CPUs spin while they wait
 /// for each other.
-fn qemu(firmware: &str, disk: &Path, console: &Path) -> Vec<String> {
-    let accelerator = if has_hardware_virtualization() {
-        "-accel kvm -cpu host -smp 2"
-    } else {
-        "-accel tcg,tb-size=1024 -cpu Nehalem -smp 1"
+fn qemu(distribution: &Distribution, firmware: &str, disk: &Path, console: &Path) -> Vec<String> {
+    let emulated = "-accel tcg,tb-size=1024 -cpu Nehalem -smp 1";
+    let accelerator = match distribution {
+        _ if has_hardware_virtualization() => "-accel kvm -cpu host -smp 2".to_owned(),
+        // In real time, the periodic work of k0s and its retries take the whole CPU. So this clock
+        // advances by a nanosecond for each instruction, and falls behind that of the host.
+        Distribution::K0s(_) => format!("{emulated} -icount shift=0 -rtc clock=vm"),
+        Distribution::Kubelet | Distribution::K3s(_) => emulated.to_owned(),
     };
     let [card, link] = CARDS;
     format!(
