@@ -48,8 +48,9 @@ pub struct Rollout {
 
     /// Timeout in seconds for each wait for workloads. A drain waits before it evicts the last
     /// Ready Pod of a workload with several replicas, a drained node waits for the replacements of
-    /// its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not
-    /// start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits off.
+    /// its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do
+    /// not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits
+    /// off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub workload_timeout_seconds: Option<i32>,
