@@ -255,7 +255,8 @@ fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
     node.write("fake/previous", &new);
     let message = preflight(&mut node, cluster, &[]).termination;
     assert!(message.starts_with("OtherDistribution"), "{message}");
-    assert!(!message.contains("rollback"), "{message}");
+    let remedy = "next step: Use an image with hadron. To upgrade anyway";
+    assert!(message.contains(remedy), "{message}");
     node.write("fake/previous", &old);
     node.boots("root=LABEL=COS_PASSIVE");
     assert_eq!(preflight(&mut node, cluster, &[]).termination, message);
