@@ -25,7 +25,7 @@ pub(super) struct PodChoice {
     pub last_ready: Vec<(Pod, RemainingPod)>,
     /// Pods that are being deleted already.
     pub ending: Vec<RemainingPod>,
-    /// Pods that stay until the reboot.
+    /// Pods that stay until the reboot, other than those of this operator's controllers.
     pub kept: KeptPods,
     /// Pods that will stay until the reboot, but whose PDBs do not allow that yet.
     pub held: Vec<RemainingPod>,
@@ -117,7 +117,7 @@ impl PodChoice {
         }
         if left.is_blocked {
             self.held.push(left);
-        } else {
+        } else if facts.target.own_deployment(pod).is_none() {
             self.kept.0.push((left, rule));
         }
     }

@@ -16,7 +16,7 @@ use super::pod::{ANNOTATION_MIRROR, claims, is_daemon, is_terminal, volumes};
 use crate::cluster::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller, phase};
 use crate::state::placement;
-use crate::workloads::workload::Workload;
+use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};
 
 /// Label by which a Deployment of this operator selects its Pods.
 const LABEL_APP: &str = "app.kubernetes.io/name";
@@ -121,12 +121,16 @@ impl Target<'_> {
     pub(super) fn is_own(&self, pod: &Pod) -> bool {
         let owner = OwnerId::named_by(&pod.metadata);
         let of_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
-        let is_controller = pod
-            .labels()
-            .get(LABEL_APP)
-            .is_some_and(|app| app == env!("CARGO_PKG_NAME"))
-            && pod.namespace().as_deref() == Some(self.own_namespace);
-        of_operation || is_controller
+        of_operation || self.own_deployment(pod) == Some(env!("CARGO_PKG_NAME"))
+    }
+
+    /// Returns the one of [`OWN_DEPLOYMENTS`] to which the Pod belongs.
+    pub(super) fn own_deployment(&self, pod: &Pod) -> Option<&'static str> {
+        let app = pod.labels().get(LABEL_APP)?;
+        let is_in_own_namespace = pod.namespace().as_deref() == Some(self.own_namespace);
+        OWN_DEPLOYMENTS
+            .into_iter()
+            .find(|own| is_in_own_namespace && own == app)
     }
 
     /// Reports whether the drain has to choose between evicting and keeping the Pod.

@@ -32,19 +32,12 @@ use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
 use crate::state::timeouts::SETTLE;
 use crate::workloads::read::{Desired, desired, ready_in_cluster, ready_on_node};
-use crate::workloads::workload::{ReadyCounts, Workload};
+use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
 const MAX_WORKLOADS: usize = 2000;
 /// Maximum number of their owners that are read to learn whether they name a node.
 const MAX_OWNERS_READ: usize = 100;
-/// The names of this operator's Deployments, without the prefix that the chart may add.
-const OWN_DEPLOYMENTS: [&str; 4] = [
-    "nodeop-controller",
-    "upgrade-controller",
-    "artifact-controller",
-    "node-labeller",
-];
 /// Number of workloads that one warning names.
 const WORKLOADS_PER_WARNING: usize = 6;
 /// Maximum number of blockers and of warnings in a preview, and of the nodes of each group.
@@ -375,7 +368,6 @@ async fn without_ready_pod<'a>(
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
-    // The controllers keep their state in the cluster, and are made to be interrupted.
     let own_namespace = &pass.context.requests.lease_namespace;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|it, _| {

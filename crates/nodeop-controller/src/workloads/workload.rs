@@ -13,6 +13,14 @@ use crate::state::observed::controller;
 
 /// The namespace of the addons of k3s, k0s and other distributions.
 pub(super) const ADDON_NAMESPACE: &str = "kube-system";
+/// The names of this operator's Deployments, without the prefix that the chart may add. No
+/// warning names them: they keep their state in the cluster, and are made to be interrupted.
+pub(crate) const OWN_DEPLOYMENTS: [&str; 4] = [
+    "nodeop-controller",
+    "upgrade-controller",
+    "artifact-controller",
+    "node-labeller",
+];
 /// Maximum length of the kind and the name of an object in Kubernetes.
 const MAX_KIND_LENGTH: usize = 63;
 const MAX_NAME_LENGTH: usize = 253;

@@ -163,6 +163,31 @@ async fn the_preview_does_not_warn_about_our_own_controllers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn neither_the_preview_nor_the_status_of_the_only_node_names_our_own_controllers() {
+    for (namespace, app, is_named) in [
+        ("kairos-operator", "upgrade-controller", false),
+        ("kairos-operator", "artifact-controller", false),
+        ("kairos-operator", "node-labeller", false),
+        ("kairos-operator", "system-upgrade-controller", true),
+        ("tenant", "upgrade-controller", true),
+    ] {
+        let mut world = rolling(&["a"], &json!({"paused": true}));
+        let pod = json!({"metadata": {"labels": {"app.kubernetes.io/name": app}}});
+        deploy(&world, "ReplicaSet", "it", &["a"], &pod);
+        move_to(&world, &pod_path("it-0"), namespace);
+        world.reconcile().await.unwrap();
+        let warnings = world.status().preview.unwrap().warnings;
+        let is_previewed = warnings.iter().any(|it| it.reason == "PodsKept");
+        assert_eq!(is_previewed, is_named, "{namespace}/{app}: {warnings:?}");
+
+        world.patch(NODE_OP, json!({"spec": {"paused": false}}));
+        world.reach("a", NodeStep::Rebooting).await;
+        let kept = warning(&world, "a", "PodsKept");
+        assert_eq!(kept.is_some(), is_named, "{namespace}/{app}: {kept:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_preview_of_an_upgrade_names_a_control_plane_without_nodes() {
     let paused = json!({"command": ["true"], "paused": true, "excludeNodes": ["cp-1"]});
     for (mut world, is_named) in [
