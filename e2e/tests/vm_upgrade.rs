@@ -97,6 +97,9 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     fixture
         .times
         .end("upgrade by kairos-agent itself, and comparison");
+    // The first assertion that fails would hide the other results.
+    println!("{preview}\n{status:#?}\n{before:#?}\n{after:#?}\n{differences}");
+    println!("{:?}", (&passive, &mount_point, &agent_files));
 
     let rolled_back = fixture.follow("Roll back", "").await.unwrap();
     fixture.times.end("kubectl kairos rollback");
@@ -119,6 +122,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
             fixture.times.end(section);
         }
     }
+    println!("{rolled_back}\n{published:?}\n{recovery:?}");
     println!("{}", fixture.times);
 
     let report = format!("Upgraded {}", fixture.reported(NEXT));
@@ -178,6 +182,7 @@ fn has_one_image(status: &NodeOpUpgradeStatus, published: &[Option<String>], rec
 }
 
 /// The state of the controllers' Pods.
+#[derive(Debug)]
 struct ControllerPods {
     /// The output of [`Fixture::restarts`].
     restarts: String,
