@@ -35,37 +35,38 @@ const PLUGIN: &str = "--enable-admission-plugins=OwnerReferencesPermissionEnforc
 /// Returns the cluster that the tests share, on which both controllers run.
 async fn cluster() -> &'static Arc<Cluster> {
     static CLUSTER: OnceCell<Arc<Cluster>> = OnceCell::const_new();
-    CLUSTER
-        .get_or_init(async || {
-            let cluster = Cluster::builder()
-                .control_plane(ControlPlane::Full)
-                .simulated_nodes(0)
-                .stages(STAGES)
-                .api_server_argument(PLUGIN)
-                // The tests decide which nodes are Ready, however busy the machine is.
-                .controller_manager_argument("--node-monitor-grace-period=30m")
-                .start()
-                .await
-                .unwrap();
-            let names = ["nodeop-controller", "upgrade-controller"];
-            operator::install_controllers(&cluster, &names)
-                .await
-                .unwrap();
-            let [nodeop, upgrade] = names.map(|name| Controller::new(&cluster, name, None));
-            nodeop
-                .await
-                .unwrap()
-                .argument(&format!("--agent-image={AGENT_IMAGE}"))
-                .argument("--pod-start-seconds=10")
-                .start(&cluster)
-                .unwrap();
-            upgrade
-                .await
-                .unwrap()
-                .argument(&format!("--agent-image={AGENT_IMAGE}"))
-                .start(&cluster)
-                .unwrap();
-            Arc::new(cluster)
-        })
+    CLUSTER.get_or_init(start_cluster).await
+}
+
+/// Starts a cluster on which both controllers run.
+async fn start_cluster() -> Arc<Cluster> {
+    let cluster = Cluster::builder()
+        .control_plane(ControlPlane::Full)
+        .simulated_nodes(0)
+        .stages(STAGES)
+        .api_server_argument(PLUGIN)
+        // The tests decide which nodes are Ready, however busy the machine is.
+        .controller_manager_argument("--node-monitor-grace-period=30m")
+        .start()
         .await
+        .unwrap();
+    let names = ["nodeop-controller", "upgrade-controller"];
+    operator::install_controllers(&cluster, &names)
+        .await
+        .unwrap();
+    let [nodeop, upgrade] = names.map(|name| Controller::new(&cluster, name, None));
+    nodeop
+        .await
+        .unwrap()
+        .argument(&format!("--agent-image={AGENT_IMAGE}"))
+        .argument("--pod-start-seconds=10")
+        .start(&cluster)
+        .unwrap();
+    upgrade
+        .await
+        .unwrap()
+        .argument(&format!("--agent-image={AGENT_IMAGE}"))
+        .start(&cluster)
+        .unwrap();
+    Arc::new(cluster)
 }
