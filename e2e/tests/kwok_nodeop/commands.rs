@@ -12,7 +12,7 @@ use e2e::world::condition;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::{World, cluster};
+use crate::{World, cluster, start_cluster};
 
 #[tokio::test]
 async fn every_matching_node_gets_exactly_one_job_and_the_operation_completes() {
@@ -45,7 +45,9 @@ async fn every_matching_node_gets_exactly_one_job_and_the_operation_completes() 
 
 #[tokio::test]
 async fn a_plain_operation_takes_one_job_and_little_more_than_one_request_for_each_node() {
-    let world = World::new(cluster().await, "cost").await;
+    // Not the shared cluster: an operation of another test that disrupts a node lists the Jobs in
+    // each namespace with a NodeOp, and those requests would count here.
+    let world = World::new(&start_cluster().await, "cost").await;
     let nodes = world.nodes(100, &[]).await.len();
     // If slots become free one by one, the same write has a result and the next reservation.
     for (concurrency, most) in [(0, 1.1), (10, 2.2)] {
