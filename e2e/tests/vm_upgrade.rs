@@ -8,6 +8,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+use api_types::nodeop::{NodeReason, NodeWarning};
 use api_types::nodeopupgrade::{NodeOpUpgradeStatus, UpgradePhase};
 use e2e::machine::{DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade, image};
 use e2e::nodes::Distribution;
@@ -98,7 +99,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
         .times
         .end("upgrade by kairos-agent itself, and comparison");
     // The first assertion that fails would hide the other results.
-    println!("{preview}\n{status:#?}\n{before:#?}\n{after:#?}\n{differences}");
+    println!("{preview}\n{upgraded:#?}\n{status:#?}\n{before:#?}\n{after:#?}\n{differences}");
     println!("{:?}", (&passive, &mount_point, &agent_files));
 
     let rolled_back = fixture.follow("Roll back", "").await.unwrap();
@@ -131,9 +132,13 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     }
     assert!(preview.contains("The node can be upgraded."), "{preview}");
     assert!(!preview.contains("has no automatic fallback"), "{preview}");
+    assert!(!preview.contains("PodsKept"), "{preview}");
     assert_eq!(upgraded.report, Some(report));
     // A check before the reboot that cannot be made is a warning.
-    assert_eq!(upgraded.warnings, []);
+    match before {
+        Some(_) => only_name_the_kept_controllers(&upgraded.warnings),
+        None => assert_eq!(upgraded.warnings, []),
+    }
     assert_eq!(after_upgrade, "v3.7.0 COS_ACTIVE");
     // Not the system that was written before the edit, which has never booted.
     assert!(passive.contains(INSTALLED), "{passive}");
@@ -155,6 +160,20 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     if let (Some(before), Some(after)) = (before, after) {
         only_the_reboot_restarted_controllers(&before.restarts, &after.restarts);
         assert_eq!(after.killed, "");
+    }
+}
+
+/// Controllers that run as Pods cannot leave the only node, and G2 says that its status names such
+/// Pods. The drain ignores that of the nodeop-controller.
+fn only_name_the_kept_controllers(warnings: &[NodeWarning]) {
+    let [NodeWarning { reason, message }] = warnings else {
+        panic!("{warnings:?}");
+    };
+    assert_eq!(*reason, NodeReason::PodsKept, "{message}");
+    assert!(message.starts_with("3 Pods restart in place"), "{message}");
+    for name in ["upgrade-controller", "artifact-controller", "node-labeller"] {
+        let prefix = format!("kairos-operator/{name}-");
+        assert!(message.contains(&prefix), "{message}");
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct PodChoice {
     pub last_ready: Vec<(Pod, RemainingPod)>,
     /// Pods that are being deleted already.
     pub ending: Vec<RemainingPod>,
-    /// Pods that stay until the reboot, other than those of this operator's controllers.
+    /// Pods that stay until the reboot.
     pub kept: KeptPods,
     /// Pods that will stay until the reboot, but whose PDBs do not allow that yet.
     pub held: Vec<RemainingPod>,
@@ -117,25 +117,45 @@ impl PodChoice {
         }
         if left.is_blocked {
             self.held.push(left);
-        } else if facts.target.own_deployment(pod).is_none() {
-            self.kept.0.push((left, rule));
+        } else {
+            self.kept.0.push(KeptPod {
+                left,
+                rule,
+                own_deployment: facts.target.own_deployment(pod),
+            });
         }
     }
 }
 
-/// The Pods that will restart in place, each with its rule.
+/// A Pod that will restart in place.
+#[derive(Clone, Debug)]
+pub(super) struct KeptPod {
+    pub left: RemainingPod,
+    rule: Rule,
+    /// The Deployment of this operator to which it belongs.
+    own_deployment: Option<&'static str>,
+}
+
+/// The Pods that will restart in place.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeptPods(pub(super) Vec<(RemainingPod, Rule)>);
+pub(crate) struct KeptPods(pub(super) Vec<KeptPod>);
 
 impl KeptPods {
-    /// Names the Pods that will restart in place. `None` if there are none.
+    /// Leaves out the Pods of this operator's controllers.
+    pub(crate) fn without_own_controllers(mut self) -> Self {
+        self.0.retain(|kept| kept.own_deployment.is_none());
+        self
+    }
+
+    /// Names the Pods that will restart in place, those of this operator last. `None` if there are
+    /// none.
     pub(crate) fn message(&self) -> Option<String> {
-        let mut kept: Vec<&RemainingPod> = self.0.iter().map(|(left, _)| left).collect();
-        kept.sort_unstable();
+        let mut kept: Vec<&KeptPod> = self.0.iter().collect();
+        kept.sort_unstable_by_key(|kept| (kept.own_deployment, &kept.left));
         let mut names: Vec<_> = kept
             .iter()
             .take(KEPT_PODS_SHOWN)
-            .map(|left| format!("{} ({})", left.pod, left.why))
+            .map(|KeptPod { left, .. }| format!("{} ({})", left.pod, left.why))
             .collect();
         if kept.len() > KEPT_PODS_SHOWN {
             names.push(format!("and {} more", kept.len() - KEPT_PODS_SHOWN));
@@ -154,7 +174,8 @@ impl KeptPods {
 
     /// Logs each Pod with its rule.
     pub(crate) fn log(&self) {
-        for (RemainingPod { pod, .. }, rule) in &self.0 {
+        for KeptPod { left, rule, .. } in &self.0 {
+            let pod = &left.pod;
             let why = rule.why();
             tracing::info!(pod, rule = <&str>::from(rule), why, "kept a pod");
         }

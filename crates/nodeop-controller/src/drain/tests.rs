@@ -124,7 +124,7 @@ fn fate(pod: &Pod, setting: &Setting<'_>) -> String {
             .kept
             .0
             .first()
-            .map(|(left, _)| format!("stays: {}", left.why)),
+            .map(|kept| format!("stays: {}", kept.left.why)),
         why(&choice.forbidden).map(|why| format!("forbidden: {why}")),
         choice.evict.first().map(|_| "is evicted".to_owned()),
     ];

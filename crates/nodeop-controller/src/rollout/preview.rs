@@ -321,7 +321,7 @@ async fn of_pods<'a>(
                         .extend(result.as_ref().err().and_then(missing_permission));
                 }
                 let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
-                let kept = plan.kept_pods().message();
+                let kept = plan.kept_pods().clone().without_own_controllers().message();
                 found
                     .warnings
                     .extend(kept.map(|kept| on_node(NodeReason::PodsKept, kept)));

@@ -13,8 +13,8 @@ use crate::state::observed::controller;
 
 /// The namespace of the addons of k3s, k0s and other distributions.
 pub(super) const ADDON_NAMESPACE: &str = "kube-system";
-/// The names of this operator's Deployments, without the prefix that the chart may add.
-/// Warnings about interrupted Pods omit them, because they keep their state in the cluster.
+/// The names of this operator's Deployments, without a prefix that Kustomize may add.
+/// The warnings of a preview omit them, because they keep their state in the cluster.
 pub(crate) const OWN_DEPLOYMENTS: [&str; 4] = [
     "nodeop-controller",
     "upgrade-controller",

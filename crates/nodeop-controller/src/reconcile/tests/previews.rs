@@ -163,8 +163,8 @@ async fn the_preview_does_not_warn_about_our_own_controllers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn neither_the_preview_nor_the_status_of_the_only_node_names_our_own_controllers() {
-    for (namespace, app, is_named) in [
+async fn the_status_of_the_only_node_names_our_own_controllers_and_its_preview_does_not() {
+    for (namespace, app, is_foreign) in [
         ("kairos-operator", "upgrade-controller", false),
         ("kairos-operator", "artifact-controller", false),
         ("kairos-operator", "node-labeller", false),
@@ -178,13 +178,26 @@ async fn neither_the_preview_nor_the_status_of_the_only_node_names_our_own_contr
         world.reconcile().await.unwrap();
         let warnings = world.status().preview.unwrap().warnings;
         let is_previewed = warnings.iter().any(|it| it.reason == "PodsKept");
-        assert_eq!(is_previewed, is_named, "{namespace}/{app}: {warnings:?}");
+        assert_eq!(is_previewed, is_foreign, "{namespace}/{app}: {warnings:?}");
 
         world.patch(NODE_OP, json!({"spec": {"paused": false}}));
         world.reach("a", NodeStep::Rebooting).await;
-        let kept = warning(&world, "a", "PodsKept");
-        assert_eq!(kept.is_some(), is_named, "{namespace}/{app}: {kept:?}");
+        let kept = warning(&world, "a", "PodsKept").unwrap_or_default();
+        assert!(kept.contains(&format!("{namespace}/it-0")), "{app}: {kept}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn our_own_controllers_take_no_place_of_an_application_among_the_kept_pods() {
+    let mut world = rolling(&["a"], &json!({}));
+    let ours = json!({"metadata": {"labels": {"app.kubernetes.io/name": "node-labeller"}}});
+    deploy(&world, "ReplicaSet", "ours", &["a"], &ours);
+    move_to(&world, &pod_path("ours-0"), "kairos-operator");
+    deploy(&world, "ReplicaSet", "web", &["a"; 10], &json!({}));
+    world.reach("a", NodeStep::Rebooting).await;
+    let kept = warning(&world, "a", "PodsKept").unwrap_or_default();
+    assert!(kept.starts_with("11 Pods restart in place"), "{kept}");
+    assert_eq!(kept.matches("shop/web-").count(), 10, "{kept}");
 }
 
 #[tokio::test(start_paused = true)]
