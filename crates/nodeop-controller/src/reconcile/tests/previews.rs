@@ -188,7 +188,7 @@ async fn the_status_of_the_only_node_names_our_own_controllers_and_its_preview_d
 }
 
 #[tokio::test(start_paused = true)]
-async fn our_own_controllers_take_no_place_of_an_application_among_the_kept_pods() {
+async fn the_warning_about_kept_pods_names_applications_before_our_own_controllers() {
     let mut world = rolling(&["a"], &json!({}));
     let ours = json!({"metadata": {"labels": {"app.kubernetes.io/name": "node-labeller"}}});
     deploy(&world, "ReplicaSet", "ours", &["a"], &ours);
