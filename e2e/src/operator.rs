@@ -206,7 +206,7 @@ impl Controller {
 /// controller's flag. The binary is at `/node-agent` in the image.
 pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
     let agent = static_agent()?;
-    let image = Image::of_binaries(ImageConfig::default(), &[("node-agent", &agent)])?;
+    let image = Image::from_binaries(ImageConfig::default(), &[("node-agent", &agent)])?;
     nodes.images().put(AGENT_IMAGE, image)?;
     Ok(AGENT_IMAGE)
 }

@@ -176,7 +176,7 @@ impl Cluster {
 
     fn node_ops(&self) -> Vec<NodeOp> {
         self.objects
-            .of_kind("nodeops")
+            .by_kind("nodeops")
             .into_iter()
             .map(parse)
             .collect()
@@ -187,7 +187,7 @@ impl Cluster {
             let owner = &after["metadata"]["ownerReferences"][0]["uid"];
             let node = &after["metadata"]["labels"][LABEL_NODE];
             // The Job goes with its owner, and a process may not know yet that both are gone.
-            let is_wanted = self.objects.of_kind("nodeops").iter().any(|node_op| {
+            let is_wanted = self.objects.by_kind("nodeops").iter().any(|node_op| {
                 let metadata = &node_op["metadata"];
                 metadata["uid"] == *owner && metadata["deletionTimestamp"].is_null()
             });
@@ -206,7 +206,7 @@ impl Cluster {
             format!("the cordon that an administrator has set on {name} is gone")
         });
         let node_ops = self.node_ops();
-        let nodes = self.objects.of_kind("nodes");
+        let nodes = self.objects.by_kind("nodes");
         let mut disrupted: Vec<String> = Vec::new();
         for node in nodes.into_iter().map(parse) {
             let Some(by) = claimed_by(&node).filter(|_| is_control_plane(&node)) else {
@@ -385,7 +385,7 @@ impl Cluster {
     }
 
     fn has_finished(&self) -> bool {
-        let node_ops = self.objects.of_kind("nodeops");
+        let node_ops = self.objects.by_kind("nodeops");
         let has_finished = |node_op: &&Value| {
             let finalizers = node_op["metadata"]["finalizers"].as_array();
             finalizers.is_none_or(Vec::is_empty) && node_op["status"]["completionTime"].is_string()
@@ -412,7 +412,7 @@ impl Cluster {
             })
         };
         let objects = std::mem::take(&mut self.objects);
-        for node in objects.of_kind("nodes") {
+        for node in objects.by_kind("nodes") {
             let name = node["metadata"]["name"].as_str().unwrap().to_owned();
             let annotations = &node["metadata"]["annotations"];
             let claimant = &annotations[ANNOTATION_CLAIMED_BY];
@@ -426,7 +426,7 @@ impl Cluster {
                 format!("{name} is left cordoned by {by}")
             });
         }
-        for pod in objects.of_kind("pods") {
+        for pod in objects.by_kind("pods") {
             let name = pod["metadata"]["name"].as_str().unwrap();
             let can_reboot = name.ends_with("-reboot") && pod["status"]["phase"] != "Failed";
             self.check(!can_reboot, || format!("{name} is left"));

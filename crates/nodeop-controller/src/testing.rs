@@ -193,7 +193,7 @@ impl Watches {
 
     /// Syncs the cache of one kind with the current objects.
     pub(crate) fn show(&mut self, kind: &str, objects: &Objects) {
-        let objects = objects.of_kind(kind);
+        let objects = objects.by_kind(kind);
         match kind {
             "nodes" => fill(&mut self.nodes, &objects, trim_node),
             "jobs" => fill(&mut self.jobs, &objects, |_| {}),

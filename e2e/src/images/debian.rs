@@ -20,5 +20,5 @@ pub(crate) fn of_debian(archive: &Path) -> anyhow::Result<Image> {
         ],
         ..ImageConfig::default()
     };
-    Image::of_archive(config, archive)
+    Image::from_archive(config, archive)
 }

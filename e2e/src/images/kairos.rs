@@ -85,7 +85,7 @@ pub(crate) fn kairos_system(
         ],
         ..ImageConfig::default()
     };
-    let image = Image::of_archive(config, archive)?
+    let image = Image::from_archive(config, archive)?
         .binary("usr/bin/kairos-agent", agent)?
         .file("usr/bin/grub2-editenv", 0o755, EDITENV.as_bytes())?
         .file("etc/kairos-release", 0o644, release.as_bytes())?;

@@ -54,7 +54,7 @@ pub fn pause(busybox: &Path) -> anyhow::Result<Image> {
 }
 
 /// Returns an image of a binary built by cargo, with the shared libraries that it needs. `path` is
-/// the binary's path in the image. Otherwise like [`Image::of_binaries`].
+/// the binary's path in the image. Otherwise like [`Image::from_binaries`].
 pub fn binary_with_libraries(path: &str, source: &Path) -> anyhow::Result<Image> {
     let failed = || format!("failed to list the libraries of {}", source.display());
     let output = Command::new("ldd")
@@ -73,7 +73,7 @@ pub fn binary_with_libraries(path: &str, source: &Path) -> anyhow::Result<Image>
             .iter()
             .map(|library| (*library, Path::new(*library))),
     );
-    Image::of_binaries(ImageConfig::default(), &binaries)
+    Image::from_binaries(ImageConfig::default(), &binaries)
 }
 
 fn base(config: ImageConfig, busybox: &Path) -> anyhow::Result<Image> {

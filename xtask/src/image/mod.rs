@@ -311,7 +311,7 @@ fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::
         .map(|binary| (&**binary, directory.join(binary)))
         .collect();
     let binaries: Vec<(&str, &Path)> = paths.iter().map(|(name, path)| (*name, &**path)).collect();
-    let mut image = Image::of_binaries(config, &binaries)?;
+    let mut image = Image::from_binaries(config, &binaries)?;
     // Only the plugin connects to registries.
     if contents.name == PLUGIN {
         image = image.ca_certificates()?;

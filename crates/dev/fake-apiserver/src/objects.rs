@@ -35,7 +35,7 @@ impl Objects {
     }
 
     /// Returns the objects of a kind, such as `pods`, in all namespaces.
-    pub fn of_kind(&self, plural: &str) -> Vec<&Value> {
+    pub fn by_kind(&self, plural: &str) -> Vec<&Value> {
         self.objects
             .iter()
             .filter(|(path, _)| path.rsplit('/').nth(1) == Some(plural))

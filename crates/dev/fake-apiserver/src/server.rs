@@ -153,7 +153,7 @@ impl ApiServer {
     }
 
     /// Returns the largest number of requests that were in flight at the same time.
-    pub fn most_open(&self) -> usize {
+    pub fn max_in_flight(&self) -> usize {
         self.open.lock().unwrap().most
     }
 }

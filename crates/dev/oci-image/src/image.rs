@@ -118,7 +118,7 @@ impl Image {
     }
 
     /// Creates an image that initially contains the files of a tar archive.
-    pub fn of_archive(config: ImageConfig, archive: &Path) -> anyhow::Result<Self> {
+    pub fn from_archive(config: ImageConfig, archive: &Path) -> anyhow::Result<Self> {
         let mut content = std::fs::read(archive)
             .with_context(|| format!("failed to read {}", archive.display()))?;
         // Empty blocks mark the end of an archive, so further files must come before them.
@@ -137,7 +137,7 @@ impl Image {
     /// Creates an image of statically linked binaries, without a shell, that runs as user 65532.
     /// `binaries` lists each binary's path in the image and its source file. The first is the
     /// entrypoint.
-    pub fn of_binaries(
+    pub fn from_binaries(
         mut config: ImageConfig,
         binaries: &[(&str, &Path)],
     ) -> anyhow::Result<Self> {
@@ -373,7 +373,7 @@ mod tests {
         let path = directory.path().join("carrot");
         std::fs::write(&path, b"binary").unwrap();
         let binaries = [("carrot", &*path), ("leek", &*path)];
-        let blobs = Image::of_binaries(ImageConfig::default(), &binaries)
+        let blobs = Image::from_binaries(ImageConfig::default(), &binaries)
             .and_then(Image::finish)
             .unwrap();
         let config = document(&blobs.config);

@@ -151,7 +151,7 @@ fn put_images(store: &Store) -> anyhow::Result<f64> {
         compression,
         ..ImageConfig::default()
     };
-    let tools = Image::of_archive(config(Compression::None), &debian)?
+    let tools = Image::from_archive(config(Compression::None), &debian)?
         .binary("usr/local/bin/auroraboot", &auroraboot)?
         .binary("artifact-worker", &operator::binary("artifact-worker")?)?;
     store.put(TOOLS, operator::with_current_buildah(tools)?)?;
@@ -166,7 +166,7 @@ fn put_images(store: &Store) -> anyhow::Result<f64> {
     );
     let mut initrd = vec![0; INITRD_MEBIBYTES << 20];
     fastrand::Rng::with_seed(0).fill(&mut initrd);
-    let mut system = Image::of_archive(config(Compression::Gzip), &debian)?
+    let mut system = Image::from_archive(config(Compression::Gzip), &debian)?
         .file("boot/initrd", 0o644, &initrd)?
         .file("etc/kairos-release", 0o644, release.as_bytes())?;
     let efi = format!("usr/share/efi/{}", std::env::consts::ARCH);
