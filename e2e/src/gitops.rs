@@ -41,12 +41,12 @@ pub struct Table {
 
 impl Table {
     /// Returns the rows for upgrades. They are checked on an upgrade and on its NodeOp.
-    pub fn of_operations() -> Self {
+    pub fn for_operations() -> Self {
         Self::new("operations", &["nodeopupgrade", "nodeop"])
     }
 
     /// Returns the rows for OSArtifacts.
-    pub fn of_builds() -> Self {
+    pub fn for_builds() -> Self {
         Self::new("builds", &["osartifact"])
     }
 

@@ -31,7 +31,7 @@ use crate::operator::{self, CONTROLLERS, Controller};
 use crate::supervisor::ProcessHandle;
 use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
-use page::Computer;
+use page::Workstation;
 pub use versions::{DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, image};
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
@@ -54,7 +54,7 @@ pub struct Fixture {
     pub controllers: Vec<ProcessHandle>,
     /// The time of each step so far.
     pub times: Times,
-    computer: Computer,
+    workstation: Workstation,
     // Fields are dropped in order, so this is dropped last. With k0s and k3s, this cluster provides
     // only the registry and the network.
     _cluster: Arc<Cluster>,
@@ -87,27 +87,28 @@ impl Fixture {
         let machine = Machine::start(&control_plane, &directory, NODE, &system, log).await?;
         times.end("install it on a disk, and first boot until Ready");
         let home = directory.join("computer");
-        let (computer, controllers) = match &distribution {
+        let (workstation, controllers) = match &distribution {
             Distribution::Kubelet => {
                 let controllers = start_controllers(&cluster, &nodes).await?;
                 let kubeconfig = fs::read_to_string(cluster.kubeconfig())?;
                 let kubeconfig = kubeconfig.replace(&cluster.url(), cluster.inner_url());
-                let computer = Computer::with_plugin(&kubeconfig, home, &machine)?;
-                (computer, controllers)
+                let workstation = Workstation::with_plugin(&kubeconfig, home, &machine)?;
+                (workstation, controllers)
             }
             Distribution::K0s(_) => {
                 // The emulated API server may exceed its own limit of 34 seconds for a CRD.
                 retry(async || chart::install(machine.kubeconfig(), nodes.images(), &[]).await)
                     .await?;
-                let computer = Computer::with_plugin(&machine.inner_kubeconfig()?, home, &machine)?;
-                (computer, Vec::new())
+                let workstation =
+                    Workstation::with_plugin(&machine.inner_kubeconfig()?, home, &machine)?;
+                (workstation, Vec::new())
             }
             Distribution::K3s(k3s) => {
-                let computer = Computer::for_k3s(&cluster, home, &machine, k3s)?;
-                computer
+                let workstation = Workstation::for_k3s(&cluster, home, &machine, k3s)?;
+                workstation
                     .follow(&machine, "Install the operator", "")
                     .await?;
-                (computer, Vec::new())
+                (workstation, Vec::new())
             }
         };
         let mut fixture = Self {
@@ -115,7 +116,7 @@ impl Fixture {
             distribution,
             controllers,
             times,
-            computer,
+            workstation,
             _cluster: cluster,
         };
         match fixture.distribution {
@@ -149,7 +150,7 @@ impl Fixture {
     /// Runs the commands that docs/one-node.md has in a section, for this image, and returns their
     /// output.
     pub async fn follow(&self, section: &str, image: &str) -> anyhow::Result<String> {
-        self.computer.follow(&self.machine, section, image).await
+        self.workstation.follow(&self.machine, section, image).await
     }
 
     /// Waits until all controllers are available on k3s, and the node has its labels.

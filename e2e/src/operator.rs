@@ -247,7 +247,7 @@ pub fn web_tools() -> anyhow::Result<Image> {
 
 fn image_of_tools(packages: &[&str]) -> anyhow::Result<Image> {
     let archive = root_file_system::unpacked(&assets::cache_directory()?, packages)?;
-    images::of_debian(&archive)
+    images::debian_from_archive(&archive)
 }
 
 /// Returns the path of the static binary of the node agent. Fails if the binary is older than its

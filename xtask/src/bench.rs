@@ -55,7 +55,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         .flat_map(|(package, binary)| ["--package", *package, "--bin", *binary]);
     let binaries = image::released_binaries(
         workspace,
-        image::Platform::of_machine()?,
+        image::Platform::native()?,
         env!("CARGO_PKG_VERSION"),
         selection,
     )?;

@@ -85,7 +85,11 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             .args(["--in-place", "--iterate", "--output"])
             .arg(&output)
             // `--shard` would divide what `--iterate` has left, which changes when a run resumes.
-            .args(missed.iter().map(|name| format!("--re={}", exactly(name))))
+            .args(
+                missed
+                    .iter()
+                    .map(|name| format!("--re={}", exact_regex(name))),
+            )
             .args(pass_arguments)
             .env("CARGO_TARGET_DIR", directory.join("build"))
             .envs([
@@ -167,7 +171,7 @@ fn fingerprint(source: &Path, mutants: &[String]) -> anyhow::Result<String> {
 }
 
 /// Returns a regular expression that matches only this text.
-fn exactly(text: &str) -> String {
+fn exact_regex(text: &str) -> String {
     let mut expression = String::from("^");
     for character in text.chars() {
         if r"\.+*?()|[]{}^$".contains(character) {

@@ -130,7 +130,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         // The chart goes last, so that it never names an image that is missing.
         let connection = arguments.connection;
         for (name, archive) in joined {
-            connection.push_image(&archive, &names.of(name))?;
+            connection.push_image(&archive, &names.reference(name))?;
         }
         let repository = format!("{}/charts", names.registry);
         for chart in charts(&files) {
@@ -200,7 +200,7 @@ fn join(
         }
     }
     let path = arguments.output.join(format!("{name}.oci.tar"));
-    archive::write_for_all(&images, &names.of(name), &path)
+    archive::write_for_all(&images, &names.reference(name), &path)
 }
 
 /// Returns the newest section of the changelog, without its heading. Links to documents are

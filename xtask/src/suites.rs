@@ -99,7 +99,7 @@ impl Suite {
     }
 
     /// Returns the suite of a test file, or none if no suite matches its name.
-    pub(crate) fn of(package: &str, test: &str) -> Option<Self> {
+    pub(crate) fn for_file(package: &str, test: &str) -> Option<Self> {
         match package {
             "e2e" => PREFIXES
                 .into_iter()
@@ -113,7 +113,7 @@ impl Suite {
 
 /// Reports whether a test file never runs by default.
 pub(crate) fn is_on_request(file: &str) -> bool {
-    ON_REQUEST.contains(&file) || Suite::of("e2e", file) == Some(Suite::Vm)
+    ON_REQUEST.contains(&file) || Suite::for_file("e2e", file) == Some(Suite::Vm)
 }
 
 /// Returns the test files of these suites, those of the cheapest suite first. If `only` names any
@@ -124,7 +124,7 @@ pub(crate) fn files<'a>(
     only: &[String],
 ) -> Vec<&'a str> {
     let mut files: Vec<(Suite, &str)> = tests(workspace)
-        .filter_map(|(package, test)| Some((Suite::of(package, test)?, test)))
+        .filter_map(|(package, test)| Some((Suite::for_file(package, test)?, test)))
         .chain([(Suite::Unit, UNIT)])
         .filter(|(suite, _)| suites.contains(suite))
         .filter(|(_, file)| match only {
@@ -140,7 +140,7 @@ pub(crate) fn files<'a>(
 pub(crate) fn misnamed(workspace: &Workspace) -> Vec<String> {
     let prefixes = PREFIXES.map(|(prefix, _)| prefix).join(", ");
     tests(workspace)
-        .filter(|(package, test)| Suite::of(package, test).is_none())
+        .filter(|(package, test)| Suite::for_file(package, test).is_none())
         .map(|(package, test)| {
             format!(
                 "{package}/tests/{test}.rs: belongs to no suite, so nothing runs it; start its \

@@ -107,11 +107,11 @@ pub fn unpacked(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
 
 /// Like [`unpacked`], but installs the packages, which takes about a minute.
 pub fn with_packages(cache: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
-    of_release(cache, RELEASE, packages)
+    for_release(cache, RELEASE, packages)
 }
 
 /// Like [`with_packages`], for another release of Debian.
-pub fn of_release(cache: &Path, release: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
+pub fn for_release(cache: &Path, release: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
     let what = "building an image of Debian packages";
     cached(cache, release, packages, Method::Install, "tar", what)
 }

@@ -8,11 +8,11 @@ use oci_image::{Image, ImageConfig};
 /// Returns an image with these packages and their dependencies, from the cache or built in about a
 /// minute. Blocks; needs root and mmdebstrap.
 pub fn debian(cache: &Path, packages: &[&str]) -> anyhow::Result<Image> {
-    of_debian(&root_file_system::with_packages(cache, packages)?)
+    debian_from_archive(&root_file_system::with_packages(cache, packages)?)
 }
 
 /// Returns an image with the files of a tar archive, whose containers run bash.
-pub(crate) fn of_debian(archive: &Path) -> anyhow::Result<Image> {
+pub(crate) fn debian_from_archive(archive: &Path) -> anyhow::Result<Image> {
     let config = ImageConfig {
         command: vec!["bash".to_owned()],
         environment: vec![

@@ -9,7 +9,7 @@ mod store;
 mod well_known;
 
 pub use debian::debian;
-pub(crate) use debian::of_debian;
+pub(crate) use debian::debian_from_archive;
 pub use kairos::{Init, Upgrade, bootable, kairos};
 pub(crate) use kairos::{SYSTEM_INIT, kairos_system};
 pub use oci_image::{Blobs, Image, ImageConfig};

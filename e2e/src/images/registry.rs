@@ -33,14 +33,14 @@ async fn accept(listen: SocketAddr, store: Store) -> io::Result<()> {
         let store = store.clone();
         tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let answer = answer(&store, &Question::of(&request));
+                let response = respond(&store, &RequestParts::from_request(&request));
                 eprintln!(
                     "{client} {} {} {}",
                     request.method(),
                     request.uri(),
-                    answer.status()
+                    response.status()
                 );
-                async move { Ok::<_, std::convert::Infallible>(answer) }
+                async move { Ok::<_, std::convert::Infallible>(response) }
             });
             let served = http1::Builder::new()
                 .serve_connection(TokioIo::new(connection), service)
@@ -53,7 +53,7 @@ async fn accept(listen: SocketAddr, store: Store) -> io::Result<()> {
 }
 
 /// The parts of a request that determine its response.
-struct Question<'a> {
+struct RequestParts<'a> {
     method: &'a Method,
     path: &'a str,
     /// The registry that the client wants to reach.
@@ -61,8 +61,8 @@ struct Question<'a> {
     authorization: Option<&'a str>,
 }
 
-impl<'a> Question<'a> {
-    fn of<B>(request: &'a Request<B>) -> Self {
+impl<'a> RequestParts<'a> {
+    fn from_request<B>(request: &'a Request<B>) -> Self {
         let header = |name| {
             request
                 .headers()
@@ -86,45 +86,45 @@ impl<'a> Question<'a> {
     }
 }
 
-fn answer(store: &Store, question: &Question<'_>) -> Response<Full<Bytes>> {
-    if !matches!(*question.method, Method::GET | Method::HEAD) {
+fn respond(store: &Store, request: &RequestParts<'_>) -> Response<Full<Bytes>> {
+    if !matches!(*request.method, Method::GET | Method::HEAD) {
         return failure(
             StatusCode::METHOD_NOT_ALLOWED,
             "UNSUPPORTED",
             "this registry is read-only",
         );
     }
-    if !may_enter(store, question) {
-        let mut answer = failure(
+    if !is_authorized(store, request) {
+        let mut response = failure(
             StatusCode::UNAUTHORIZED,
             "UNAUTHORIZED",
             "authentication required",
         );
-        answer.headers_mut().insert(
+        response.headers_mut().insert(
             WWW_AUTHENTICATE,
             hyper::header::HeaderValue::from_static("Basic realm=\"e2e\""),
         );
-        return answer;
+        return response;
     }
-    let Some(path) = question.path.strip_prefix("/v2/") else {
+    let Some(path) = request.path.strip_prefix("/v2/") else {
         return failure(StatusCode::NOT_FOUND, "UNSUPPORTED", "only /v2/ is served");
     };
     if path.is_empty() {
-        return content(question.method, "application/json", b"{}".to_vec());
+        return content(request.method, "application/json", b"{}".to_vec());
     }
     if let Some(repository) = path.strip_suffix("/tags/list") {
-        let Some(tags) = store.tags(question.host, repository) else {
+        let Some(tags) = store.tags(request.host, repository) else {
             return failure(StatusCode::NOT_FOUND, "NAME_UNKNOWN", "repository unknown");
         };
         let list = json!({"name": repository, "tags": tags}).to_string();
-        return content(question.method, "application/json", list.into_bytes());
+        return content(request.method, "application/json", list.into_bytes());
     }
     if let Some((repository, reference)) = path.rsplit_once("/manifests/") {
         let digest = if reference.starts_with("sha256:") {
             Some(reference.to_owned())
         } else {
             // In a query, the colon before a port is escaped.
-            store.resolve(&question.host.replace("%3A", ":"), repository, reference)
+            store.resolve(&request.host.replace("%3A", ":"), repository, reference)
         };
         let Some((digest, manifest)) =
             digest.and_then(|digest| Some((digest.clone(), store.blob(&digest)?)))
@@ -135,25 +135,27 @@ fn answer(store: &Store, question: &Question<'_>) -> Response<Full<Bytes>> {
                 "manifest unknown",
             );
         };
-        let mut answer = content(question.method, oci_image::MANIFEST_TYPE, manifest);
+        let mut response = content(request.method, oci_image::MANIFEST_TYPE, manifest);
         if let Ok(value) = digest.try_into() {
-            answer.headers_mut().insert("docker-content-digest", value);
+            response
+                .headers_mut()
+                .insert("docker-content-digest", value);
         }
-        return answer;
+        return response;
     }
     match path
         .rsplit_once("/blobs/")
         .and_then(|(_, digest)| store.blob(digest))
     {
-        Some(blob) => content(question.method, "application/octet-stream", blob),
+        Some(blob) => content(request.method, "application/octet-stream", blob),
         None => failure(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", "blob unknown"),
     }
 }
 
-fn may_enter(store: &Store, question: &Question<'_>) -> bool {
+fn is_authorized(store: &Store, request: &RequestParts<'_>) -> bool {
     store
-        .password(question.host)
-        .is_none_or(|expected| question.authorization == Some(&format!("Basic {expected}")))
+        .password(request.host)
+        .is_none_or(|expected| request.authorization == Some(&format!("Basic {expected}")))
 }
 
 fn content(method: &Method, kind: &'static str, body: Vec<u8>) -> Response<Full<Bytes>> {
@@ -163,21 +165,21 @@ fn content(method: &Method, kind: &'static str, body: Vec<u8>) -> Response<Full<
     } else {
         Bytes::from(body)
     };
-    let mut answer = Response::new(Full::new(body));
-    answer
+    let mut response = Response::new(Full::new(body));
+    response
         .headers_mut()
         .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(kind));
-    answer.headers_mut().insert(CONTENT_LENGTH, length.into());
-    answer
+    response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    response
 }
 
 fn failure(status: StatusCode, code: &str, message: &str) -> Response<Full<Bytes>> {
     let body = json!({ "errors": [{ "code": code, "message": message }] }).to_string();
-    let mut answer = Response::new(Full::new(Bytes::from(body)));
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(
         CONTENT_TYPE,
         hyper::header::HeaderValue::from_static("application/json"),
     );
-    answer
+    response
 }

@@ -36,16 +36,16 @@ cargo() { test "$*" = 'xtask image --k3s' || (cd "$CLONE" && HOME=$OWN_HOME "$CA
 "#;
 
 /// The administrator's workstation: a shell in the machine's network.
-pub(super) struct Computer {
+pub(super) struct Workstation {
     directory: PathBuf,
     network_namespace: String,
     machine: String,
     variables: Vec<(&'static str, PathBuf)>,
 }
 
-impl Computer {
-    /// Prepares a computer from which the page installs the operator on k3s, and starts the server
-    /// that stands in for quay.io.
+impl Workstation {
+    /// Prepares a workstation from which the page installs the operator on k3s, and starts the
+    /// server that stands in for quay.io.
     pub(super) fn for_k3s(
         cluster: &Cluster,
         directory: PathBuf,
@@ -68,8 +68,8 @@ impl Computer {
         Self::new(directory, machine)
     }
 
-    /// Prepares a computer that already has the plugin and a kubeconfig with this content, as after
-    /// the section "Install the operator".
+    /// Prepares a workstation that already has the plugin and a kubeconfig with this content, as
+    /// after the section "Install the operator".
     pub(super) fn with_plugin(
         kubeconfig: &str,
         directory: PathBuf,

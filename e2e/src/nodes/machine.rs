@@ -235,7 +235,7 @@ impl System {
                 trusted_boot::SYSTEM_PACKAGES
             }
         };
-        let debian = root_file_system::of_release(
+        let debian = root_file_system::for_release(
             &assets::cache_directory()?,
             root_file_system::MACHINE_RELEASE,
             &[SYSTEM_PACKAGES, for_boot].concat(),
@@ -332,7 +332,7 @@ impl System {
 
     /// Returns the container image of the system, to which nodes are upgraded (blocking).
     pub fn image(&self) -> anyhow::Result<Image> {
-        images::of_debian(&root_file_system::archive(&self.root)?)
+        images::debian_from_archive(&root_file_system::archive(&self.root)?)
     }
 }
 

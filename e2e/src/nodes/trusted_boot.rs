@@ -95,7 +95,7 @@ impl TrustedBoot {
 
     fn run(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let cache = assets::cache_directory()?;
-        let tools = root_file_system::of_release(&cache, MACHINE_RELEASE, TOOLS)?;
+        let tools = root_file_system::for_release(&cache, MACHINE_RELEASE, TOOLS)?;
         let mut all = vec![self.directory.clone(), tools];
         all.extend(arguments.iter().map(PathBuf::from));
         run_script(&self.directory.join("trusted-boot.sh"), &all)

@@ -45,21 +45,21 @@ impl World<NodeOp> {
     /// Reboots the node.
     pub async fn reboot(&self, node: &str) {
         let boot = format!("boot-after-{}", self.boot_id(node).await);
-        self.goes_down(node).await;
+        self.set_not_ready(node).await;
         self.report(node, json!({"nodeInfo": {"bootID": boot}}))
             .await;
-        self.comes_up(node).await;
+        self.set_ready(node).await;
     }
 
-    /// Makes the node `NotReady` until [`Self::comes_up`].
-    pub async fn goes_down(&self, node: &str) {
+    /// Makes the node `NotReady` until [`Self::set_ready`].
+    pub async fn set_not_ready(&self, node: &str) {
         self.set_down(node, json!("yes")).await;
         let ready = json!({"type": "Ready", "status": "False", "reason": "Down", "message": ""});
         self.report(node, json!({"conditions": [ready]})).await;
     }
 
     /// Makes the node Ready.
-    pub async fn comes_up(&self, node: &str) {
+    pub async fn set_ready(&self, node: &str) {
         self.set_down(node, Value::Null).await;
         self.wait_until_ready(node).await;
     }

@@ -100,15 +100,15 @@ impl Fixture {
         objects::create(&secrets, secret).await;
     }
 
-    /// Creates a volume for this claim.
-    pub(crate) async fn volume(&self, claim: &str) {
-        let path = format!("{}/{claim}", self.volumes());
+    /// Creates a volume for this PVC.
+    pub(crate) async fn volume(&self, pvc: &str) {
+        let path = format!("{}/{pvc}", self.volumes());
         self.create_volume(json!({
-            "metadata": {"name": format!("{}-{claim}", self.namespace)},
+            "metadata": {"name": format!("{}-{pvc}", self.namespace)},
             "spec": {
                 "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "100Gi"},
                 "storageClassName": "",
-                "claimRef": {"namespace": self.namespace, "name": claim},
+                "claimRef": {"namespace": self.namespace, "name": pvc},
                 "hostPath": {"path": path, "type": "DirectoryOrCreate"},
             },
         }))

@@ -21,10 +21,10 @@ pub(crate) async fn a_build_starts_again_after_an_eviction_and_after_a_reboot(
         "importers": [{"name": "slow", "image": "busybox", "command": ["sleep", "15"]}],
     });
     fixture.create(NAME, spec).await;
-    let first = works(fixture, None).await;
+    let first = wait_for_importer(fixture, None).await;
     let evicted = fixture.pods().evict(&first, &EvictParams::default()).await;
     evicted.unwrap();
-    works(fixture, Some(1)).await;
+    wait_for_importer(fixture, Some(1)).await;
     node.power_cut().await.unwrap();
     node.power_on().await.unwrap();
     node.wait_ready().await.unwrap();
@@ -33,7 +33,7 @@ pub(crate) async fn a_build_starts_again_after_an_eviction_and_after_a_reboot(
 }
 
 /// Waits until the importer of this build runs, and returns the name of the Pod.
-async fn works(fixture: &Fixture, interruptions: Option<i64>) -> String {
+async fn wait_for_importer(fixture: &Fixture, interruptions: Option<i64>) -> String {
     eventually("the importer runs", async || {
         let artifact = fixture.artifacts().get(NAME).await.unwrap();
         let status: OSArtifactStatus = artifact.status?;

@@ -132,12 +132,12 @@ async fn supply(cluster: &Cluster, fixture: &Fixture) {
         .await;
 
     fixture.volume("images").await;
-    let claim = "apiVersion: v1
+    let pvc = "apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: images}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
 ";
-    cluster.apply_yaml(claim).await.unwrap();
+    cluster.apply_yaml(pvc).await.unwrap();
 }
 
 async fn is_built(fixture: &Fixture, manifest: &str, name: &str) {

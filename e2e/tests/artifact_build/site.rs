@@ -70,7 +70,7 @@ impl Site {
             .label("kairos.io/managed", "true")
             .label("disk", "fast");
         let (cluster, nodes) = Cluster::builder()
-            // The web UI chooses the names of its builds, so their volumes come after the claims.
+            // The web UI chooses the names of its builds, so their volumes come after the PVCs.
             .controller_manager_argument("--pvclaimbinder-sync-period=1s")
             .start_with_nodes(&[node])
             .await

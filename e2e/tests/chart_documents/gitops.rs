@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::fixture::Fixture;
 use crate::shell::Shell;
-use crate::{commands_with, filled, objects};
+use crate::{commands_with, fill_placeholders, objects};
 
 /// Panics unless a field has this value, and keeps it although the manifest in Git lacks it.
 ///
@@ -66,7 +66,10 @@ async fn flux_undoes_neither_the_pause_of_the_runbook_nor_the_protection_of_buil
         ("docs/osartifacts.md", "retain"),
     ] {
         shell
-            .run(page, &filled(&fixture, &commands_with(page, word)).await)
+            .run(
+                page,
+                &fill_placeholders(&fixture, &commands_with(page, word)).await,
+            )
             .await;
     }
     assert_flux_keeps(&shell, "nodeopupgrade/kairos", &["spec", "paused"], true).await;

@@ -155,7 +155,7 @@ async fn every_command_and_manifest_of_the_documents_works() {
     shell.run("README.md", WAIT_FOR_SCHEMAS).await;
     // The Pods of simulated nodes run nothing, so the controllers run as processes.
     let controllers = start(&fixture).await;
-    let reboots = tokio::spawn(reboot_for_ever(fixture.client.clone()));
+    let reboots = tokio::spawn(simulate_reboots(fixture.client.clone()));
     let mut known = BTreeSet::from([install]);
     for command in commands_of_notes(&notes) {
         // This upgrade would occupy the nodes that the pages need.
@@ -165,7 +165,7 @@ async fn every_command_and_manifest_of_the_documents_works() {
         } else {
             ""
         };
-        let line = filled(&fixture, &format!("{command}{dry_run}")).await;
+        let line = fill_placeholders(&fixture, &format!("{command}{dry_run}")).await;
         shell.run("NOTES.txt", &line).await;
         known.insert(command.to_owned());
     }
@@ -194,7 +194,7 @@ async fn every_command_and_manifest_of_the_documents_works() {
             match piece {
                 Piece::Manifest(manifest) => {
                     if known.insert(manifest.clone()) {
-                        shell.apply(page, &whole(&manifest)).await;
+                        shell.apply(page, &complete_manifest(&manifest)).await;
                     }
                 }
                 Piece::Commands(commands) => {
@@ -204,7 +204,9 @@ async fn every_command_and_manifest_of_the_documents_works() {
                     if elsewhere || !known.insert(commands.clone()) {
                         continue;
                     }
-                    shell.run(page, &filled(&fixture, &commands).await).await;
+                    shell
+                        .run(page, &fill_placeholders(&fixture, &commands).await)
+                        .await;
                     has_run_commands = true;
                     if commands.contains("delete node NODE") {
                         let api: Api<Node> = Api::all(fixture.client.clone());
@@ -253,7 +255,7 @@ async fn the_readme_installs_the_crds_and_three_controllers_that_kube_prometheus
 
 /// Simulates a reboot of each node that has a reboot Pod. Otherwise the documented upgrades would
 /// hold the nodes forever.
-async fn reboot_for_ever(client: Client) {
+async fn simulate_reboots(client: Client) {
     let pods: Api<Pod> = Api::all(client.clone());
     let nodes: Api<Node> = Api::all(client);
     let reboots = ListParams::default().labels("kairos.io/reboot=true");
@@ -317,7 +319,7 @@ async fn objects(shell: &Shell) {
 }
 
 /// Completes a manifest that has only a spec.
-fn whole(manifest: &str) -> String {
+fn complete_manifest(manifest: &str) -> String {
     if manifest.starts_with("spec:") {
         let head =
             "apiVersion: build.kairos.io/v1alpha2\nkind: OSArtifact\nmetadata:\n  name: piece\n";
@@ -327,7 +329,7 @@ fn whole(manifest: &str) -> String {
 }
 
 /// Replaces the placeholders in capitals with names from the cluster.
-async fn filled(fixture: &Fixture, commands: &str) -> String {
+async fn fill_placeholders(fixture: &Fixture, commands: &str) -> String {
     let mut text = commands
         .replace("NAMESPACE", NAMESPACE)
         .replace("kairos.io/NAME-", "kairos.io/release-")

@@ -142,7 +142,7 @@ async fn a_rejected_pod_is_retried_and_a_deleted_one_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_argo_cd_and_flux_show_each_state_of_a_build_as_documented() {
-    let mut table = Table::of_builds();
+    let mut table = Table::for_builds();
     let world = World::new(cluster().await, "gitops").await;
     volume(&world).await;
     world.pod_security("baseline").await;

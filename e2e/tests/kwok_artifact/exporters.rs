@@ -29,11 +29,11 @@ async fn ready_waits_for_every_exporter_and_a_claim_that_is_to_be_kept_outlives_
 
     let retain = json!({"metadata": {"annotations": {"build.kairos.io/retain": "true"}}});
     world.patch("my", retain).await;
-    let claims = world.api::<PersistentVolumeClaim>();
+    let pvcs = world.api::<PersistentVolumeClaim>();
     world
         .eventually("the claim has no owner any more", async || {
-            let claim = claims.get("my-artifacts").await.unwrap();
-            claim.owner_references().is_empty().then_some(())
+            let pvc = pvcs.get("my-artifacts").await.unwrap();
+            pvc.owner_references().is_empty().then_some(())
         })
         .await;
     world.delete("my").await;
@@ -45,7 +45,7 @@ async fn ready_waits_for_every_exporter_and_a_claim_that_is_to_be_kept_outlives_
             (pods.is_empty() && jobs.is_empty()).then_some(())
         })
         .await;
-    let kept = claims.get("my-artifacts").await.unwrap();
+    let kept = pvcs.get("my-artifacts").await.unwrap();
     assert_eq!(kept.metadata.deletion_timestamp, None);
 }
 
@@ -85,12 +85,12 @@ async fn a_job_that_is_not_ours_is_left_alone_and_reported_and_the_exporter_runs
     assert_eq!(world.created("pods"), 1, "nothing is built again");
 
     world.delete("my").await;
-    let claims = world.api::<PersistentVolumeClaim>();
+    let pvcs = world.api::<PersistentVolumeClaim>();
     world
         .eventually("the claim goes too", async || {
-            // Nothing here removes the finalizer that protects a claim in use.
-            let claim = claims.get_opt("my-artifacts").await.unwrap();
-            let going = claim.is_none_or(|claim| claim.metadata.deletion_timestamp.is_some());
+            // Nothing here removes the finalizer that protects a PVC in use.
+            let pvc = pvcs.get_opt("my-artifacts").await.unwrap();
+            let going = pvc.is_none_or(|pvc| pvc.metadata.deletion_timestamp.is_some());
             going.then_some(())
         })
         .await;

@@ -56,7 +56,7 @@ async fn cluster() -> &'static Arc<Cluster> {
         .await
 }
 
-/// Creates an artifact. Its claim can get only a volume that [`volume`] has created.
+/// Creates an artifact. Its PVC can get only a volume that [`volume`] has created.
 async fn build(world: &World, spec: &str) {
     let mut spec: Value = serde_saphyr::from_str(spec).unwrap();
     spec["volume"] = json!({"storageClassName": world.name()});
@@ -64,7 +64,7 @@ async fn build(world: &World, spec: &str) {
     world.create::<OSArtifact>(artifact).await;
 }
 
-/// Creates a volume for the claim of this namespace.
+/// Creates a volume for the PVC of this namespace.
 async fn volume(world: &World) {
     let volume = json!({
         "metadata": {"name": world.name()},

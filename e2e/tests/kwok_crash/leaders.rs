@@ -17,7 +17,7 @@ use crate::STAGES;
 const CONTROLLER: &str = "nodeop-controller";
 const NODES: usize = 6;
 
-async fn leads(client: &Client, who: &str) {
+async fn wait_until_leader(client: &Client, who: &str) {
     let leases: Api<Lease> = Api::namespaced(client.clone(), operator::NAMESPACE);
     eventually(&format!("{who} leads"), async || {
         let lease = leases.get_opt(CONTROLLER).await.unwrap()?;
@@ -50,7 +50,7 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
             .unwrap()
     };
     let frozen = start("first", 15).await;
-    leads(&world.client, "first").await;
+    wait_until_leader(&world.client, "first").await;
     let _next = start("next", 120).await;
 
     let nodes = world.nodes(NODES, &[]).await;
@@ -66,7 +66,7 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
         })
         .await;
     frozen.signal(Signal::STOP).unwrap();
-    leads(&world.client, "next").await;
+    wait_until_leader(&world.client, "next").await;
     // The other process is now the leader, and the old leader resumes in the middle of a step.
     frozen.signal(Signal::CONT).unwrap();
     let status = world.finished("op").await;
@@ -78,7 +78,7 @@ async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice()
     })
     .await;
     assert!(frozen.exit().is_none());
-    leads(&world.client, "next").await;
+    wait_until_leader(&world.client, "next").await;
 
     world.wait_until_clean("op", &nodes).await;
     // The audit log can miss a write whose request ended without a response.

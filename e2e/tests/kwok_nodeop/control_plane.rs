@@ -41,13 +41,13 @@ async fn control_plane_nodes_are_disrupted_one_at_a_time_and_only_while_the_othe
     }
     assert_eq!(world.created("jobs"), 4);
 
-    other.goes_down(&down).await;
+    other.set_not_ready(&down).await;
     world.node_op("three", "command: [run]\ncordon: true").await;
     let entry = world.message("three", &nodes[0], &down).await;
     assert_eq!(entry.reason, Some(NodeReason::ControlPlaneNotReady));
     assert!(!is_cordoned(&world.node(&nodes[0]).await));
     world.event("three", "ControlPlaneNotReady", &down).await;
-    other.comes_up(&down).await;
+    other.set_ready(&down).await;
     assert_eq!(world.finished("three").await.phase, Some(Phase::Completed));
     world.wait_until_clean("three", &nodes).await;
 }

@@ -40,7 +40,7 @@ async fn check_edit(table: &mut Table, world: &World) {
 
 #[tokio::test]
 async fn kubectl_argo_cd_and_flux_show_each_state_of_an_operation_as_documented() {
-    let mut table = Table::of_operations();
+    let mut table = Table::for_operations();
     let world = World::new(cluster().await, "gitops").await;
     let nodes = world.nodes(1, &[]).await;
     world.pod_security("baseline").await;

@@ -137,7 +137,7 @@ async fn names_of_253_characters_that_differ_only_at_their_end_are_kept_apart() 
     world.event(&op, "Completed", "2").await;
 }
 
-/// Both Pods have a claim, and the second node admits only the volume without node affinity.
+/// Both Pods have a PVC, and the second node admits only the volume without node affinity.
 #[tokio::test]
 async fn a_pod_with_a_local_volume_is_not_evicted_before_a_reboot() {
     let world = World::new(cluster().await, "volume").await;

@@ -69,19 +69,19 @@ async fn a_rollout_has_the_statuses_that_its_documentation_shows() {
 
     rollout.set_storage("HEALTH_OK").await;
     for done in 0..3 {
-        rollout.soaks(done, 1).await;
-        rollout.pass(SOAK).await;
+        rollout.wait_until_soaking(done, 1).await;
+        rollout.advance_clock(SOAK).await;
     }
-    rollout.soaks(3, 20).await;
+    rollout.wait_until_soaking(3, 20).await;
     rollout.shows_next_table().await;
-    rollout.pass(SOAK).await;
-    rollout.soaks(23, 20).await;
+    rollout.advance_clock(SOAK).await;
+    rollout.wait_until_soaking(23, 20).await;
     // The window closes while 20 nodes are in progress.
-    rollout.pass(10 * HOUR).await;
+    rollout.advance_clock(10 * HOUR).await;
     rollout.shows_next_table().await;
 
     rollout.go_to_opening(60).await;
-    rollout.ends().await;
+    rollout.run_to_end().await;
     rollout.shows_next_table().await;
     assert_eq!(rollout.tables.next(), None, "the page has more tables");
 
@@ -168,7 +168,7 @@ impl Rollout {
     }
 
     /// Advances the controller's clock, and triggers a reconcile.
-    async fn pass(&mut self, seconds: i64) {
+    async fn advance_clock(&mut self, seconds: i64) {
         self.ahead += seconds;
         set_clock(&self.clock, self.ahead);
         let touched = json!({"metadata": {"annotations": {"test/clock": self.ahead.to_string()}}});
@@ -183,12 +183,12 @@ impl Rollout {
         let status = self.world.until(NAME, what, is_named).await;
         let now = Timestamp::now().as_second() + self.ahead;
         let opening = next_opening(&status).unwrap();
-        self.pass(opening + more - now).await;
+        self.advance_clock(opening + more - now).await;
     }
 
     /// Waits until `done` nodes are done, and the nodes in progress are `soaking` nodes that only
     /// have to stay Ready.
-    async fn soaks(&self, done: i64, soaking: usize) {
+    async fn wait_until_soaking(&self, done: i64, soaking: usize) {
         let what = format!("{done} nodes are done, and {soaking} soak");
         let is_settled = |status: &NodeOpStatus| {
             completed(status) == done && count_in_progress(status) == (soaking, soaking)
@@ -197,7 +197,7 @@ impl Rollout {
     }
 
     /// Advances the clock whenever all nodes in progress are soaking, until the operation finishes.
-    async fn ends(&mut self) {
+    async fn run_to_end(&mut self) {
         let mut done = -1;
         loop {
             let is_settled = |status: &NodeOpStatus| {
@@ -212,7 +212,7 @@ impl Rollout {
                 return;
             }
             done = completed(&status);
-            self.pass(SOAK).await;
+            self.advance_clock(SOAK).await;
         }
     }
 

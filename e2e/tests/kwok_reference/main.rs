@@ -79,14 +79,14 @@ async fn kubectl(cluster: &Cluster, args: &[&str]) -> Result<(), String> {
 async fn settles_with(client: &Client, count: usize) -> bool {
     let all = ListParams::default();
     let runs = |pod: &Pod| json!(pod.status)["phase"] == "Running";
-    let is_whole = |budget: &PodDisruptionBudget| {
-        let status = budget.status.clone().unwrap_or_default();
+    let is_healthy = |pdb: &PodDisruptionBudget| {
+        let status = pdb.status.clone().unwrap_or_default();
         status.current_healthy > Some(0) && status.current_healthy == status.expected_pods
     };
     wait::until(async || {
         let pods = Api::all(client.clone()).list(&all).await.unwrap();
-        let budgets = Api::all(client.clone()).list(&all).await.unwrap();
-        pods.items.len() == count && pods.iter().all(runs) && budgets.iter().all(is_whole)
+        let pdbs = Api::all(client.clone()).list(&all).await.unwrap();
+        pods.items.len() == count && pods.iter().all(runs) && pdbs.iter().all(is_healthy)
     })
     .await
 }

@@ -26,7 +26,7 @@ async fn the_agent_reboots_nodes_once_and_only_out_of_the_boot_that_it_names() {
     let specs = ["plain", "deaf", "dark"].map(NodeSpec::new);
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     operator::agent_image(&nodes).unwrap();
-    let pods = Pods::of(&cluster).await;
+    let pods = Pods::new(&cluster).await;
     let [plain, deaf, dark] = ["plain", "deaf", "dark"].map(|name| nodes.get(name).unwrap());
     tokio::join!(
         timed("plain", async {

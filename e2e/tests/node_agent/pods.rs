@@ -106,7 +106,7 @@ pub(crate) struct Pods {
 }
 
 impl Pods {
-    pub(crate) async fn of(cluster: &Arc<Cluster>) -> Self {
+    pub(crate) async fn new(cluster: &Arc<Cluster>) -> Self {
         let world = World::new(cluster, "agent").await;
         Self {
             api: world.api(),

@@ -19,7 +19,7 @@ pub(crate) fn binary(name: &str) -> PathBuf {
 }
 
 /// Fails if a flag is missing from the help output of a binary or its subcommand.
-fn knows(name: &str, command: Option<&str>, flags: &Value) {
+fn assert_has_flags(name: &str, command: Option<&str>, flags: &Value) {
     let output = Command::new(binary(name))
         .args(command)
         .arg("--help")
@@ -41,9 +41,9 @@ fn knows(name: &str, command: Option<&str>, flags: &Value) {
 
 fn knows_every_flag_of_the_table(name: &str) {
     let table: Value = serde_saphyr::from_str(TABLE).unwrap();
-    knows(name, None, &table[name]["global"]);
+    assert_has_flags(name, None, &table[name]["global"]);
     for (command, known) in table[name]["commands"].as_object().unwrap() {
-        knows(name, Some(command), &known["flags"]);
+        assert_has_flags(name, Some(command), &known["flags"]);
     }
 }
 
@@ -63,8 +63,8 @@ fn kairos_init_knows_every_flag_of_the_table() {
 fn kairos_agent_knows_every_flag_that_upgrades_use() {
     // The script of an upgrade does without `--exclude-path`, so no upgrade would show its loss.
     let flags = json!({"--source": "text", "--recovery": "bool", "--exclude-path": "text"});
-    knows("kairos-agent", Some("upgrade"), &flags);
-    knows("kairos-agent", None, &json!({"--debug": "bool"}));
+    assert_has_flags("kairos-agent", Some("upgrade"), &flags);
+    assert_has_flags("kairos-agent", None, &json!({"--debug": "bool"}));
 }
 
 /// The help output does not list the keys of `--set`. In a config file, AuroraBoot rejects a known

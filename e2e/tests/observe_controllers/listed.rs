@@ -16,7 +16,7 @@ struct Metric {
 
 impl Metric {
     /// Reports whether it is about the process. Such a metric exists from the start.
-    fn is_of_process(&self) -> bool {
+    fn is_process_metric(&self) -> bool {
         self.labels.contains_key("controller")
     }
 
@@ -127,8 +127,8 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
         let name = metric.name;
         let family = shown.get(name);
         let series = &family.unwrap_or_else(|| panic!("no {name}")).series;
-        assert_eq!(!series.is_empty(), metric.is_of_process(), "{name}");
-        for (label, values) in metric.labels.iter().filter(|_| metric.is_of_process()) {
+        assert_eq!(!series.is_empty(), metric.is_process_metric(), "{name}");
+        for (label, values) in metric.labels.iter().filter(|_| metric.is_process_metric()) {
             for value in values.iter().flatten() {
                 let exists = series.iter().any(|(labels, _)| labels[*label] == *value);
                 assert!(exists, "{controller}: {name} lacks {label}={value}");
@@ -169,7 +169,7 @@ pub(crate) fn check_bounds(controller: &str, text: &str) {
             let owner = labels.get("controller").map(String::as_str);
             assert_eq!(
                 owner,
-                metric.is_of_process().then_some(controller),
+                metric.is_process_metric().then_some(controller),
                 "{name}"
             );
         }

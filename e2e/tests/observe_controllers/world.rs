@@ -150,7 +150,7 @@ impl World {
         })
         .await;
         tokio::select! {
-            () = self.reboot_for_ever() => {}
+            () = self.simulate_reboots() => {}
             () = async { tokio::join!(self.operate(), self.build()); } => {}
         }
     }
@@ -174,7 +174,7 @@ impl World {
     }
 
     /// Simulates reboots: a node with a reboot Pod for its boot gets a new boot ID at once.
-    async fn reboot_for_ever(&self) {
+    async fn simulate_reboots(&self) {
         let reboots = ListParams::default().labels(&format!("{LABEL_REBOOT}={VALUE_TRUE}"));
         let nodes = self.node_api();
         loop {

@@ -148,7 +148,7 @@ fn kind(field: &Value) -> (String, Option<(&'static str, &Value)>) {
         );
     }
     match field["properties"].as_object() {
-        Some(fields) if is_ours(fields) => ("object".to_owned(), Some(("", field))),
+        Some(fields) if has_descriptions(fields) => ("object".to_owned(), Some(("", field))),
         Some(_) => ("Kubernetes type".to_owned(), None),
         None if field["format"].is_string() => {
             let format = text(&field["format"]);
@@ -160,7 +160,7 @@ fn kind(field: &Value) -> (String, Option<(&'static str, &Value)>) {
 
 /// Reports whether the fields of an object have descriptions. Those of Kubernetes' own types have
 /// none.
-fn is_ours(fields: &Map<String, Value>) -> bool {
+fn has_descriptions(fields: &Map<String, Value>) -> bool {
     fields
         .values()
         .any(|field| field["description"].is_string())
@@ -196,14 +196,14 @@ fn limits(field: &Value) -> Vec<String> {
         ("pattern", "matches"),
     ] {
         if let Some(value) = field.get(key) {
-            limits.push(format!("{label} `{}`", plain(value)));
+            limits.push(format!("{label} `{}`", format_limit(value)));
         }
     }
     limits
 }
 
 /// Formats a limit without a fractional part, because the schema stores all numbers as floats.
-fn plain(value: &Value) -> String {
+fn format_limit(value: &Value) -> String {
     match (value.as_str(), value.as_f64()) {
         (Some(text), _) => text.to_owned(),
         (None, Some(number)) => number.to_string(),

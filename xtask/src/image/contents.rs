@@ -25,7 +25,7 @@ pub(super) struct Contents {
 }
 
 /// Returns the images of a workspace, sorted by name.
-pub(super) fn of(workspace: &Workspace) -> Vec<Contents> {
+pub(super) fn for_workspace(workspace: &Workspace) -> Vec<Contents> {
     let mut images: Vec<Contents> = workspace
         .packages
         .iter()
@@ -85,7 +85,7 @@ impl Contents {
 
 /// Returns name and version of each image.
 pub(crate) fn names(workspace: &Workspace) -> Vec<(String, String)> {
-    of(workspace)
+    for_workspace(workspace)
         .into_iter()
         .map(|image| (image.name, image.version))
         .collect()
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn each_controller_of_this_workspace_has_an_image_and_its_own_binary_is_started() {
         let workspace = Workspace::load().unwrap();
-        let images: Vec<(String, Vec<String>)> = of(&workspace)
+        let images: Vec<(String, Vec<String>)> = for_workspace(&workspace)
             .into_iter()
             .map(|contents| (contents.name, contents.binaries))
             .collect();
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_source_label_exists_if_the_source_is_known() {
-        let contents = of(&Workspace::load().unwrap()).remove(0);
+        let contents = for_workspace(&Workspace::load().unwrap()).remove(0);
         let labels = contents.labels("abc", Some("https://example.com/repository"));
         for key in [
             "title",

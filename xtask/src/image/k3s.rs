@@ -88,7 +88,7 @@ pub(crate) fn manifest(workspace: &Workspace, names: &Names) -> anyhow::Result<S
             manifest.contains(&bare),
             "no file in {COMPONENTS} has the image {name}:{version}; run `cargo xtask generate`"
         );
-        manifest = manifest.replace(&bare, &format!(": {}\n", names.of(name)));
+        manifest = manifest.replace(&bare, &format!(": {}\n", names.reference(name)));
     }
     // Shortened as in the chart, because a label has at most 63 characters.
     let tag = format!("{:.63}", names.tag);

@@ -84,7 +84,7 @@ impl Arguments {
     /// Returns each platform once, in a fixed order, so that the digest of an index is the same.
     fn platforms(&self) -> anyhow::Result<Vec<Platform>> {
         if self.platform.is_empty() {
-            return Ok(vec![Platform::of_machine()?]);
+            return Ok(vec![Platform::native()?]);
         }
         let distinct: BTreeSet<Platform> = self.platform.iter().copied().collect();
         Ok(distinct.into_iter().collect())
@@ -110,7 +110,7 @@ pub(crate) struct Names {
 
 impl Names {
     /// Returns the full reference of a controller's image, `REGISTRY/NAME:TAG`.
-    pub(crate) fn of(&self, controller: &str) -> String {
+    pub(crate) fn reference(&self, controller: &str) -> String {
         format!("{}/{controller}:{}", self.registry, self.tag)
     }
 }
@@ -140,7 +140,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         registry: arguments.prefix().to_owned(),
         tag: match &arguments.tag {
             Some(tag) => tag.clone(),
-            None => tag::of_checkout(&workspace.root, env!("CARGO_PKG_VERSION"), &platforms)?,
+            None => tag::for_checkout(&workspace.root, env!("CARGO_PKG_VERSION"), &platforms)?,
         },
     };
     let binaries = compile(workspace, &platforms, &names.tag)?;
@@ -244,7 +244,7 @@ pub(crate) fn compile_for(
     platform: Platform,
     version: &str,
 ) -> anyhow::Result<PathBuf> {
-    let images = contents::of(workspace);
+    let images = contents::for_workspace(workspace);
     let selection: Vec<&str> = images
         .iter()
         .map(|image| &*image.name)
@@ -272,7 +272,7 @@ fn pack(
     }
     let revision = workspace.revision()?;
     let mut built = Vec::new();
-    for contents in contents::of(workspace) {
+    for contents in contents::for_workspace(workspace) {
         let mut by_platform = Vec::new();
         for (platform, binaries) in binaries {
             let config = ImageConfig {
@@ -283,7 +283,7 @@ fn pack(
             };
             by_platform.push(image(&contents, config, binaries)?);
         }
-        let name = names.of(&contents.name);
+        let name = names.reference(&contents.name);
         let path = directory.join(format!("{}.tar", contents.name));
         // Docker's classic image store cannot load an index.
         let digest = if let [only] = &*by_platform {
@@ -432,7 +432,7 @@ mod tests {
         let binaries = [Platform::Amd64, Platform::Arm64].map(|platform| {
             let own = directory.path().join(platform.target());
             fs::create_dir(&own).unwrap();
-            for binary in contents::of(&workspace)
+            for binary in contents::for_workspace(&workspace)
                 .into_iter()
                 .flat_map(|image| image.binaries)
             {
@@ -469,7 +469,7 @@ mod tests {
     #[test]
     fn the_containerfile_has_the_same_images_and_the_same_compiler() {
         let containerfile = include_str!("../../../Containerfile");
-        for image in contents::of(&Workspace::load().unwrap()) {
+        for image in contents::for_workspace(&Workspace::load().unwrap()) {
             let name = &image.name;
             let sources: Vec<String> = image
                 .binaries

@@ -15,7 +15,7 @@ pub(crate) enum Platform {
 
 impl Platform {
     /// Returns the platform with the CPU architecture of this machine.
-    pub(crate) fn of_machine() -> anyhow::Result<Self> {
+    pub(crate) fn native() -> anyhow::Result<Self> {
         [Self::Amd64, Self::Arm64]
             .into_iter()
             .find(|platform| platform.is_native())
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn each_missing_part_of_a_toolchain_is_named_by_the_command_that_installs_it() {
-        let native = Platform::of_machine().unwrap();
+        let native = Platform::native().unwrap();
         // The static C library is optional for these tests, and a package of its own on Fedora.
         let has_library = prints_existing_path("cc", &["-print-file-name=libc.a"]);
         assert_eq!(native.missing("rustc", "cc").is_empty(), has_library);

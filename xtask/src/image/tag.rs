@@ -27,7 +27,7 @@ pub(super) fn parse(text: &str) -> anyhow::Result<String> {
 /// commit, or are new, `-dirty-HASH` follows, with a hash of their names and contents.
 ///
 /// A node keeps even an image of the wrong architecture, so adding its platform changes the tag.
-pub(super) fn of_checkout(
+pub(super) fn for_checkout(
     root: &Path,
     version: &str,
     platforms: &[Platform],
@@ -90,14 +90,14 @@ mod tests {
             let settings = "-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false";
             git(root, &format!("{settings} commit --message=change")).unwrap();
         };
-        let tag = || of_checkout(root, "1.2.3", &[Platform::Amd64]).unwrap();
+        let tag = || for_checkout(root, "1.2.3", &[Platform::Amd64]).unwrap();
         git(root, "init").unwrap();
         write("a.rs", "first");
         commit();
         let clean = tag();
         let head = git(root, "rev-parse HEAD").unwrap();
         assert_eq!(clean, format!("1.2.3-g{}-amd64", &head[..12]));
-        let for_both = of_checkout(root, "1.2.3", &[Platform::Amd64, Platform::Arm64]);
+        let for_both = for_checkout(root, "1.2.3", &[Platform::Amd64, Platform::Arm64]);
         assert_eq!(for_both.unwrap(), format!("{clean}-arm64"));
 
         let mut tags = BTreeSet::from([clean]);

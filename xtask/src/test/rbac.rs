@@ -219,15 +219,15 @@ fn permissions(deploy: &Path) -> anyhow::Result<BTreeSet<Permission>> {
             let path = component.join(file);
             if path.exists() {
                 let text = fs::read_to_string(&path).with_context(failed)?;
-                let of_file = of_roles(&text);
-                permissions.extend(of_file.with_context(|| format!("in {}", path.display()))?);
+                let parsed = parse_roles(&text);
+                permissions.extend(parsed.with_context(|| format!("in {}", path.display()))?);
             }
         }
     }
     Ok(permissions)
 }
 
-fn of_roles(yaml: &str) -> anyhow::Result<Vec<Permission>> {
+fn parse_roles(yaml: &str) -> anyhow::Result<Vec<Permission>> {
     let roles: Vec<Role> =
         serde_saphyr::from_multiple(yaml).context("failed to read the rules of a role")?;
     let mut permissions = Vec::new();
@@ -321,7 +321,7 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
 
     #[test]
     fn unused_and_missing_permissions_are_found() {
-        let permissions: BTreeSet<Permission> = of_roles(ROLES).unwrap().into_iter().collect();
+        let permissions: BTreeSet<Permission> = parse_roles(ROLES).unwrap().into_iter().collect();
         let requests = [
             "labeller get pods",
             "labeller list pods",

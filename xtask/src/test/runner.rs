@@ -45,7 +45,7 @@ pub(super) struct Plan<'a> {
 impl Plan<'_> {
     /// Returns the arguments of `cargo test` for one file.
     fn arguments(&self, file: &str) -> Vec<String> {
-        let suite = Suite::of("e2e", file).unwrap_or(Suite::Unit);
+        let suite = Suite::for_file("e2e", file).unwrap_or(Suite::Unit);
         let is_on_request = suites::is_on_request(file);
         // Cargo itself runs as the user, and starts the test binary through this command line.
         let mut runner = match self.root {
@@ -123,7 +123,7 @@ fn schedule<T: Send>(
     let (with_nodes, others): (VecDeque<&str>, _) = files
         .iter()
         .filter(|file| **file != suites::UNIT)
-        .partition(|file| Suite::of("e2e", file).is_some_and(Suite::needs_real_nodes));
+        .partition(|file| Suite::for_file("e2e", file).is_some_and(Suite::needs_real_nodes));
     let [with_nodes, others] = [with_nodes, others].map(Mutex::new);
     // The queues from which each worker of a group takes its files.
     let group: [&[_]; 3] = [&[&with_nodes, &others], &[&others], &[&others]];
