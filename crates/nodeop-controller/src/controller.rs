@@ -24,11 +24,11 @@ use operator_runtime::watch::{cached, resilient_watch};
 use tokio::sync::OnceCell;
 
 use crate::args::Args;
-use crate::cluster::context::{Caches, Context, WatchedNodeOp};
-use crate::cluster::drain_memory_limit::DrainMemory;
-use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::cluster::metrics::Metrics;
+use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
+use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::health::HealthChecks;
+use crate::metrics::Metrics;
 use crate::reconcile;
 use crate::state::observed::{
     boot_id, controller, job_result, label, progress, readiness_since, serves_control_plane,

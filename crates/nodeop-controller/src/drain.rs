@@ -6,7 +6,7 @@
 //! 4. `evict` sends the evictions, those of critical Pods last. If none is allowed, `blocked`
 //!    decides whether that needs attention.
 //!
-//! May use `workloads`, `cluster` and what they use.
+//! May use `workloads`, `observe` and what they use.
 
 mod blocked;
 pub(crate) mod budgets;

@@ -17,9 +17,9 @@ use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster::claims::{Owner, claimed_by};
-use crate::cluster::cleanup::has_finalizer;
-use crate::cluster::context::Context;
+use crate::annotations::claims::{Owner, claimed_by};
+use crate::cleanup::has_finalizer;
+use crate::context::Context;
 use crate::reconcile::reconcile;
 use crate::rollout::status::is_terminal;
 use crate::state::entry::is_in_progress;

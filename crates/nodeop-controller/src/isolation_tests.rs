@@ -6,10 +6,10 @@ use api_types::nodeop::{CordonOwner, NodePhase, NodeReason, NodeStep, Phase};
 use fake_apiserver::{ApiServer, cache};
 use serde_json::{Value, json};
 
-use crate::cluster::claims::Owner;
-use crate::cluster::context::{Caches, Context};
-use crate::cluster::drain_memory_limit::Size;
-use crate::cluster::other_operations::OtherOperations;
+use crate::annotations::claims::Owner;
+use crate::context::drain_memory_limit::Size;
+use crate::context::{Caches, Context};
+use crate::observe::other_operations::OtherOperations;
 use crate::testing::{
     THROTTLED, World, as_read, context, cordon, node_op, node_path, parse, plain, requests,
 };

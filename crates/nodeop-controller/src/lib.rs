@@ -4,7 +4,7 @@
 //! [`controller::run`] watches NodeOps, Nodes, Jobs and Pods, and calls `reconcile`. One pass of a
 //! reconcile has four stages:
 //!
-//! 1. **Observe** the NodeOp live, and the rest from caches (`cluster`).
+//! 1. **Observe** the NodeOp live, and the rest from caches (`context`, `observe`).
 //! 2. **Act** on the step that the status records for each node (`node::steps`). The two actions
 //!    that cannot be undone come right after one live check (`node::preconditions`). Every wait is
 //!    bounded by one table (`state::timeouts`).
@@ -15,18 +15,23 @@
 //! killed at any time. `docs/guarantees.md` says what this guarantees, and ARCHITECTURE.md has the
 //! state diagram of a node.
 //!
-//! The directories are layers, and each one uses only those before it: `health`, `state`,
-//! `objects`, `cluster`, `workloads`, `drain`, `node`, `rollout`, `teardown`.
+//! The modules are layers, and each one uses only the modules before it: `health`, `state`,
+//! `objects`, `metrics`, `context`, `annotations`, `cleanup`, `observe`, `workloads`, `drain`,
+//! `node`, `rollout`, `teardown`.
 
 #![deny(clippy::disallowed_methods)]
 
+mod annotations;
 pub mod args;
-mod cluster;
+mod cleanup;
+mod context;
 pub mod controller;
 mod drain;
 pub mod health;
+mod metrics;
 mod node;
 pub mod objects;
+mod observe;
 mod reconcile;
 mod rollout;
 mod state;

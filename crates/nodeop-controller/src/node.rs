@@ -1,7 +1,7 @@
 //! One node of an operation: a function for each of its steps, the live check before the actions
 //! that cannot be undone, and the rules of the control plane.
 //!
-//! May use `drain`, `workloads`, `cluster` and what they use.
+//! May use `drain`, `workloads`, `observe` and what they use.
 
 pub(crate) mod control_plane;
 pub(crate) mod preconditions;

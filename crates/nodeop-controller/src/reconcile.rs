@@ -22,16 +22,16 @@ use operator_runtime::text::as_stored;
 use tokio::sync::{Mutex, OnceCell};
 use tracing::Instrument as _;
 
-use crate::cluster::admission::explain_error;
-use crate::cluster::claims::{self, Owner};
-use crate::cluster::cleanup::{self, FailedPods};
-use crate::cluster::context::{Context, WatchedNodeOp};
-use crate::cluster::other_operations::OtherOperations;
-use crate::cluster::owning_upgrade;
-use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::annotations::claims::{self, Owner};
+use crate::cleanup::{self, FailedPods};
+use crate::context::{Context, WatchedNodeOp};
 use crate::node::recheck;
 use crate::node::steps::{reconcile_node, uncordon_last_nodes};
 use crate::objects::role_of;
+use crate::observe::admission::explain_error;
+use crate::observe::other_operations::OtherOperations;
+use crate::observe::owning_upgrade;
+use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::rollout::selection::{self, Selection, View};
 use crate::rollout::{
     after_last_node, audit, gates, new_nodes, preview, restore, status, validate,

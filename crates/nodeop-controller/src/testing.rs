@@ -21,11 +21,11 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::context::{Caches, Context, WatchedNodeOp};
-use crate::cluster::drain_memory_limit::DrainMemory;
-use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::cluster::metrics::Metrics;
+use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
+use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::health::HealthChecks;
+use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 use crate::reconcile::reconcile;
 use crate::state::observed::{trim_node, trim_pod};

@@ -8,7 +8,7 @@
 //! 2. `judge` turns the census into a verdict. **Start there** to learn the rules.
 //! 3. The wait acts on the verdict, and `blame` fails the nodes on which Pods do not start.
 //!
-//! May use `cluster` and what it uses.
+//! May use `observe` and what it uses.
 
 mod blame;
 pub(crate) mod budget_lock;

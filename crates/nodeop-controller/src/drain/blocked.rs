@@ -13,7 +13,7 @@ use super::budgets;
 use super::plan::DrainPlan;
 use super::pod::{claims, is_late};
 use super::rules::Rule;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, PATIENCE};
 use crate::workloads::pods::{is_available, readiness_changed_at};
 use crate::workloads::read::{Scope, visit_pods};

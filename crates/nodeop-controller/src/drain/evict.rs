@@ -15,8 +15,8 @@ use super::budgets;
 use super::plan::DrainPlan;
 use super::pod::{RemainingPod, counted};
 use super::rules::Rule;
-use crate::cluster::context::Context;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 

@@ -13,7 +13,7 @@ use operator_runtime::untrusted;
 use super::budgets;
 use super::losses::Loss;
 use super::pod::{ANNOTATION_MIRROR, claims, is_daemon, is_terminal, volumes};
-use crate::cluster::capacity::takes_pods;
+use crate::observe::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller, phase};
 use crate::state::placement;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};

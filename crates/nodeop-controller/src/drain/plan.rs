@@ -10,9 +10,9 @@ use operator_runtime::api::Result;
 use super::choose::{KeptPods, PodChoice, choose, permanent_blocker};
 use super::pod::{RemainingPod, counted};
 use super::{budgets, last_ready, read};
-use crate::cluster::context::Context;
-use crate::cluster::drain_memory_limit::Reservation;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::context::Context;
+use crate::context::drain_memory_limit::Reservation;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::workloads::record::Record;
 use crate::workloads::workload::{ReadyCounts, Workload};
 

@@ -11,7 +11,7 @@ use super::budgets;
 use super::facts::{Facts, Mobility};
 use super::losses::Loss;
 use super::pod::{claims, explain_termination, is_stuck_terminating};
-use crate::cluster::claims::claimed_by;
+use crate::annotations::claims::claimed_by;
 use crate::state::observed::{name, phase};
 use crate::workloads::pods::is_available;
 use crate::workloads::record::Record;

@@ -17,9 +17,9 @@ use operator_runtime::stored::Stored;
 use operator_runtime::{stored, untrusted};
 use serde_json::json;
 
-use crate::cluster::claims::{self, Owner, claimed_by};
-use crate::cluster::context::Context;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::{self, Owner, claimed_by};
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{is_in_progress, role};
 use crate::state::observed::{is_control_plane, label, serves_control_plane};
 use crate::state::reason::WaitReason;

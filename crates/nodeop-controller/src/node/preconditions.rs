@@ -13,12 +13,12 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use tokio::time::Instant;
 
-use crate::cluster::claims::{self, claimed_by};
-use crate::cluster::owning_upgrade::{self, Hold};
-use crate::cluster::reconcile_context::{EarlierNode, ReconcileContext};
-use crate::cluster::{admission, other_operations};
+use crate::annotations::claims::{self, claimed_by};
 use crate::drain::{self, DrainPlan, KeptPods};
 use crate::node::control_plane;
+use crate::observe::owning_upgrade::{self, Hold};
+use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::observe::{admission, other_operations};
 use crate::state::entry::role;
 use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
 use crate::state::reason::WaitReason;

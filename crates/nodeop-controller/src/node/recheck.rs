@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::cluster::claims::{Owner, claimed_by, is_same};
+use crate::annotations::claims::{Owner, claimed_by, is_same};
 use crate::state::entry::{self, StepOutcome, is_in_progress};
 use crate::state::observed::{boot_id, readiness};
 

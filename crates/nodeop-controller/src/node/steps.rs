@@ -18,12 +18,12 @@ use api_types::nodeop::{NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
 
-use crate::cluster::admission::explain_error;
-use crate::cluster::claims;
-use crate::cluster::cleanup::{self, FailedPods};
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims;
+use crate::cleanup::{self, FailedPods};
 use crate::node::control_plane;
 use crate::node::recheck;
+use crate::observe::admission::explain_error;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
 use crate::state::reason::{FailureReason, WaitReason};

@@ -20,10 +20,10 @@ use operator_runtime::conditions;
 use operator_runtime::owners::is_controlled_by;
 use operator_runtime::report::Report;
 
-use crate::cluster::admission::explain_error;
-use crate::cluster::context::Context;
-use crate::cluster::owning_upgrade;
+use crate::context::Context;
 use crate::objects::post_rollout::{RolloutEnd, post_rollout_job, post_rollout_job_name};
+use crate::observe::admission::explain_error;
+use crate::observe::owning_upgrade;
 use crate::state::entry::is_in_progress;
 use crate::state::observed::{JobResult, controller, job_result};
 

@@ -9,13 +9,13 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
 
-use crate::cluster::admission::{self, explain_rejection};
-use crate::cluster::context::Context;
-use crate::cluster::owning_upgrade;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::context::Context;
 use crate::health::{self, Health};
 use crate::node::control_plane;
 use crate::objects::{agent_image, pre_rollout_job, pre_rollout_job_name, role_of};
+use crate::observe::admission::{self, explain_rejection};
+use crate::observe::owning_upgrade;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{Selection, Stop, View, select_repairs};
 use crate::rollout::windows::Opening;
 use crate::rollout::{status, validate, windows};

@@ -6,7 +6,7 @@ use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus};
 use operator_runtime::conditions;
 
-use crate::cluster::claims::is_same;
+use crate::annotations::claims::is_same;
 use crate::rollout::selection::{Selection, View};
 use crate::state::entry::{is_failed_worker, is_finished, is_lost};
 

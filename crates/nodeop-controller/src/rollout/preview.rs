@@ -14,14 +14,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 
-use crate::cluster::admission;
-use crate::cluster::capacity::other_nodes_not_ready;
-use crate::cluster::claims::cordoned_by;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::cordoned_by;
 use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
 use crate::objects::role_of;
+use crate::observe::admission;
+use crate::observe::capacity::other_nodes_not_ready;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{View, selected};
 use crate::rollout::status::signed;
 use crate::rollout::{gates, unexamined};

@@ -10,7 +10,7 @@ use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
 use serde_json::json;
 
-use crate::cluster::context::Context;
+use crate::context::Context;
 
 /// The fields that say what runs where. The list is part of stored records, and must not change.
 const REQUEST_FIELDS: [&str; 10] = [

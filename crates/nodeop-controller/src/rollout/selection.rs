@@ -16,8 +16,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 
-use crate::cluster::claims::{Owner, claimed_by, cordoned_by};
-use crate::cluster::repair::{has_cordon_of_failure, needs_repair};
+use crate::annotations::claims::{Owner, claimed_by, cordoned_by};
+use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::objects::role_of;

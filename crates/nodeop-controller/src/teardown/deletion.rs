@@ -19,10 +19,10 @@ use operator_runtime::report::Report;
 use operator_runtime::stored::{self, Stored};
 use serde_json::{Value, json};
 
-use crate::cluster::claims::{self, Cordon, Owner, claimed_by};
-use crate::cluster::cleanup::{self, is_reboot_pod};
-use crate::cluster::context::{Context, WatchedNodeOp};
-use crate::cluster::marks;
+use crate::annotations::claims::{self, Cordon, Owner, claimed_by};
+use crate::annotations::marks;
+use crate::cleanup::{self, is_reboot_pod};
+use crate::context::{Context, WatchedNodeOp};
 use crate::node::control_plane;
 use crate::node::preconditions::has_rebooted;
 use crate::objects::job_name;

@@ -18,10 +18,10 @@ use operator_runtime::stored::Stored;
 use operator_runtime::{stored, untrusted};
 use tokio::time::Instant;
 
-use crate::cluster::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
-use crate::cluster::cleanup::has_finalizer;
-use crate::cluster::context::Context;
-use crate::cluster::marks;
+use crate::annotations::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
+use crate::annotations::marks;
+use crate::cleanup::has_finalizer;
+use crate::context::Context;
 use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
 use crate::workloads::claim::{self, Ending};

@@ -9,8 +9,8 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 
 use super::record::Record;
-use crate::cluster::claims::claimed_by;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::claimed_by;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;

@@ -11,9 +11,9 @@ use super::pods::{is_available, is_crash_looping, may_be_between_crashes, node_o
 use super::read::{Scope, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, Record};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
-use crate::cluster::claims::{self, Cordon, Owner, RecordChange, claimed_by};
-use crate::cluster::context::Context;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{is_control_plane, name};
 use crate::state::timeouts::min_ready;
 

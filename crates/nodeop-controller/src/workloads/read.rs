@@ -15,9 +15,9 @@ use super::census::{Census, Location, Shortfall, Tally};
 use super::pods::{Runs, is_available, is_finishing, may_be_between_crashes, node_of};
 use super::record::Record;
 use super::workload::{ReadyCounts, Workload};
-use crate::cluster::context::Context;
-use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::repair::needs_repair;
+use crate::annotations::repair::needs_repair;
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{name, readiness};
 use crate::state::placement;
 

@@ -9,8 +9,8 @@ use serde_json::json;
 use tokio::sync::{Mutex, OnceCell};
 
 use super::*;
-use crate::cluster::claims::Owner;
-use crate::cluster::other_operations::OtherOperations;
+use crate::annotations::claims::Owner;
+use crate::observe::other_operations::OtherOperations;
 use crate::state::timeouts::Observed;
 use crate::testing::{NODE_OP, World, cordon, node_path, parse};
 

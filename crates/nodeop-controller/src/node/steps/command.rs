@@ -16,11 +16,11 @@ use serde_json::json;
 use super::disruption::{give_up_slot, replaced};
 use super::pods::{self, MIN_AGE};
 use super::verify::after_verification;
-use crate::cluster::admission::explain_rejection;
-use crate::cluster::claims;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims;
 use crate::node::preconditions::{self, Action, Check};
 use crate::objects::{self, job_name};
+use crate::observe::admission::explain_rejection;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, role, set_warning};
 use crate::state::observed::{
     DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, boot_id, describe_failure, is_ended,

@@ -11,11 +11,12 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
-use crate::cluster::capacity::takes_pods;
-use crate::cluster::claims::Cordon;
-use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::{cleanup, marks};
+use crate::annotations::claims::Cordon;
+use crate::annotations::marks;
+use crate::cleanup;
 use crate::node::recheck;
+use crate::observe::capacity::takes_pods;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, is_in_progress, set_warning};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::placement::has_substitute;

@@ -10,10 +10,10 @@ use kube::runtime::reflector::ObjectRef;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
 
-use crate::cluster::admission::explain_rejection;
-use crate::cluster::cleanup;
-use crate::cluster::pod_events::PodEvents;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::cleanup;
+use crate::observe::admission::explain_rejection;
+use crate::observe::pod_events::PodEvents;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::{Progress, failure, progress, readiness, result, state};
 use crate::state::reason::WaitReason;

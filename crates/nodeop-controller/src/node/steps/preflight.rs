@@ -9,10 +9,11 @@ use operator_runtime::names::short_hash;
 use serde_json::json;
 
 use super::pods::{self, Created, MIN_AGE};
-use crate::cluster::reconcile_context::ReconcileContext;
-use crate::cluster::{cleanup, marks};
+use crate::annotations::marks;
+use crate::cleanup;
 use crate::node::control_plane::unconfirmed_role;
 use crate::objects::{agent_image, image_name, image_request, preflight_pod};
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, has_preflight, set_warning};
 use crate::state::image::{self, Observation, Request, Verdict};
 use crate::state::observed::{

@@ -8,13 +8,13 @@ use operator_runtime::api::Result;
 
 use super::disruption::{Preparation, rebooted, replaced, satisfy_preconditions};
 use super::pods::{self, Created, MIN_AGE};
-use crate::cluster::claims::{self, NodeEvent};
-use crate::cluster::cleanup;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::{self, NodeEvent};
+use crate::cleanup;
 use crate::drain;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
 use crate::objects::{RebootLimit, reboot_pod, reboot_pod_name};
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
 use crate::state::observed::{Progress, is_lost, phase, progress, readiness, system_uuid};
 use crate::state::reason::WaitReason;

@@ -8,12 +8,12 @@ use operator_runtime::api::Result;
 
 use super::pods::{self, Created};
 use super::reboot::record_reports;
-use crate::cluster::capacity::takes_pods;
-use crate::cluster::claims::{self, cordoned_by};
-use crate::cluster::cleanup;
-use crate::cluster::reconcile_context::ReconcileContext;
+use crate::annotations::claims::{self, cordoned_by};
+use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
 use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
+use crate::observe::capacity::takes_pods;
+use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
 use crate::state::observed::{
     Progress, annotation, boot_id, describe_failure, is_lost, is_schedulable, kubelet_version,

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
 
 use super::*;
-use crate::cluster::drain_memory_limit::{SMALL_RESERVATIONS, Size};
+use crate::context::drain_memory_limit::{SMALL_RESERVATIONS, Size};
 use crate::node::control_plane;
 
 fn renew_heartbeat(world: &World, node: &str, time: Timestamp) {

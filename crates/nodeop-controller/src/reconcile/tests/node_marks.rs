@@ -4,7 +4,7 @@ use api_types::next_boot::{Installation, NextBoot};
 use k8s_openapi::api::core::v1::Node;
 
 use super::*;
-use crate::cluster::marks;
+use crate::annotations::marks;
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {

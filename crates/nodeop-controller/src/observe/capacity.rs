@@ -7,7 +7,7 @@ use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::cluster::claims::{claimed_by, cordoned_by};
+use crate::annotations::claims::{claimed_by, cordoned_by};
 use crate::state::observed::{is_cordoned, readiness, readiness_since};
 use crate::state::text::first_few;
 

@@ -13,12 +13,12 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
 
-use crate::cluster::capacity;
-use crate::cluster::claims::{Owner, claimed_by, is_same};
-use crate::cluster::context::Context;
-use crate::cluster::drain_memory_limit::BudgetCache;
-use crate::cluster::other_operations::OtherOperations;
-use crate::cluster::pod_events::PodEvents;
+use crate::annotations::claims::{Owner, claimed_by, is_same};
+use crate::context::Context;
+use crate::context::drain_memory_limit::BudgetCache;
+use crate::observe::capacity;
+use crate::observe::other_operations::OtherOperations;
+use crate::observe::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
 use crate::state::observed::readiness;
 use crate::state::timeouts::{Observed, Position, Timeouts};

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 
-use crate::cluster::claims::{claimed_by, cordoned_by};
+use crate::annotations::claims::{claimed_by, cordoned_by};
 use crate::state::observed::{annotation, boot_id, is_cordoned};
 
 /// Reports whether the node needs a repair that an operation with this spec could be. Any

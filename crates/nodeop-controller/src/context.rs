@@ -1,4 +1,9 @@
-//! What all reconciles share.
+//! What all reconciles share: the client, the caches, and what this process keeps in memory.
+//!
+//! May use `metrics`, `objects`, `state` and `health`.
+
+pub(crate) mod drain_memory_limit;
+pub(crate) mod memory;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,10 +23,10 @@ use operator_runtime::untrusted;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
-use crate::cluster::drain_memory_limit::DrainMemory;
-use crate::cluster::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::cluster::metrics::Metrics;
+use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::health::HealthChecks;
+use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 use crate::state::observed::is_control_plane;
 

@@ -15,7 +15,7 @@ use operator_runtime::owners::is_owned_by;
 use operator_runtime::stored::{self, Stored};
 use serde::Deserialize as _;
 
-use crate::cluster::context::Context;
+use crate::context::Context;
 use crate::state::blocker::Blocker;
 
 /// Why the upgrade does not let its NodeOp continue.

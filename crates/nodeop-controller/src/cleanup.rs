@@ -1,4 +1,6 @@
 //! Deletes the Pods that an operation no longer needs, and manages its finalizer.
+//!
+//! May use `annotations` and what it uses.
 
 use std::sync::Arc;
 
@@ -16,8 +18,8 @@ use operator_runtime::owners::is_controlled_by;
 use operator_runtime::untrusted::Untrusted;
 use serde_json::{Value, json};
 
-use crate::cluster::claims::Owner;
-use crate::cluster::context::Context;
+use crate::annotations::claims::Owner;
+use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::observed::{Progress, label, progress};
 

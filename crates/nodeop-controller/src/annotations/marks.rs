@@ -25,9 +25,9 @@ use operator_runtime::report::Report;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::cluster::claims::{self, Owner, claimed_by};
-use crate::cluster::context::Context;
-use crate::cluster::repair;
+use crate::annotations::claims::{self, Owner, claimed_by};
+use crate::annotations::repair;
+use crate::context::Context;
 use crate::objects::image_name;
 use crate::state::observed::{annotation, boot_id};
 

@@ -11,8 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 
-use crate::cluster::claims::{Owner, claimed_by};
-use crate::cluster::context::Context;
+use crate::annotations::claims::{Owner, claimed_by};
+use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::entry::has_preflight;
 use crate::state::observed::{boot_id, is_ended, job_result, label};

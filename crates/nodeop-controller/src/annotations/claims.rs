@@ -20,7 +20,7 @@ use operator_runtime::report::Report;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::cluster::context::Context;
+use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::observed::{
     annotation, boot_id, controller, cordon_managers, is_cordoned, readiness,

@@ -5,8 +5,8 @@ use futures::future::join_all;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::{pod_security, webhook};
 
-use crate::cluster::reconcile_context::ReconcileContext;
 use crate::objects::{self, RebootLimit};
+use crate::observe::reconcile_context::ReconcileContext;
 
 /// Returns why the API server would reject the command's Pod or the reboot Pod on this node.
 ///

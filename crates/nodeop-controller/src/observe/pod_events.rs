@@ -13,7 +13,7 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::names::truncate;
 
-use crate::cluster::context::Context;
+use crate::context::Context;
 use crate::state::observed::explained;
 
 /// Reason of the kubelet's Event that lists missing pull Secrets, in parentheses. Source:

@@ -1,0 +1,11 @@
+//! What the controller stores in the annotations of Nodes, and what follows from them.
+//!
+//! - `claims`: which operation may disrupt a node, and which operation has cordoned it.
+//! - `marks`: what an unfinished or failed upgrade has left on a node.
+//! - `repair`: which nodes need repair, according to their cordons and marks.
+//!
+//! May use `context` and what it uses.
+
+pub(crate) mod claims;
+pub(crate) mod marks;
+pub(crate) mod repair;
