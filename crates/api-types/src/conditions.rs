@@ -52,7 +52,7 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
     };
     let is_done = complete.status == "True";
     let needs_edit = matches!(
-        Reason::of(&failed),
+        Reason::from_condition(&failed),
         Some(Reason::InvalidSpec | Reason::Unsupported)
     );
     conditions.push(Condition {
@@ -81,7 +81,7 @@ pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, Node
         if ![types::READY, types::RECONCILING, types::STALLED].contains(&&*condition.type_) {
             continue;
         }
-        let specific = match Reason::of(condition) {
+        let specific = match Reason::from_condition(condition) {
             Some(Reason::Running) => common_wait(nodes),
             Some(Reason::NodeFailed | Reason::Stopped) => {
                 main_failure(nodes).and_then(|(_, node)| node.cause())

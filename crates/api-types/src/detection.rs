@@ -25,7 +25,7 @@ impl DetectionResult {
     /// Returns the result of the node's last detection, or `None` if none has finished.
     pub fn recorded_on(node: &Node) -> Option<Self> {
         #[derive(Deserialize)]
-        struct Record {
+        struct Annotation {
             result: DetectionResult,
         }
         let text = node
@@ -33,7 +33,7 @@ impl DetectionResult {
             .annotations
             .as_ref()?
             .get(ANNOTATION_DETECTED)?;
-        let record: Record = serde_json::from_str(text).ok()?;
-        Some(record.result)
+        let annotation: Annotation = serde_json::from_str(text).ok()?;
+        Some(annotation.result)
     }
 }

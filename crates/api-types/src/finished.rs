@@ -42,7 +42,11 @@ impl Finished {
     ///
     /// The author of the object may have written it, so its times are limited to the range from
     /// 1970 to `now`. An upgrade from the future would take precedence over all later ones.
-    pub fn of(operation: &impl Resource, request: &str, now: Timestamp) -> Option<Self> {
+    pub fn from_annotation(
+        operation: &impl Resource,
+        request: &str,
+        now: Timestamp,
+    ) -> Option<Self> {
         let value = operation.annotations().get(ANNOTATION_FINISHED)?;
         let mut record: Self = serde_json::from_str(value).ok()?;
         for Time(time) in record.time.iter_mut().chain(&mut record.requested_at) {

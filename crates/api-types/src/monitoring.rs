@@ -33,7 +33,7 @@ pub enum RolloutState {
 
 impl RolloutState {
     /// Returns the state of an operation with these conditions.
-    pub fn of(conditions: &[Condition]) -> Self {
+    pub fn from_conditions(conditions: &[Condition]) -> Self {
         let find = |name: &str| conditions.iter().find(|known| known.type_ == name);
         let is_true = |name: &str| find(name).is_some_and(|known| known.status == "True");
         // While all nodes in progress are held up, only this condition has their reason.
@@ -45,13 +45,15 @@ impl RolloutState {
             _ if of_nodes.is_ok_and(NodeReason::needs_attention) => Self::Blocked,
             _ if reason == Some(Reason::OtherUpgrade.as_str()) => Self::Waiting,
             _ if is_true(types::PROGRESSING) => Self::Running,
-            Some(wait) if Reason::of(wait).is_none_or(Reason::needs_attention) => Self::Blocked,
+            Some(wait) if Reason::from_condition(wait).is_none_or(Reason::needs_attention) => {
+                Self::Blocked
+            }
             _ => Self::Waiting,
         }
     }
 
     /// Returns the state of one node.
-    pub fn of_node(entry: &NodeStatus) -> Self {
+    pub fn from_node_status(entry: &NodeStatus) -> Self {
         match entry.phase {
             NodePhase::Failed => Self::Failed,
             NodePhase::Completed => Self::Completed,
@@ -137,7 +139,11 @@ mod tests {
             let condition = json!({"type": type_, "status": status, "reason": reason,
                 "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
             let conditions = [serde_json::from_value(condition).unwrap()];
-            assert_eq!(RolloutState::of(&conditions), expected, "{reason}");
+            assert_eq!(
+                RolloutState::from_conditions(&conditions),
+                expected,
+                "{reason}"
+            );
         }
     }
 
@@ -158,7 +164,11 @@ mod tests {
                     "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
                 serde_json::from_value(condition).unwrap()
             });
-            assert_eq!(RolloutState::of(&conditions), expected, "{reason}");
+            assert_eq!(
+                RolloutState::from_conditions(&conditions),
+                expected,
+                "{reason}"
+            );
         }
     }
 

@@ -38,7 +38,7 @@ pub enum Installation {
 
 impl NextBoot {
     /// Returns the mark of a Node, unless the node has rebooted since it was set.
-    pub fn of(node: &Node) -> Option<Self> {
+    pub fn from_node(node: &Node) -> Option<Self> {
         let value = node.annotations().get(ANNOTATION_NEXT_BOOT)?;
         if value.len() > MAX_BYTES {
             return None;
@@ -116,7 +116,7 @@ mod tests {
                 upgrade: "shop/to-v2".to_owned(),
                 installation: Installation::Finished,
             };
-            let found = NextBoot::of(&node(mark.to_annotation(), boot_id));
+            let found = NextBoot::from_node(&node(mark.to_annotation(), boot_id));
             assert_eq!(found, counts.then_some(mark), "{image} in {boot_id}");
         }
     }

@@ -95,7 +95,7 @@ pub enum Reason {
 impl Reason {
     /// Returns the reason of a condition. `None` if only a node can have that reason, or if another
     /// operator wrote it.
-    pub fn of(condition: &Condition) -> Option<Self> {
+    pub fn from_condition(condition: &Condition) -> Option<Self> {
         condition.reason.parse().ok()
     }
 

@@ -295,7 +295,7 @@ impl OSArtifactSpec {
 const FILES_VOLUME: &str = "artifacts";
 
 /// Returns the name of the PersistentVolumeClaim that is created for the files of an OSArtifact.
-pub fn claim_name(artifact: &str) -> String {
+pub fn pvc_name(artifact: &str) -> String {
     format!("{artifact}-artifacts")
 }
 
@@ -318,7 +318,7 @@ impl OSArtifact {
         let own = self.spec.own_volume().cloned();
         let mut volume = own.unwrap_or_else(|| Volume {
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-                claim_name: claim_name(name),
+                claim_name: pvc_name(name),
                 read_only: None,
             }),
             ..Volume::default()

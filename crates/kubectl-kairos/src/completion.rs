@@ -91,7 +91,7 @@ enum Names {
 }
 
 impl Names {
-    fn of(argument: &Arg) -> Option<Self> {
+    fn for_argument(argument: &Arg) -> Option<Self> {
         Some(match argument.get_id().as_str() {
             "object" => Self::Objects(ObjectKind::ALL),
             "operation" => Self::Objects(ObjectKind::OPERATIONS),
@@ -112,7 +112,7 @@ fn candidates(
     look_up: impl Fn(Names) -> Vec<String> + Clone + Send + Sync + 'static,
 ) -> std::io::Result<Vec<String>> {
     let with_names = |argument: Arg| {
-        let (Some(names), look_up) = (Names::of(&argument), look_up.clone()) else {
+        let (Some(names), look_up) = (Names::for_argument(&argument), look_up.clone()) else {
             return argument;
         };
         let names = move || {

@@ -63,7 +63,10 @@ fn describe(node: &Node) -> ObjectSeries {
         .with("kubernetes_version", kubelet)
         .with("digest", annotation(IMAGE_DIGEST))
         .with("boot_state", label(BOOT_STATE))
-        .with("next_image", NextBoot::of(node).map(|next| next.image))
+        .with(
+            "next_image",
+            NextBoot::from_node(node).map(|next| next.image),
+        )
         .with("status", status(node));
     let is_kairos = node.labels().get(LABEL_MANAGED).map(String::as_str) == Some(VALUE_TRUE);
     let failures = node::failures(node);

@@ -54,7 +54,7 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
         return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
-    match Change::of(upgrade) {
+    match Change::classify(upgrade) {
         Change::InPlace | Change::Deferred => proceed(observed, node_op, before, now),
         Change::Held => hold::follow(observed, node_op, before, now),
         Change::Replace => match &observed.precedence.superseding {

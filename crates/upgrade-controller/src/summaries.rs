@@ -55,7 +55,7 @@ impl Summaries {
             is_finished: is_finished(upgrade),
             includes_new_nodes: upgrade.spec.rollout.include_new_nodes,
             series: describe(upgrade),
-            results: Results::of(upgrade),
+            results: Results::from_upgrade(upgrade),
         };
         self.insert(&upgrade.metadata, summary);
     }

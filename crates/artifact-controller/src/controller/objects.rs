@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr as _;
 
 use api_types::names::{ANNOTATION_RETAIN, ANNOTATION_VOLUME_HASH, VALUE_TRUE};
-use api_types::osartifact::{OSArtifact, claim_name};
+use api_types::osartifact::{OSArtifact, pvc_name};
 use k8s_openapi::api::core::v1::{
     Affinity, Container, LocalObjectReference, NodeAffinity, NodeSelectorTerm,
     PersistentVolumeClaim, Pod, PodSpec,
@@ -85,7 +85,7 @@ pub(crate) fn claim(artifact: &OSArtifact) -> PersistentVolumeClaim {
     requests
         .entry("storage".to_owned())
         .or_insert_with(|| Quantity("10Gi".to_owned()));
-    let mut metadata = metadata(artifact, claim_name(&artifact.name_any()));
+    let mut metadata = metadata(artifact, pvc_name(&artifact.name_any()));
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.insert(ANNOTATION_VOLUME_HASH.to_owned(), volume_hash(artifact));
     PersistentVolumeClaim {

@@ -68,16 +68,16 @@ pub(crate) async fn sources(
 ) -> anyhow::Result<Vec<Source>> {
     match object {
         Object::Operation(operation) => {
-            let mut sources = of_operation(connection, operation).await?;
-            sources.extend(of_recovery_stage(connection, operation).await?);
+            let mut sources = operation_sources(connection, operation).await?;
+            sources.extend(recovery_stage_sources(connection, operation).await?);
             Ok(sources)
         }
-        Object::Artifact(artifact) => Ok(of_artifact(artifact)),
+        Object::Artifact(artifact) => Ok(artifact_sources(artifact)),
     }
 }
 
 /// Returns the logs of the commands that have started, oldest first.
-pub(crate) async fn of_operation(
+pub(crate) async fn operation_sources(
     connection: &Connection,
     operation: &Operation,
 ) -> anyhow::Result<Vec<Source>> {
@@ -118,7 +118,7 @@ pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -
 }
 
 /// Returns the logs of the second NodeOp of an upgrade, which writes the recovery systems.
-async fn of_recovery_stage(
+async fn recovery_stage_sources(
     connection: &Connection,
     upgrade: &Operation,
 ) -> anyhow::Result<Vec<Source>> {
@@ -130,7 +130,7 @@ async fn of_recovery_stage(
     let Some(node_op) = find::by_kind(connection, kind, name).await? else {
         return Ok(Vec::new());
     };
-    let mut sources = of_operation(connection, &node_op.into_operation()?).await?;
+    let mut sources = operation_sources(connection, &node_op.into_operation()?).await?;
     for source in &mut sources {
         source.prefix.push_str(" (recovery)");
     }
@@ -138,7 +138,7 @@ async fn of_recovery_stage(
 }
 
 /// Returns the logs of the steps that have started. Each step is a container of the builder Pod.
-fn of_artifact(artifact: &Artifact) -> Vec<Source> {
+fn artifact_sources(artifact: &Artifact) -> Vec<Source> {
     let pod = artifact.phase().and(artifact.status.builder_pod.as_ref());
     artifact
         .status
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn a_builder_pod_that_is_replaced_under_its_name_has_new_logs() {
         let [first, second] = ["1", "2"].map(|uid| {
-            of_artifact(&artifact(&json!({
+            artifact_sources(&artifact(&json!({
                 "phase": "Building", "builderPod": "my-abc", "builderPodUID": uid,
                 "steps": [{"name": "prepare", "startedAt": at(0).to_string()}],
             })))

@@ -219,7 +219,7 @@ async fn follow(
             .map(|(name, _)| name.clone())
             .collect();
         if finished.len() > shown.len() {
-            for source in pod_logs::of_operation(connection, &operation).await? {
+            for source in pod_logs::operation_sources(connection, &operation).await? {
                 if finished.contains(&source.label) && !shown.contains(&source.label) {
                     pod_logs::print_log(connection, &source, Mode::Snapshot).await?;
                 }

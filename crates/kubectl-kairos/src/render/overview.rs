@@ -91,7 +91,13 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
 pub(crate) fn next_boots(nodes: &[Node]) -> Vec<String> {
     nodes
         .iter()
-        .filter_map(|node| Some(format!("{} {}", node.name_any(), NextBoot::of(node)?)))
+        .filter_map(|node| {
+            Some(format!(
+                "{} {}",
+                node.name_any(),
+                NextBoot::from_node(node)?
+            ))
+        })
         .map(|line| Severity::Warning.paint(&line))
         .collect()
 }

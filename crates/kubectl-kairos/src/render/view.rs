@@ -212,7 +212,7 @@ impl Row<'_> {
 
 /// Returns the warning about a node that must not be rebooted, with its cordon.
 fn left_by_earlier_attempt(node: &Node) -> Option<String> {
-    let mark = NextBoot::of(node)?;
+    let mark = NextBoot::from_node(node)?;
     let cordon = if is_cordoned(node) {
         " It is cordoned."
     } else {
@@ -315,7 +315,7 @@ fn header(
     let progressing = conditions::find(&operation.status.conditions, types::PROGRESSING);
     let is_routine = progressing.is_some_and(|found| {
         matches!(
-            Reason::of(found),
+            Reason::from_condition(found),
             Some(Reason::Running | Reason::DrainBlocked)
         )
     });

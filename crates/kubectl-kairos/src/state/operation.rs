@@ -214,7 +214,7 @@ impl Operation {
         let progressing = conditions::find(&self.status.conditions, types::PROGRESSING)?;
         let is_blocked = progressing.status != "True"
             && !has_finished(&self.status.conditions)
-            && Reason::of(progressing).map(Reason::attention) == Some(Attention::Now);
+            && Reason::from_condition(progressing).map(Reason::attention) == Some(Attention::Now);
         is_blocked.then_some(&*progressing.message)
     }
 
@@ -254,7 +254,7 @@ impl Operation {
     /// time per node.
     pub(crate) fn progress(&self, now: Timestamp) -> Vec<String> {
         let mut parts = Vec::from_iter(self.elapsed(now));
-        let Some(pace) = Pace::of(&self.status, now) else {
+        let Some(pace) = Pace::estimate(&self.status, now) else {
             return parts;
         };
         let counts = self.counts();

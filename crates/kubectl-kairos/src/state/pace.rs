@@ -36,7 +36,7 @@ struct NodeResult {
 impl Pace {
     /// Returns `None` until a node has succeeded in this attempt, because failures alone say
     /// nothing about the pace.
-    pub(crate) fn of(status: &NodeOpUpgradeStatus, now: Timestamp) -> Option<Self> {
+    pub(crate) fn estimate(status: &NodeOpUpgradeStatus, now: Timestamp) -> Option<Self> {
         let start = status.start_time.as_ref()?.0.as_second();
         let end = status
             .completion_time

@@ -181,7 +181,7 @@ pub(crate) async fn clear(
 /// Reports whether the node has rebooted since its next boot was marked.
 pub(crate) fn is_outdated(node: &Node) -> bool {
     annotation(node, ANNOTATION_NEXT_BOOT).is_some()
-        && NextBoot::of(node).is_none()
+        && NextBoot::from_node(node).is_none()
         && untrusted::unreadable_reason(node).is_none()
 }
 

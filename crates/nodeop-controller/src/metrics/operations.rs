@@ -77,7 +77,7 @@ fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
     let info = object
         .clone()
         .with("phase", status.phase.unwrap_or_default())
-        .with("state", RolloutState::of(&status.conditions))
+        .with("state", RolloutState::from_conditions(&status.conditions))
         .with("reason", ready.map(|condition| &condition.reason))
         .with("image", &node_op.spec.image);
     let counts = status
@@ -94,7 +94,7 @@ fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
                 .with("phase", entry.phase)
                 .with("step", entry.step)
                 .with("reason", entry.cause())
-                .with("state", RolloutState::of_node(entry))
+                .with("state", RolloutState::from_node_status(entry))
                 .series(&NODE, since(entry))
         });
     [info.series(&INFO, 1)]

@@ -137,7 +137,7 @@ fn of_operation(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<Report> {
     is_new.then(|| Report {
         key,
         warning: after.phase == Some(Phase::Failed)
-            || Reason::of(now).is_none_or(Reason::needs_attention),
+            || Reason::from_condition(now).is_none_or(Reason::needs_attention),
         ..Report::normal(reason, now.message.clone())
     })
 }

@@ -31,7 +31,7 @@ fn has_finished_early(node_op: &NodeOp) -> bool {
         return false;
     };
     let complete = conditions::find(&status.conditions, types::COMPLETE);
-    match complete.and_then(Reason::of) {
+    match complete.and_then(Reason::from_condition) {
         Some(Reason::Adopted | Reason::Restored) => true,
         // The last one is left by a rejected request while the operation was about to resume.
         Some(Reason::Completed | Reason::NodeFailed | Reason::ReconcileFailed) => false,

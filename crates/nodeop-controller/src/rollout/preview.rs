@@ -79,7 +79,8 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     }
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
-        if let Some(next_boot) = NextBoot::of(node).filter(|_| pass.node_op.spec.reboot_on_success)
+        if let Some(next_boot) =
+            NextBoot::from_node(node).filter(|_| pass.node_op.spec.reboot_on_success)
         {
             warnings.push(PreviewBlocker {
                 node: Some((*name).clone()),

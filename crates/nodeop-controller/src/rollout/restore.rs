@@ -38,7 +38,7 @@ pub(crate) fn earlier_end(node_op: &NodeOp, now: Timestamp) -> Option<Finished> 
     if node_op.status.as_ref().is_some_and(|it| it.phase.is_some()) {
         return None;
     }
-    Finished::of(node_op, &request(node_op), now)
+    Finished::from_annotation(node_op, &request(node_op), now)
 }
 
 /// Reports whether a finished operation lacks its record. The NodeOp of an upgrade needs none,

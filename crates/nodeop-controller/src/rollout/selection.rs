@@ -656,7 +656,8 @@ fn fallen_back(view: &View<'_>, selected: &[(&String, &Node)]) -> Vec<String> {
     selected
         .iter()
         .filter(|(_, node)| {
-            NextBoot::of(node).is_some_and(|mark| mark.installation == Installation::FellBack)
+            NextBoot::from_node(node)
+                .is_some_and(|mark| mark.installation == Installation::FellBack)
         })
         .filter(|(name, _)| {
             view.entries.get(*name).is_none_or(|entry| {

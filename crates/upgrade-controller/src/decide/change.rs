@@ -32,7 +32,7 @@ pub(super) enum Change {
 
 impl Change {
     /// Classifies the current request of an upgrade.
-    pub(super) fn of(upgrade: &NodeOpUpgrade) -> Self {
+    pub(super) fn classify(upgrade: &NodeOpUpgrade) -> Self {
         let Some(status) = &upgrade.status else {
             return Self::NewImage;
         };
@@ -69,7 +69,7 @@ impl Change {
             Edit::Image => Self::NewImage,
             _ if is_retry(upgrade, accepted) => Self::Retry,
             _ if accepted.deferral == Some(Deferral::NodeFailed) => Self::Held,
-            Edit::Limits => Self::InPlace,
+            Edit::Pacing => Self::InPlace,
             Edit::Steps if !repeats_steps => Self::InPlace,
             _ if has_finished && accepted.superseded_by.is_some() => Self::Deferred,
             Edit::Steps | Edit::Command if has_finished && !has_nodes_left => Self::Deferred,
@@ -82,7 +82,7 @@ impl Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
     /// None, or when and how many nodes are upgraded.
-    Limits,
+    Pacing,
     /// The timeouts and options of the steps around the command.
     Steps,
     /// How the image is pulled, checked and written.
@@ -101,7 +101,7 @@ impl Edit {
         // Only an edit changes the generation, so an operator release with different defaults does
         // not start a rollout.
         if upgrade.metadata.generation == Some(accepted.generation) && accepted.deferral.is_none() {
-            return Self::Limits;
+            return Self::Pacing;
         }
         accepted
             .parsed_spec()
@@ -167,14 +167,14 @@ impl Edit {
         {
             Self::Steps
         } else {
-            Self::Limits
+            Self::Pacing
         }
     }
 
     /// Reports whether a node that is done has what the edited spec would install.
     pub(super) fn keeps_installation(self) -> bool {
         match self {
-            Self::Limits | Self::Steps | Self::Command | Self::Selector => true,
+            Self::Pacing | Self::Steps | Self::Command | Self::Selector => true,
             Self::Installation | Self::Image => false,
         }
     }

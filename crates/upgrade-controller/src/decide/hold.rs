@@ -28,7 +28,7 @@ pub(super) fn for_failure(
         .iter()
         .chain(of_recovery.into_iter().flat_map(|it| &it.node_statuses))
         .filter(|(_, entry)| entry.has_failed_after_command());
-    let (is_held, retry) = match Change::of(upgrade) {
+    let (is_held, retry) = match Change::classify(upgrade) {
         Change::NewImage => return None,
         // Nobody had seen such a failure at the retry, which is therefore used up.
         Change::Retry => {

@@ -53,7 +53,7 @@ pub(super) fn follow(
     let recovery = status.recovery.get_or_insert_default();
     let is_known = |name: &String| status.node_statuses.contains_key(name);
     recovery.nodes.retain(|name, _| is_known(name));
-    let due = due_nodes(&status.node_statuses, recovery);
+    let due = remaining_nodes(&status.node_statuses, recovery);
     match node_op {
         Some(node_op) if !is_finished(node_op) => {
             Plan::report(in_progress(observed, status, Some(node_op), now))
@@ -117,7 +117,7 @@ fn has_failed(node_op: &NodeOp) -> bool {
 }
 
 /// Returns the nodes whose recovery system is still to be written, each with a new entry.
-fn due_nodes(
+fn remaining_nodes(
     active: &BTreeMap<String, NodeStatus>,
     recovery: &RecoveryStatus,
 ) -> BTreeMap<String, RecoveryNode> {
@@ -257,7 +257,7 @@ fn in_progress(
     let progressing = conditions::find(&reported.conditions, types::PROGRESSING);
     match progressing
         .filter(|condition| condition.status != "True")
-        .and_then(Reason::of)
+        .and_then(Reason::from_condition)
     {
         Some(wait) => status::set(status, observed.upgrade, None, wait, &message, now),
         None => waiting(

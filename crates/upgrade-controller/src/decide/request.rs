@@ -20,7 +20,7 @@ use crate::status::is_terminal;
 
 /// Reports whether the upgrade requests work that the latest NodeOp does not cover.
 pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
-    match Change::of(upgrade) {
+    match Change::classify(upgrade) {
         Change::InPlace | Change::Deferred | Change::Held => false,
         Change::Replace | Change::Retry | Change::NewImage => true,
     }
@@ -29,7 +29,7 @@ pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
 /// Reports whether the upgrade has finished, and has got neither another image nor a retry since.
 pub(super) fn has_finished_with_its_image(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal)
-        && !matches!(Change::of(upgrade), Change::Retry | Change::NewImage)
+        && !matches!(Change::classify(upgrade), Change::Retry | Change::NewImage)
 }
 
 /// Returns what has to be recorded about a new retry while the NodeOp has nodes in progress. Nobody
@@ -66,7 +66,7 @@ pub(super) fn pending_retry<'a>(
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || upgrade.status.as_ref().is_some_and(is_terminal)
-            && Change::of(upgrade) == Change::Replace
+            && Change::classify(upgrade) == Change::Replace
 }
 
 fn accepted(upgrade: &NodeOpUpgrade) -> Option<&AcceptedRequest> {
@@ -78,7 +78,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
     let previous = accepted(upgrade).cloned().unwrap_or_default();
     let generation = upgrade.metadata.generation.unwrap_or_default();
     let restarts = needs_new_node_op(upgrade);
-    let change = Change::of(upgrade);
+    let change = Change::classify(upgrade);
     if change == Change::Deferred {
         // The next restart has to see what has changed.
         return AcceptedRequest {

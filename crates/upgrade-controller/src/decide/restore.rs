@@ -53,7 +53,7 @@ pub(super) fn earlier_end(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Fin
     if upgrade.status.as_ref().is_some_and(|it| it.phase.is_some()) {
         return None;
     }
-    Finished::of(upgrade, &request(upgrade), now)
+    Finished::from_annotation(upgrade, &request(upgrade), now)
 }
 
 /// Returns the status of an upgrade that had finished before it was restored.

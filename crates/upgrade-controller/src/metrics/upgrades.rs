@@ -62,7 +62,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
     let status = if is_outdated { &none } else { status };
     let object = Labels::of(&upgrade.metadata);
     let ready = conditions::find(&status.conditions, types::READY);
-    let state = match RolloutState::of(&status.conditions) {
+    let state = match RolloutState::from_conditions(&status.conditions) {
         RolloutState::Failed if status.covered_by.is_some() => RolloutState::Repaired,
         state => state,
     };

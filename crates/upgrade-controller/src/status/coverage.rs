@@ -42,7 +42,7 @@ pub(crate) struct Results {
 
 impl Results {
     /// Reads the results from the status of an upgrade.
-    pub(crate) fn of(upgrade: &NodeOpUpgrade) -> Self {
+    pub(crate) fn from_upgrade(upgrade: &NodeOpUpgrade) -> Self {
         let name = format!(
             "{}/{}",
             upgrade.namespace().unwrap_or_default(),
@@ -187,7 +187,7 @@ mod tests {
         let mut upgrade = upgrade(&format!("image: i\n{spec}"));
         status["accepted"] = json!({"spec": json!(upgrade.spec).to_string()});
         upgrade.status = serde_json::from_value(status).unwrap();
-        Results::of(&upgrade)
+        Results::from_upgrade(&upgrade)
     }
 
     fn succeeded(spec: &str, nodes: &str, second: i64) -> Results {

@@ -23,7 +23,7 @@ pub(crate) fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus)
     let retry = accepted.retry.unwrap_or_default();
     let key = format!("/{}/{retry}", accepted.generation);
     new_warnings(before, after)
-        .chain(changed.filter_map(|(name, entry)| of_node(name, entry)))
+        .chain(changed.filter_map(|(name, entry)| node_report(name, entry)))
         .chain(recovery_failures(before, after))
         .chain(upgrade_change(before, after))
         .chain(new_exclusion(before, after))
@@ -35,7 +35,7 @@ pub(crate) fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus)
         .collect()
 }
 
-fn of_node(name: &str, entry: &NodeStatus) -> Option<Report> {
+fn node_report(name: &str, entry: &NodeStatus) -> Option<Report> {
     let message = entry.message.as_deref().unwrap_or_default();
     let (reason, result, note) = match entry.phase {
         NodePhase::Completed if entry.reason == Some(NodeReason::Skipped) => (
@@ -128,7 +128,7 @@ fn upgrade_change(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> 
     let (reason, warning) = match (has_finished(&after.conditions), after.phase) {
         (true, Some(UpgradePhase::Failed)) => ("UpgradeFailed", true),
         (true, _) => ("UpgradeCompleted", false),
-        (false, _) => match Reason::of(now) {
+        (false, _) => match Reason::from_condition(now) {
             Some(Reason::Running) => ("UpgradeStarted", false),
             // The first is transient. The others concern individual nodes and change often;
             // the NodeOp has Events for them.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use api_types::names::LABEL_ARTIFACT;
-use api_types::osartifact::{OSArtifact, claim_name};
+use api_types::osartifact::{OSArtifact, pvc_name};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::events::v1::Event;
@@ -71,7 +71,7 @@ async fn get_claim(
     requests: &Requests,
     artifact: &OSArtifact,
 ) -> Result<Option<PersistentVolumeClaim>> {
-    let name = claim_name(&artifact.name_any());
+    let name = pvc_name(&artifact.name_any());
     let namespace = artifact.namespace().unwrap_or_default();
     requests.get_in(&namespace, &name).await
 }

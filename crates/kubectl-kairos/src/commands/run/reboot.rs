@@ -33,7 +33,7 @@ pub(super) fn is_reboot(command: &[&str]) -> bool {
 /// Returns why a reboot may start a system that is broken or unverified, as a clause about the
 /// node.
 pub(super) fn risk(node: &Node) -> Option<String> {
-    if let Some(mark) = NextBoot::of(node) {
+    if let Some(mark) = NextBoot::from_node(node) {
         return Some(mark.to_string());
     }
     let state = other_boot_state(node).filter(|state| ["passive", "recovery"].contains(state))?;

@@ -163,7 +163,7 @@ pub(super) async fn satisfy_preconditions(
         };
         let is_requested = matches!(unmet, Unmet::Paused | Unmet::Protected | Unmet::Upgrade(_));
         let is_unmarked = |node: &Arc<Node>| {
-            NextBoot::of(node).is_none_or(|mark| mark.installation != Installation::Finished)
+            NextBoot::from_node(node).is_none_or(|mark| mark.installation != Installation::Finished)
         };
         // Such a wait has no deadline, and any reboot in the meantime starts the new system.
         if action == Action::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)

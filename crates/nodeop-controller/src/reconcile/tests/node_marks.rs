@@ -24,7 +24,7 @@ async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {
                 break;
             }
         }
-        let next_boot = NextBoot::of(&parse(&world.get(&node_path("a")))).unwrap();
+        let next_boot = NextBoot::from_node(&parse(&world.get(&node_path("a")))).unwrap();
         assert_eq!(
             (&*next_boot.image, next_boot.installation),
             ("os:v2", expected)
