@@ -140,14 +140,14 @@ impl Plan {
     }
 
     /// Reports whether the archived image has files that buildah has not put there.
-    pub(crate) fn packs(&self) -> bool {
+    pub(crate) fn needs_packing(&self) -> bool {
         self.archive.is_some()
             && (!self.builds_image() || self.has_changes() || self.pushes_signed_files())
     }
 
     /// Reports whether any output is made from the root file system.
     pub(crate) fn needs_root(&self) -> bool {
-        self.packs() || !output_steps(&self.formats).is_empty()
+        self.needs_packing() || !output_steps(&self.formats).is_empty()
     }
 
     /// Reports whether any output is a disk image.

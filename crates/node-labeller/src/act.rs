@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
 }
 
 pub(crate) async fn act(context: &Context, node: &Node, action: Action) -> Result<Outcome> {
-    let id = NodeId::of(node);
+    let id = NodeId::from_node(node);
     Ok(match action {
         Action::Idle(delay) => {
             context.detections.remove(&id);
@@ -71,7 +71,7 @@ pub(crate) async fn cancel(context: &Context, node: &NodeId) -> Result<()> {
 }
 
 async fn start_pod(context: &Context, node: &Node, mounts: Mounts) -> anyhow::Result<()> {
-    let id = NodeId::of(node);
+    let id = NodeId::from_node(node);
     let requests = &context.requests;
     let namespace = &context.settings.detect_namespace;
     let pod = pod::pod(node, mounts, &context.settings)?;
@@ -129,11 +129,13 @@ async fn finish(context: &Context, node: &Node, detected: Detected) {
         detected,
         since: Instant::now(),
     };
-    context.detections.update(&NodeId::of(node), finished);
+    context
+        .detections
+        .update(&NodeId::from_node(node), finished);
 }
 
 async fn label(context: &Context, node: &Node, detected: &Detected) -> Result<Outcome> {
-    let id = NodeId::of(node);
+    let id = NodeId::from_node(node);
     let requests = &context.requests;
     let mut patch = node::patch(node, detected, requests.now());
     // The patch applies only to the resourceVersion that was read, so that no label is written

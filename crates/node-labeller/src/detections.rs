@@ -32,7 +32,7 @@ pub(crate) struct NodeId {
 }
 
 impl NodeId {
-    pub(crate) fn of(node: &Node) -> Self {
+    pub(crate) fn from_node(node: &Node) -> Self {
         Self {
             name: node.name_any(),
             uid: node.uid().unwrap_or_default(),

@@ -44,7 +44,7 @@ pub(crate) enum Due {
 
 /// The last detection, from which any process can determine which nodes need no new one.
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct LastDetection {
     /// When the detection finished.
     at: Timestamp,
     /// The node's boot ID before the detection.
@@ -68,19 +68,19 @@ pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
     if is_disabled(node) || !is_linux || is_virtual || !is_ready(node) {
         return Due::Never;
     }
-    let Some(record) = record(node) else {
+    let Some(last) = last_detection(node) else {
         return Due::Now;
     };
     let is_labeled = node.labels().contains_key(LABEL_MANAGED);
-    let delay = if record.failures > 0 {
-        RETRY_AFTER * (1 << (record.failures - 1).min(MAX_DOUBLINGS))
-    } else if record.result == DetectionResult::Kairos && !is_labeled {
+    let delay = if last.failures > 0 {
+        RETRY_AFTER * (1 << (last.failures - 1).min(MAX_DOUBLINGS))
+    } else if last.result == DetectionResult::Kairos && !is_labeled {
         // For example, an administrator has removed `kairos.io/managed=false`.
         RELABEL_AFTER
     } else {
         REPEAT_AFTER
     };
-    let remaining = delay - now.duration_since(record.at);
+    let remaining = delay - now.duration_since(last.at);
     if remaining.is_positive() {
         Due::After(remaining.unsigned_abs())
     } else {
@@ -98,7 +98,7 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 
 /// Returns the number of consecutive failed detections in the node's current boot.
 pub(crate) fn failures(node: &Node) -> u32 {
-    record(node).map_or(0, |record| record.failures)
+    last_detection(node).map_or(0, |last| last.failures)
 }
 
 /// Reports whether the labeller is disabled for this Node.
@@ -108,10 +108,10 @@ pub(crate) fn is_disabled(node: &Node) -> bool {
 }
 
 /// Returns the record of a detection in the node's current boot.
-fn record(node: &Node) -> Option<Record> {
+fn last_detection(node: &Node) -> Option<LastDetection> {
     let text = node.annotations().get(ANNOTATION_DETECTED)?;
-    let record: Record = serde_json::from_str(text).ok()?;
-    (record.boot == boot_id(node)).then_some(record)
+    let last: LastDetection = serde_json::from_str(text).ok()?;
+    (last.boot == boot_id(node)).then_some(last)
 }
 
 /// Returns what the kubelet reports about the node's system.
@@ -148,7 +148,7 @@ pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) 
 /// annotations with a value. After a failure, they stay as they are.
 pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Value {
     let failures = failures(node);
-    let record = Record {
+    let last = LastDetection {
         at: Timestamp::from_second(now.as_second()).unwrap_or(now),
         boot: boot_id(node).to_owned(),
         result: result_of(detected),
@@ -175,8 +175,8 @@ pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp
         let managed = (!values.is_empty()).then(|| VALUE_TRUE.to_owned());
         labels.insert(LABEL_MANAGED.to_owned(), managed);
     }
-    let record = serde_json::to_string(&record).ok();
-    annotations.insert(ANNOTATION_DETECTED.to_owned(), record);
+    let last = serde_json::to_string(&last).ok();
+    annotations.insert(ANNOTATION_DETECTED.to_owned(), last);
     json!({"metadata": {"labels": labels, "annotations": annotations}})
 }
 

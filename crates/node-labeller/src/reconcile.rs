@@ -37,7 +37,7 @@ pub(crate) async fn reconcile(cached: &Node, context: &Context) -> Result<Next> 
 /// Returns `None` if the Node no longer exists. Sends no request for a node that is idle or queued.
 async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     let requests = &context.requests;
-    let id = NodeId::of(cached);
+    let id = NodeId::from_node(cached);
     let detection = context.detections.get(&id);
     // A stale Node would cause a second detection, a needless cancellation or a conflict.
     let needs_live_node = match &detection {
@@ -50,7 +50,7 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     } else {
         Some(cached.clone())
     };
-    let Some(node) = node.filter(|node| NodeId::of(node) == id) else {
+    let Some(node) = node.filter(|node| NodeId::from_node(node) == id) else {
         return Ok(None);
     };
     let pod = if let Some(Detection::Running { .. }) = detection {
@@ -103,7 +103,7 @@ pub(crate) async fn run_sweeps(
 async fn sweep(context: &Context, nodes: &Store<Node>) {
     for id in context.detections.nodes() {
         let cached = nodes.get(&ObjectRef::new(&id.name));
-        let is_watched = cached.is_some_and(|node| NodeId::of(&node) == id);
+        let is_watched = cached.is_some_and(|node| NodeId::from_node(&node) == id);
         if !is_watched && let Err(error) = cancel(context, &id).await {
             context.metrics.reconciles.count_error(&error);
             tracing::warn!(%error, node = id.name, "failed to cancel a detection; retrying");

@@ -180,7 +180,7 @@ fn pod(
 ) -> Pod {
     let name = format!("{}-{suffix}", job_name(node_op, node));
     let mut metadata = metadata(node_op, node, name, purpose);
-    mesh::keep_out(&mut metadata);
+    mesh::disable_injection(&mut metadata);
     Pod {
         metadata,
         spec: Some(bound(node_op, node, settings, spec)),
@@ -258,7 +258,7 @@ pub fn job(
         annotations: metadata.annotations.clone(),
         ..ObjectMeta::default()
     };
-    mesh::keep_out(&mut of_pod);
+    mesh::disable_injection(&mut of_pod);
     let pod_spec = PodSpec {
         init_containers: boot_id_check.map(|container| vec![container]),
         containers: vec![command],

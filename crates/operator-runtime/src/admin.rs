@@ -25,7 +25,7 @@ use crate::metrics::Metrics;
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Time for which scrapes share one response. A flood then costs one encoding in this time, and the
 /// memory of the few responses that are younger than [`CONNECTION_TIMEOUT`].
-const SHARED_FOR: Duration = Duration::from_secs(2);
+const SCRAPE_CACHE_TTL: Duration = Duration::from_secs(2);
 /// Maximum number of open connections.
 const MAX_CONNECTIONS: usize = 128;
 /// Maximum size of the request line and headers. Prometheus may send a token of a few KiB.
@@ -59,7 +59,10 @@ struct LatestScrape(Arc<Mutex<Option<(Instant, Bytes)>>>);
 impl LatestScrape {
     fn get_or_encode(&self, metrics: &Metrics) -> Result<Bytes, std::fmt::Error> {
         let mut latest = self.0.lock();
-        if let Some((_, text)) = latest.as_ref().filter(|(at, _)| at.elapsed() < SHARED_FOR) {
+        if let Some((_, text)) = latest
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < SCRAPE_CACHE_TTL)
+        {
             return Ok(text.clone());
         }
         let text = Bytes::from(metrics.encode()?);

@@ -144,7 +144,7 @@ pub enum ErrorKind {
 
 impl ErrorKind {
     /// Classifies a response.
-    pub fn of(status: &Status) -> Self {
+    pub fn from_status(status: &Status) -> Self {
         match status.code {
             400 => Self::BadRequest,
             401 => Self::Unauthorized,
@@ -184,12 +184,12 @@ impl ApiError {
     /// Returns the kind of error and its message, if the API server answered with one.
     pub fn rejection(&self) -> Option<(ErrorKind, &str)> {
         let status = self.status()?;
-        Some((ErrorKind::of(status), status.message.as_str()))
+        Some((ErrorKind::from_status(status), status.message.as_str()))
     }
 
     /// Reports whether the API server answered with this kind of error.
     pub fn is(&self, kind: ErrorKind) -> bool {
-        self.status().map(ErrorKind::of) == Some(kind)
+        self.status().map(ErrorKind::from_status) == Some(kind)
     }
 
     /// Reports whether RBAC, admission or validation has denied the request.

@@ -171,7 +171,7 @@ pub(crate) struct LeaseHolder {
 }
 
 /// The outcome of an attempt to acquire or renew the Lease.
-enum Claim {
+enum Attempt {
     Accepted,
     /// Another client holds a Lease; the string describes it.
     HeldByOther(String),
@@ -187,13 +187,13 @@ impl LeaseHolder {
             let started = Instant::now();
             let end = self.end();
             // A term ends on time, even while a request has no answer yet.
-            let claim = match end {
-                Some(end) => timeout_at(end, self.claim()).await,
-                None => Ok(self.claim().await),
+            let attempt = match end {
+                Some(end) => timeout_at(end, self.try_acquire()).await,
+                None => Ok(self.try_acquire().await),
             };
-            let delay = match claim {
-                Ok(Ok(Claim::Accepted)) => renew_interval(self.duration),
-                Ok(Ok(Claim::HeldByOther(description))) if end.is_none() => {
+            let delay = match attempt {
+                Ok(Ok(Attempt::Accepted)) => renew_interval(self.duration),
+                Ok(Ok(Attempt::HeldByOther(description))) if end.is_none() => {
                     if description != last_description {
                         tracing::info!("standing by: {description}");
                         last_description = description;
@@ -204,8 +204,8 @@ impl LeaseHolder {
                     tracing::warn!(%error, "leader election: a Lease request failed; retrying");
                     retry_period(self.duration)
                 }
-                Ok(Ok(Claim::HeldByOther(description))) => break description,
-                Ok(Ok(Claim::Restored)) => {
+                Ok(Ok(Attempt::HeldByOther(description))) => break description,
+                Ok(Ok(Attempt::Restored)) => {
                     break "the API server was restored from a backup".to_owned();
                 }
                 Err(_) => break "the API server has accepted no renewal in time".to_owned(),
@@ -232,17 +232,17 @@ impl LeaseHolder {
     }
 
     /// Reads all Leases, and writes this controller's if no other client holds any of them.
-    async fn claim(&mut self) -> Result<Claim, ApiError> {
+    async fn try_acquire(&mut self) -> Result<Attempt, ApiError> {
         let last_version = self.own.version;
         // Read them concurrently, because the renewal waits for the responses.
         let others = try_join_all(self.others.iter_mut().map(ObservedLease::read));
         try_join(self.own.read(), others).await?;
         self.readiness.reached("api-server");
         if self.own.version.is_some() && self.own.version < last_version {
-            return Ok(Claim::Restored);
+            return Ok(Attempt::Restored);
         }
         if let Some(other) = self.others.iter().find(|other| other.is_held()) {
-            return Ok(Claim::HeldByOther(format!(
+            return Ok(Attempt::HeldByOther(format!(
                 "another operator for the same objects holds the lease {}; stop one of the two",
                 other.path
             )));
@@ -254,7 +254,7 @@ impl LeaseHolder {
         let is_held = if leads { exists } else { self.own.is_held() };
         if is_held && !is_own {
             let text = format!("another process holds the lease: {:?}", holder(before));
-            return Ok(Claim::HeldByOther(text));
+            return Ok(Attempt::HeldByOther(text));
         }
 
         let now = Some(MicroTime(Timestamp::now()));
@@ -274,7 +274,7 @@ impl LeaseHolder {
         if !leads {
             tracing::info!(identity = self.identity, "acquired leadership");
         }
-        Ok(Claim::Accepted)
+        Ok(Attempt::Accepted)
     }
 
     /// Reports whether this process has written the Lease, or an earlier one of the same name.

@@ -15,9 +15,9 @@ const ANNOTATIONS: [(&str, &str); 2] = [
 
 /// Opts a Pod with this metadata out of sidecar injection by the known service meshes. A sidecar
 /// would keep running after the other containers have exited. Values set by the user are preserved.
-pub fn keep_out(of_pod: &mut ObjectMeta) {
-    let labels = &mut of_pod.labels;
-    let annotations = &mut of_pod.annotations;
+pub fn disable_injection(pod_metadata: &mut ObjectMeta) {
+    let labels = &mut pod_metadata.labels;
+    let annotations = &mut pod_metadata.annotations;
     for (map, pairs) in [(labels, LABELS), (annotations, ANNOTATIONS)] {
         let map = map.get_or_insert_default();
         for (key, value) in pairs {

@@ -51,10 +51,10 @@ impl Metrics {
     /// label `controller` has the name of the controller.
     pub fn new(name: &'static str, version: &'static str) -> Self {
         let mut whole = Registry::default();
-        let of_controller = whole.sub_registry_with_label(("controller".into(), name.into()));
+        let labeled = whole.sub_registry_with_label(("controller".into(), name.into()));
         #[cfg(target_os = "linux")]
-        of_controller.register_collector(Box::new(process::ProcessCollector));
-        let registry = of_controller.sub_registry_with_prefix(PREFIX);
+        labeled.register_collector(Box::new(process::ProcessCollector));
+        let registry = labeled.sub_registry_with_prefix(PREFIX);
         let versions: Family<_, Gauge> =
             registered(registry, "build_info", "Version of this binary");
         versions.get_or_create(&[("version", version)]).set(1);

@@ -4,9 +4,9 @@
 //! written creates nothing.
 
 mod builder;
-mod claim;
 mod decision;
 mod exporters;
+mod pvc;
 mod wait;
 
 use api_types::conditions::types;
@@ -51,7 +51,7 @@ pub(crate) fn decide<'a>(observed: &'a Observed<'_>, settings: &Settings) -> Dec
             return decision;
         }
     };
-    claim::maintain(&mut decision, observed, &plan);
+    pvc::maintain(&mut decision, observed, &plan);
     match stage(observed, &plan, &decision.status) {
         Stage::Adopt(phase) => adopt(&mut decision, observed, &plan, phase),
         Stage::Start => start_build(&mut decision, observed, settings, &plan),
@@ -65,7 +65,7 @@ pub(crate) fn decide<'a>(observed: &'a Observed<'_>, settings: &Settings) -> Dec
     // Only once the result is stored, because the Pods and Jobs are its only other record.
     let is_stored = observed.artifact.status.as_ref() == Some(&decision.status);
     if is_stored && decision.activity == Activity::Finished {
-        claim::release(&mut decision, observed, &plan);
+        pvc::release(&mut decision, observed, &plan);
     }
     decision.status.rebuild = plan.rebuild;
     if let Some(retry) = observed.retry() {
@@ -129,7 +129,7 @@ fn adopt(decision: &mut Decision<'_>, observed: &Observed<'_>, plan: &Plan, phas
                 message: None,
             })
             .collect();
-        decision.status.claim_name = claim::name(observed.artifact);
+        decision.status.claim_name = pvc::name(observed.artifact);
         decision.set_phase(ArtifactPhase::Ready, BuildReason::Adopted, "");
     } else {
         let message = match decision.status.message.as_deref() {
@@ -159,7 +159,7 @@ fn start_build<'a>(
         claim_name: previous.claim_name,
         ..OSArtifactStatus::default()
     };
-    claim::warn_if_not_updated(decision, observed, plan);
+    pvc::warn_if_not_updated(decision, observed, plan);
     let has_default_password = plan.builds_disk() && plan.files.cloud_config_ref.is_none();
     let warning = has_default_password.then_some(DEFAULT_PASSWORD);
     status::set_warnings(

@@ -1,4 +1,4 @@
-//! Builds the Kubernetes objects that the controller creates: the claim, the builder Pod and the
+//! Builds the Kubernetes objects that the controller creates: the PVC, the builder Pod and the
 //! exporter Jobs. Pure. Snapshot tests show the objects for real manifests.
 
 mod container;
@@ -74,8 +74,8 @@ pub(crate) fn builder_name(artifact: &OSArtifact, plan: &Plan, retry: Option<&st
     )
 }
 
-/// Returns the claim for the built files.
-pub(crate) fn claim(artifact: &OSArtifact) -> PersistentVolumeClaim {
+/// Returns the PVC for the built files.
+pub(crate) fn pvc(artifact: &OSArtifact) -> PersistentVolumeClaim {
     let mut spec = artifact.spec.volume.clone().unwrap_or_default();
     if spec.access_modes.as_ref().is_none_or(Vec::is_empty) {
         spec.access_modes = Some(vec!["ReadWriteOnce".to_owned()]);
@@ -100,7 +100,7 @@ pub(crate) fn volume_hash(artifact: &OSArtifact) -> String {
     short_hash(&[&serde_json::json!(artifact.spec.volume).to_string()])
 }
 
-/// Reports whether the claim must outlive the OSArtifact.
+/// Reports whether the PVC must outlive the OSArtifact.
 pub(crate) fn is_retained(artifact: &OSArtifact) -> bool {
     let value = artifact.annotations().get(ANNOTATION_RETAIN);
     value.is_some_and(|value| value == VALUE_TRUE)
@@ -139,7 +139,7 @@ pub(crate) fn builder_pod(
     // Our label takes precedence, because the controller finds the Pod by it.
     add_label(&mut metadata, artifact);
     exclude_from_backups(&mut metadata);
-    mesh::keep_out(&mut metadata);
+    mesh::disable_injection(&mut metadata);
     let pull_secrets = plan.pull_secrets.iter().map(|secret| LocalObjectReference {
         name: secret.name.clone(),
     });

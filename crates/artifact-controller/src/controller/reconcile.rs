@@ -25,8 +25,8 @@ const WHILE_WAITING: Duration = Duration::from_secs(5);
 const WHILE_REJECTED: Duration = Duration::from_secs(10);
 /// A safety net: the watches report every change of a running Pod or Job.
 const WHILE_RUNNING: Duration = Duration::from_mins(5);
-/// Claims are not watched, so `kubectl delete pvc` takes up to this long.
-const WHILE_HOLDING_CLAIM: Duration = Duration::from_mins(5);
+/// PVCs are not watched, so `kubectl delete pvc` takes up to this long.
+const WHILE_HOLDING_PVC: Duration = Duration::from_mins(5);
 
 /// The outcome of updating the status.
 #[derive(Clone, Copy)]
@@ -119,7 +119,7 @@ fn requeue(activity: Activity, update: StatusUpdate) -> Next {
         (StatusUpdate::Written, _) | (_, Activity::Waiting) => Next::After(WHILE_WAITING),
         (_, Activity::Rejected) => Next::After(WHILE_REJECTED),
         (_, Activity::Running) => Next::After(WHILE_RUNNING),
-        (_, Activity::HoldingClaim) => Next::After(WHILE_HOLDING_CLAIM),
+        (_, Activity::HoldingPvc) => Next::After(WHILE_HOLDING_PVC),
         (_, Activity::Finished) => Next::OnChange,
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     }
     let outputs = output_steps(&plan.formats);
     steps.extend(outputs.into_iter().map(|name| plan.output(name)));
-    if plan.packs() {
+    if plan.needs_packing() {
         let pack = plan.worker("pack", &[plan.archive_name()]);
         steps.push(step(StepName::PackImage, &[], vec![pack]));
     }
@@ -96,7 +96,7 @@ impl Plan {
 
     /// Reports whether the image stays as the Dockerfile builds it, even if it is not a Kairos
     /// image.
-    pub(crate) fn is_as_built(&self) -> bool {
+    pub(crate) fn skips_conversion(&self) -> bool {
         self.source == Source::Dockerfile && !self.needs_root()
     }
 
@@ -183,7 +183,7 @@ impl Plan {
             Source::Image(image) => auroraboot::registry(image),
             Source::Dockerfile => {
                 steps.push(self.build(StepName::BuildImage, &[]));
-                if self.is_as_built() {
+                if self.skips_conversion() {
                     return;
                 }
                 auroraboot::archive(paths::BUILT_ARCHIVE)

@@ -55,7 +55,7 @@ impl Reported {
 
 /// Returns a warning if build arguments have the names of options. In Kairos' own Dockerfile they
 /// would reach kairos-init.
-pub(super) fn warn_of_options(plan: &Plan) -> Option<String> {
+pub(super) fn ignored_args_warning(plan: &Plan) -> Option<String> {
     let names = list_names(
         plan.build_args()
             .map(|(name, _)| name)

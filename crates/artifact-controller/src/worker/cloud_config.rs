@@ -94,6 +94,6 @@ fn has_admin(config: &Value) -> bool {
 
 /// Returns the items of a list, or the values of a map.
 fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    let of_map = value.as_object().into_iter().flat_map(|map| map.values());
-    value.as_array().into_iter().flatten().chain(of_map)
+    let map_values = value.as_object().into_iter().flat_map(|map| map.values());
+    value.as_array().into_iter().flatten().chain(map_values)
 }

@@ -52,7 +52,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
             names.push(name);
         }
     }
-    reuse::mark(layout, &staging.join(plan.image_file()));
+    reuse::attach_origin(layout, &staging.join(plan.image_file()));
     for name in &names {
         let target = volume.join(name);
         // A directory replaces only an empty directory.

@@ -25,7 +25,7 @@ const MIRROR_ERRORS: [&str; 5] = [
     "WARNING: updating",
 ];
 /// The record with which kairos-init interrupts a long step.
-const SIGN_OF_LIFE: &str = "Still running";
+const HEARTBEAT: &str = "Still running";
 
 /// How far the tool has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) struct CommandErrors {
     progress: Progress,
     is_in_output: bool,
     /// The first line about a disk or a mirror.
-    of_environment: Option<String>,
+    disk_or_mirror: Option<String>,
     /// The first other error.
     other: Option<String>,
 }
@@ -53,7 +53,7 @@ impl CommandErrors {
     /// Reads a line of the log, which has no colors.
     pub(super) fn push(&mut self, line: &str) {
         let mut text = line;
-        if let Some((level, rest)) = record(line) {
+        if let Some((level, rest)) = parse_log_record(line) {
             self.start_record(level, rest);
             text = rest;
         }
@@ -72,7 +72,7 @@ impl CommandErrors {
         }
         let quote = || shorten(text.trim().trim_end_matches('.'), MAX_LINE_BYTES);
         if disk_error(text).is_some() || MIRROR_ERRORS.iter().any(|error| text.contains(error)) {
-            self.of_environment.get_or_insert_with(quote);
+            self.disk_or_mirror.get_or_insert_with(quote);
         } else if text.split(' ').any(|word| ERROR_MARKS.contains(&word)) {
             self.other.get_or_insert_with(quote);
         }
@@ -84,7 +84,7 @@ impl CommandErrors {
             self.progress = Progress::Failed;
         } else if level == "ERR" {
             self.progress = Progress::Failing;
-        } else if level == "INF" && !text.starts_with(SIGN_OF_LIFE) {
+        } else if level == "INF" && !text.starts_with(HEARTBEAT) {
             // The previous step has succeeded, whatever its commands have printed.
             *self = Self::default();
         } else {
@@ -97,7 +97,7 @@ impl CommandErrors {
         if self.progress == Progress::Running {
             return Vec::new();
         }
-        self.of_environment
+        self.disk_or_mirror
             .iter()
             .chain(&self.other)
             .map(String::as_str)
@@ -107,7 +107,7 @@ impl CommandErrors {
 
 /// Returns the level and the text of a line that starts a log record: `TIME LEVEL [PID] TEXT`, with
 /// or without the PID.
-fn record(line: &str) -> Option<(&str, &str)> {
+fn parse_log_record(line: &str) -> Option<(&str, &str)> {
     let (_, rest) = line.split_once(' ')?;
     let (level, text) = rest.split_once(' ')?;
     let after_pid = text

@@ -43,7 +43,7 @@ impl Tail {
             self.command_errors.push(part);
         }
         // A progress bar overwrites its line.
-        let Some(line) = line.rsplit('\r').find(|part| says_anything(part.trim())) else {
+        let Some(line) = line.rsplit('\r').find(|part| is_informative(part.trim())) else {
             return;
         };
         if begins_instruction(line) {
@@ -63,7 +63,7 @@ impl Tail {
         let error = self.lines.pop_back()?;
         let error = error.trim_start();
         let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
-            (None, _) if !is_about_another_failure(error) => return Some(error.to_owned()),
+            (None, _) if !is_secondary_error(error) => return Some(error.to_owned()),
             (Some((before, quoted)), Instruction::Omitted) => {
                 let (_, cause) = quoted.rsplit_once("\": ").unwrap_or_default();
                 format!("{before}an instruction failed: {cause}")
@@ -102,12 +102,12 @@ pub(crate) fn last_error(output: &str) -> Option<String> {
     let line = output
         .split(['\n', '\r'])
         .map(str::trim)
-        .rfind(|line| says_anything(line))?;
+        .rfind(|line| is_informative(line))?;
     Some(shorten(line, MAX_BYTES))
 }
 
 /// Reports whether the line has more than an exit status, which buildah repeats around its error.
-fn says_anything(line: &str) -> bool {
+fn is_informative(line: &str) -> bool {
     let text = line.rsplit_once("msg=").map_or(line, |(_, text)| text);
     let is_exit_status = ["exit status ", "subprocess exited with status "]
         .iter()
@@ -118,7 +118,7 @@ fn says_anything(line: &str) -> bool {
 
 /// Reports whether an error of AuroraBoot only follows from an earlier one: it ends in the exit
 /// status of a command, or is an item in its list of the steps that have failed.
-fn is_about_another_failure(error: &str) -> bool {
+fn is_secondary_error(error: &str) -> bool {
     error.starts_with("* ") || error.contains("exit status ")
 }
 

@@ -12,7 +12,7 @@ use super::archive::Writer;
 use super::fs::{Layout, file};
 use super::process::{command, not_started};
 use super::report::hex;
-use super::reuse::time_of_changes;
+use super::reuse::layer_mtime;
 use crate::plan::tools::command_line::Argv;
 use crate::plan::tools::tar;
 use crate::plan::{Plan, paths};
@@ -43,7 +43,7 @@ impl Pack {
                     io::copy(&mut layer, &mut hasher)?;
                     Ok(())
                 })?;
-                let changes = at(time_of_changes(layout, hex(&hasher.finalize()))?);
+                let changes = at(layer_mtime(layout, hex(&hasher.finalize()))?);
                 layers.push((changes, "OSArtifact: bundles, overlay and release files"));
             }
             Writer::take_built_image(&built, &target)

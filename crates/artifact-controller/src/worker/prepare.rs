@@ -64,7 +64,7 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         }
     }
     warnings.extend(write_dockerfiles(layout, plan)?);
-    warnings.extend(build_args::warn_of_options(plan));
+    warnings.extend(build_args::ignored_args_warning(plan));
     if plan.files.cloud_config_ref.is_some() {
         warnings.extend(
             copy_cloud_config(layout, plan)?

@@ -65,7 +65,7 @@ struct StoredImage {
 
 /// Records the origin of the image that was just built. Asking buildah what it has pulled also
 /// finds the images of `COPY --from`, and those that a build argument names.
-pub(super) fn record(
+pub(super) fn record_origin(
     layout: &Layout,
     plan: &Plan,
     warnings: &str,
@@ -83,7 +83,7 @@ pub(super) fn record(
         bases.extend(names.map(|name| (name, id.to_owned())));
     }
     bases.remove(LOCAL_TAG);
-    let conversion = if plan.is_as_built() {
+    let conversion = if plan.skips_conversion() {
         Conversion::NotRequested
     } else if layout.path(paths::CONVERTED_ARCHIVE).exists() {
         Conversion::Done
@@ -108,7 +108,7 @@ pub(super) fn record(
 /// Unchanged content keeps its time, because a new digest makes an upgrade reboot every node. New
 /// content needs a new time: Kairos updates persistent directories such as /etc/systemd with
 /// `rsync --update`, which skips a file that is older than the node's.
-pub(super) fn time_of_changes(layout: &Layout, content: String) -> Result<u64> {
+pub(super) fn layer_mtime(layout: &Layout, content: String) -> Result<u64> {
     let now = UNIX_EPOCH.elapsed()?.as_secs();
     let Ok(mut origin) = layout.read_json::<Origin>(paths::IMAGE_ORIGIN) else {
         return Ok(now);
@@ -128,7 +128,7 @@ pub(super) fn time_of_changes(layout: &Layout, content: String) -> Result<u64> {
 
 /// Marks a finished archive with the recorded origin. Some file systems have no extended
 /// attributes; there, no image is reused.
-pub(super) fn mark(layout: &Layout, archive: &Path) {
+pub(super) fn attach_origin(layout: &Layout, archive: &Path) {
     if let Ok(origin) = std::fs::read(layout.path(paths::IMAGE_ORIGIN)) {
         setxattr(archive, ORIGIN, &origin, XattrFlags::empty()).ok();
     }
@@ -154,10 +154,10 @@ pub(super) fn restore(
     );
     let fits = match origin.conversion {
         Conversion::NotRequested => {
-            plan.is_as_built() || names_in_image(&archive, "etc")?.contains("kairos-release")
+            plan.skips_conversion() || names_in_image(&archive, "etc")?.contains("kairos-release")
         }
         Conversion::NotNeeded => true,
-        Conversion::Done => !plan.is_as_built(),
+        Conversion::Done => !plan.skips_conversion(),
     };
     ensure!(fits, "only one of the two builds converts the image");
     for (name, id) in &origin.bases {

@@ -199,7 +199,7 @@ impl Run {
             return Err(error);
         }
         if self.record_origin {
-            reuse::record(layout, plan, &warnings, redactor, log)?;
+            reuse::record_origin(layout, plan, &warnings, redactor, log)?;
         }
         Ok(warnings)
     }

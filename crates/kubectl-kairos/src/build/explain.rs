@@ -48,7 +48,7 @@ pub(crate) fn explain(
              or --kubeconfig."
         );
     };
-    match ErrorKind::of(status) {
+    match ErrorKind::from_status(status) {
         ErrorKind::Unauthorized => {
             anyhow!("{error}. Log in again, or choose another user with --user or --context.")
         }
@@ -70,7 +70,7 @@ pub(crate) fn explain(
 /// Reports whether an object is missing. If its CRD is missing, the response names no object.
 pub(crate) fn is_missing_object(status: &Status) -> bool {
     let details = status.details.as_ref();
-    ErrorKind::of(status) == ErrorKind::NotFound
+    ErrorKind::from_status(status) == ErrorKind::NotFound
         && details.is_some_and(|details| !details.name.is_empty())
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn is_missing_object(status: &Status) -> bool {
 pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
     if let Some(status) = error.status() {
         return matches!(
-            ErrorKind::of(status),
+            ErrorKind::from_status(status),
             ErrorKind::Internal | ErrorKind::Unavailable
         );
     }

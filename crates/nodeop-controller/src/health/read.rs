@@ -121,7 +121,9 @@ impl Reader<'_> {
             match pinned_kind(self.client, &GroupVersionKind::gvk(group, version, kind)).await {
                 Ok((resource, _)) => Ok(Some(resource)),
                 Err(kube::Error::Discovery(_)) => Ok(None),
-                Err(kube::Error::Api(status)) if ErrorKind::of(&status) == ErrorKind::NotFound => {
+                Err(kube::Error::Api(status))
+                    if ErrorKind::from_status(&status) == ErrorKind::NotFound =>
+                {
                     Ok(None)
                 }
                 Err(error) => Err(error),
@@ -186,7 +188,7 @@ fn explain(error: &ApiError, target: &str, resource: &ApiResource) -> String {
         return retrying(error);
     };
     let is_about_user = status.details.iter().any(|details| details.name == USER);
-    match ErrorKind::of(status) {
+    match ErrorKind::from_status(status) {
         ErrorKind::Forbidden if is_about_user => format!(
             "The nodeop-controller may not impersonate the user {USER} to read {target}. Apply \
              the ClusterRole of this version of the controller."

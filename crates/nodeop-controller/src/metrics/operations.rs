@@ -72,7 +72,7 @@ impl Operations {
 }
 
 fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
-    let object = Labels::of(&node_op.metadata).with("upgrade", upgrade_name(node_op));
+    let object = Labels::for_object(&node_op.metadata).with("upgrade", upgrade_name(node_op));
     let ready = conditions::find(&status.conditions, types::READY);
     let info = object
         .clone()

@@ -35,7 +35,7 @@ pub struct Labels(Vec<(&'static str, String)>);
 impl Labels {
     /// Returns the labels that identify a namespaced object. `namespace` would be overwritten with
     /// that of the controller by a `ServiceMonitor`.
-    pub fn of(object: &ObjectMeta) -> Self {
+    pub fn for_object(object: &ObjectMeta) -> Self {
         Self::default()
             .with("resource_namespace", &object.namespace)
             .with("name", &object.name)

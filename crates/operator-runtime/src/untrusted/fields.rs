@@ -26,7 +26,7 @@ pub enum Fields {
 }
 
 impl Fields {
-    fn of_key(self, key: &str) -> Option<Self> {
+    fn for_key(self, key: &str) -> Option<Self> {
         match self {
             Self::All => (key != "managedFields").then_some(Self::All),
             Self::Only(keys) => keys
@@ -135,7 +135,7 @@ impl<'de> Visitor<'de> for Projection<'_> {
         self.charge(OBJECT_OVERHEAD_BYTES)?;
         let mut object = Map::new();
         while let Some(key) = entries.next_key::<String>()? {
-            let Some(fields) = self.fields.of_key(&key) else {
+            let Some(fields) = self.fields.for_key(&key) else {
                 entries.next_value::<IgnoredAny>()?;
                 continue;
             };

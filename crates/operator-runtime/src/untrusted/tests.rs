@@ -138,9 +138,9 @@ async fn other_unreadable_objects_are_in_their_least_safe_state() {
 
     let spec = json!({"selector": {"matchLabels": many_keys()}});
     let status = json!({"disruptionsAllowed": 9});
-    let budget: PodDisruptionBudget = listed(json!({"spec": spec, "status": status})).await;
-    assert_eq!(json!(budget.spec.unwrap().selector), json!({}));
-    assert_eq!(budget.status.unwrap().disruptions_allowed, Some(0));
+    let pdb: PodDisruptionBudget = listed(json!({"spec": spec, "status": status})).await;
+    assert_eq!(json!(pdb.spec.unwrap().selector), json!({}));
+    assert_eq!(pdb.status.unwrap().disruptions_allowed, Some(0));
 
     let complete = json!({"conditions": [{"type": "Complete", "status": "True"}]});
     let job: Job = listed(json!({"metadata": {"labels": many_keys()}, "status": complete})).await;

@@ -60,7 +60,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
     // The result of an earlier image must not pass for that of the image in the spec.
     let is_outdated = status.phase == Some(UpgradePhase::Completed) && needs_new_node_op(upgrade);
     let status = if is_outdated { &none } else { status };
-    let object = Labels::of(&upgrade.metadata);
+    let object = Labels::for_object(&upgrade.metadata);
     let ready = conditions::find(&status.conditions, types::READY);
     let state = match RolloutState::from_conditions(&status.conditions) {
         RolloutState::Failed if status.covered_by.is_some() => RolloutState::Repaired,
@@ -112,7 +112,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
 
 /// Returns the series of an upgrade that does not fit its type, and therefore does not start.
 pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
-    let info = Labels::of(upgrade)
+    let info = Labels::for_object(upgrade)
         .with("phase", UpgradePhase::Initializing)
         .with("state", RolloutState::Blocked)
         .with("reason", Reason::InvalidSpec.as_str());

@@ -32,10 +32,10 @@ pub(crate) async fn act(
     let mut rejections = BTreeMap::new();
     for action in actions {
         match action {
-            Action::CreateClaim(claim) => {
-                rejections.extend(create(requests, artifact, &**claim).await?);
+            Action::CreatePvc(pvc) => {
+                rejections.extend(create(requests, artifact, &**pvc).await?);
             }
-            // A Pod without its claim would only wait for it.
+            // A Pod without its PVC would only wait for it.
             Action::CreatePod(_) if !rejections.is_empty() => {}
             Action::CreatePod(pod) => rejections.extend(create(requests, artifact, &**pod).await?),
             Action::CreateJob(job) => rejections.extend(create(requests, artifact, &**job).await?),
@@ -45,8 +45,8 @@ pub(crate) async fn act(
                 delete::<Job>(requests, job, DeleteParams::foreground()).await?;
             }
             // It may have been bound since it was read.
-            Action::DeleteUnboundClaim(claim) => requests.delete_unchanged(*claim).await?,
-            Action::RetainClaim(claim) => retain_claim(requests, artifact, claim).await?,
+            Action::DeleteUnboundPvc(pvc) => requests.delete_unchanged(*pvc).await?,
+            Action::RetainPvc(pvc) => retain_pvc(requests, artifact, pvc).await?,
             Action::SetJobTtl { job, seconds } => {
                 let ttl = json!({
                     "metadata": {"uid": job.uid()},
@@ -149,18 +149,18 @@ async fn delete<K: Namespaced>(
     requests.delete::<K>(&namespace, &name, uid, params).await
 }
 
-/// Removes the OSArtifact from the owners of its claim, so that the claim outlives it.
-async fn retain_claim(
+/// Removes the OSArtifact from the owners of its PVC, so that the PVC outlives it.
+async fn retain_pvc(
     requests: &Requests,
     artifact: &OSArtifact,
-    claim: &PersistentVolumeClaim,
+    pvc: &PersistentVolumeClaim,
 ) -> Result<()> {
-    let mut owners = claim.owner_references().to_vec();
+    let mut owners = pvc.owner_references().to_vec();
     owners.retain(|owner| Some(&owner.uid) != artifact.metadata.uid.as_ref());
     let body = json!({"metadata": {
-        "uid": claim.uid(), "resourceVersion": claim.resource_version(), "ownerReferences": owners,
+        "uid": pvc.uid(), "resourceVersion": pvc.resource_version(), "ownerReferences": owners,
     }});
-    patch::<PersistentVolumeClaim>(requests, &claim.metadata, "retain", &body).await
+    patch::<PersistentVolumeClaim>(requests, &pvc.metadata, "retain", &body).await
 }
 
 /// Applies a merge patch. An object that has changed or is gone is left to the next reconcile.

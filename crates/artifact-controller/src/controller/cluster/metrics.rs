@@ -121,7 +121,7 @@ pub(crate) fn export_artifacts(metrics: &metrics::Metrics, artifacts: Store<Watc
 fn describe(artifact: &WatchedArtifact) -> ObjectSeries {
     let status = &artifact.status;
     let phase = status.phase.unwrap_or_default();
-    let object = Labels::of(&artifact.metadata);
+    let object = Labels::for_object(&artifact.metadata);
     let is_in_step = phase == ArtifactPhase::Building || reason(status) == BuildReason::BuildFailed;
     let step = status.steps.last().filter(|_| is_in_step);
     let info = object

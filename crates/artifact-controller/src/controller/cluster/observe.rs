@@ -23,7 +23,7 @@ const MAX_EVENTS: u32 = 100;
 /// Maximum number of objects whose Events are read. The Pods of a parallel Job stall alike.
 const MAX_STALLED_OBJECTS: usize = 16;
 
-/// Reads the Pods, Jobs and claim of an OSArtifact, and the Events of those that are stalled.
+/// Reads the Pods, Jobs and PVC of an OSArtifact, and the Events of those that are stalled.
 pub(crate) async fn observe<'a>(
     context: &Context,
     artifact: &'a OSArtifact,
@@ -37,7 +37,7 @@ pub(crate) async fn observe<'a>(
         jobs,
         // After the Jobs, so that the Pod of a failed Job is known to have failed.
         pods: list(requests, artifact).await?,
-        claim: get_claim(requests, artifact).await?,
+        pvc: get_pvc(requests, artifact).await?,
         events: BTreeMap::new(),
         rejections: BTreeMap::new(),
     };
@@ -67,7 +67,7 @@ async fn list<K: Namespaced + Untrusted>(
     Ok(objects)
 }
 
-async fn get_claim(
+async fn get_pvc(
     requests: &Requests,
     artifact: &OSArtifact,
 ) -> Result<Option<PersistentVolumeClaim>> {

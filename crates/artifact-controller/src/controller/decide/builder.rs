@@ -8,7 +8,7 @@ use api_types::osartifact::{
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
-use super::claim::{self, ClaimState};
+use super::pvc::{self, PvcState};
 use super::wait::{Severity, Wait};
 use super::{Action, Activity, Decision};
 use crate::args::Settings;
@@ -53,7 +53,7 @@ pub(super) fn decide<'a>(
     }
 }
 
-/// Creates the claim, if it is missing, and the builder Pod.
+/// Creates the PVC, if it is missing, and the builder Pod.
 fn create_pod<'a>(
     decision: &mut Decision<'a>,
     observed: &'a Observed<'_>,
@@ -64,23 +64,23 @@ fn create_pod<'a>(
     if let Some(rejection) = observed.rejections.values().next() {
         return report_rejection(decision, rejection);
     }
-    let wait_for_deletion = |decision: &mut Decision<'_>, claim| {
-        let wait = Wait::for_deletion("claim", claim, observed, settings);
+    let wait_for_deletion = |decision: &mut Decision<'_>, pvc| {
+        let wait = Wait::for_deletion("claim", pvc, observed, settings);
         report_wait(decision, settings, ArtifactPhase::Pending, &wait);
     };
-    match claim::state(observed, plan) {
-        ClaimState::Usable => {}
-        ClaimState::Missing => {
-            let claim = objects::claim(observed.artifact);
-            decision.actions.push(Action::CreateClaim(claim.into()));
+    match pvc::state(observed, plan) {
+        PvcState::Usable => {}
+        PvcState::Missing => {
+            let pvc = objects::pvc(observed.artifact);
+            decision.actions.push(Action::CreatePvc(pvc.into()));
         }
-        ClaimState::Terminating(claim) => return wait_for_deletion(decision, &claim.metadata),
-        ClaimState::Outdated(claim) => {
-            decision.actions.push(Action::DeleteUnboundClaim(claim));
-            return wait_for_deletion(decision, &claim.metadata);
+        PvcState::Terminating(pvc) => return wait_for_deletion(decision, &pvc.metadata),
+        PvcState::Outdated(pvc) => {
+            decision.actions.push(Action::DeleteUnboundPvc(pvc));
+            return wait_for_deletion(decision, &pvc.metadata);
         }
-        ClaimState::Foreign(claim) => {
-            let taken = Rejection::name_taken("PersistentVolumeClaim", &claim.name_any());
+        PvcState::Foreign(pvc) => {
+            let taken = Rejection::name_taken("PersistentVolumeClaim", &pvc.name_any());
             return report_rejection(decision, &taken);
         }
     }
@@ -97,7 +97,7 @@ fn follow_pod<'a>(
     pod: &'a Pod,
 ) {
     let phase = record_progress(decision, pod);
-    let wait = Wait::of_pod(pod, observed, settings);
+    let wait = Wait::for_pod(pod, observed, settings);
     let has_timed_out = wait
         .as_ref()
         .is_some_and(|wait| wait.severity == Severity::TimedOut);
@@ -193,7 +193,7 @@ fn needs_replacement(observed: &Observed<'_>, plan: &Plan, pod: &Pod) -> bool {
     if pod_status::has_started(pod) {
         return observed.is_spec_edited() && pod_status::blocker(pod).is_some();
     }
-    observed.is_spec_edited() || !matches!(claim::state(observed, plan), ClaimState::Usable)
+    observed.is_spec_edited() || !matches!(pvc::state(observed, plan), PvcState::Usable)
 }
 
 /// Counts the loss of the builder Pod. The build restarts under the same name.
@@ -271,7 +271,7 @@ fn record_files(
             sha256: digest.sha256(),
         })
         .collect();
-    status.claim_name = claim::name(observed.artifact);
+    status.claim_name = pvc::name(observed.artifact);
     status.min_disk_size = report.min_disk.map(|size| format!("{size}Gi"));
     let disk_size = plan.files.disk_size.as_deref().and_then(mebibytes);
     let needed = report

@@ -22,15 +22,15 @@ pub(crate) struct Decision<'a> {
 
 /// A write to the API server. Each is safe to repeat.
 pub(crate) enum Action<'a> {
-    CreateClaim(Box<PersistentVolumeClaim>),
+    CreatePvc(Box<PersistentVolumeClaim>),
     CreatePod(Box<Pod>),
     CreateJob(Box<Job>),
     DeletePod(&'a Pod),
     DeleteJob(&'a Job),
-    /// Deletes a claim that has never had a volume.
-    DeleteUnboundClaim(&'a PersistentVolumeClaim),
-    /// Lets the claim outlive the OSArtifact.
-    RetainClaim(&'a PersistentVolumeClaim),
+    /// Deletes a PVC that has never had a volume.
+    DeleteUnboundPvc(&'a PersistentVolumeClaim),
+    /// Lets the PVC outlive the OSArtifact.
+    RetainPvc(&'a PersistentVolumeClaim),
     SetJobTtl {
         job: &'a Job,
         seconds: i32,
@@ -42,8 +42,8 @@ pub(crate) enum Action<'a> {
 pub(crate) enum Activity {
     /// Nothing happens until the user changes something.
     Finished,
-    /// Finished, with Pods that would block the deletion of the claim.
-    HoldingClaim,
+    /// Finished, with Pods that would block the deletion of the PVC.
+    HoldingPvc,
     /// A container is running.
     Running,
     /// The API server has rejected an object, which is tried again.

@@ -48,7 +48,9 @@ pub(super) fn decide<'a>(
                 .extend(job.and_then(|job| clean_up(exporter, &run, job)));
             None
         };
-        waits.extend(progress.and_then(|progress| record(decision, settings, &mut run, progress)));
+        waits.extend(
+            progress.and_then(|progress| record_progress(decision, settings, &mut run, progress)),
+        );
         decision.status.exporters.push(run);
     }
     // The spec no longer has the exporters of these Jobs.
@@ -185,7 +187,7 @@ fn follow_pods(observed: &Observed<'_>, settings: &Settings, job: &Job) -> Progr
         let message = format!("The Job {} has no Pod: {problem}.", job.name_any());
         return Progress::Waiting(Wait::since(message, since, observed, settings));
     };
-    match Wait::of_pod(pod, observed, settings) {
+    match Wait::for_pod(pod, observed, settings) {
         Some(wait) => Progress::Waiting(wait),
         None if pod_status::idle_since(pod).is_some() => Progress::Starting,
         None => Progress::Running,
@@ -193,7 +195,7 @@ fn follow_pods(observed: &Observed<'_>, settings: &Settings, job: &Job) -> Progr
 }
 
 /// Records the progress in the run and in the activity. Returns what the run is waiting for.
-fn record(
+fn record_progress(
     decision: &mut Decision<'_>,
     settings: &Settings,
     run: &mut ExporterStatus,
@@ -203,7 +205,9 @@ fn record(
         Progress::Starting => (Activity::Waiting, None),
         Progress::Running => (Activity::Running, None),
         Progress::Waiting(wait) => match wait.timeout(settings) {
-            Some(message) => return record(decision, settings, run, Progress::Failed(message)),
+            Some(message) => {
+                return record_progress(decision, settings, run, Progress::Failed(message));
+            }
             None => (Activity::Waiting, Some(wait)),
         },
         Progress::Rejected(message) => {

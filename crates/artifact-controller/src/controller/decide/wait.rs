@@ -65,7 +65,7 @@ impl Wait {
 
     /// Returns what a Pod is waiting for, as Kubernetes reports it. `None` while it is running,
     /// finished or starting normally.
-    pub(super) fn of_pod(pod: &Pod, observed: &Observed<'_>, settings: &Settings) -> Option<Self> {
+    pub(super) fn for_pod(pod: &Pod, observed: &Observed<'_>, settings: &Settings) -> Option<Self> {
         let since = observed.stalled_since(pod)?;
         let events = observed.events_of(pod);
         if let Some(pull) = latest(events.iter()).filter(|event| has_reason(event, "Pulling")) {
@@ -76,9 +76,9 @@ impl Wait {
             });
         }
         let from_events = if pod_status::unschedulable(pod).is_some() {
-            observed.unbound_claim().and_then(|claim| {
-                let problem = latest_problem(observed.events_of(claim))?;
-                let name = claim.name_any();
+            observed.unbound_pvc().and_then(|pvc| {
+                let problem = latest_problem(observed.events_of(pvc))?;
+                let name = pvc.name_any();
                 Some(format!("The claim {name} is not bound: {problem}."))
             })
         } else if pod_status::has_started(pod) {
@@ -126,7 +126,7 @@ impl Wait {
 
 /// Returns the latest problem that these Events report.
 pub(super) fn latest_problem<'a>(events: impl IntoIterator<Item = &'a Event>) -> Option<String> {
-    // The Event about a claim without a StorageClass is not a Warning.
+    // The Event about a PVC without a StorageClass is not a Warning.
     let is_problem = |event: &&Event| {
         event.type_.as_deref() == Some("Warning") || has_reason(event, "FailedBinding")
     };

@@ -39,7 +39,7 @@ pub(crate) fn exporter_job(
     spec.ttl_seconds_after_finished = None;
     let pod_metadata = spec.template.metadata.get_or_insert_default();
     add_label(pod_metadata, artifact);
-    mesh::keep_out(pod_metadata);
+    mesh::disable_injection(pod_metadata);
     let pod = spec.template.spec.get_or_insert_default();
     pod.restart_policy.get_or_insert_with(|| "Never".to_owned());
     if spec.backoff_limit.is_none() && spec.backoff_limit_per_index.is_none() {

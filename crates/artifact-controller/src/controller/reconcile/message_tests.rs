@@ -7,11 +7,11 @@ use fake_apiserver::Reply;
 use serde_json::{Value, json};
 
 use super::exporter_tests::{add_pod, change_job, end, exporting};
-use super::tests::{CLAIM, ISO, building, failed, make_unschedulable, ready};
+use super::tests::{ISO, PVC, building, failed, make_unschedulable, ready};
 use crate::controller::state::status;
 use crate::testing::{World, at};
 
-async fn record(text: &mut String, world: &World, situation: &str) {
+async fn append_status(text: &mut String, world: &World, situation: &str) {
     let status = world.settle().await;
     let phase = status.phase.unwrap();
     let reason = status::reason(&status);
@@ -29,8 +29,8 @@ fn rejecting_pods(code: u16, reason: &str, message: &str) -> World {
 }
 
 async fn before_the_build(text: &mut String) {
-    record(text, &World::new("{iso: true}"), "the spec names no image").await;
-    record(text, &World::new(ISO), "the Pod is new").await;
+    append_status(text, &World::new("{iso: true}"), "the spec names no image").await;
+    append_status(text, &World::new(ISO), "the Pod is new").await;
     for (situation, code, reason, message) in [
         (
             "Pod Security rejects the Pod",
@@ -46,15 +46,14 @@ async fn before_the_build(text: &mut String) {
         ),
         ("the Pod is invalid", 422, "Invalid", "CAUSE"),
     ] {
-        record(text, &rejecting_pods(code, reason, message), situation).await;
+        append_status(text, &rejecting_pods(code, reason, message), situation).await;
     }
     let world = World::new(ISO);
     let owner = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "theirs"}]);
-    world.change(CLAIM, |claim| {
-        *claim =
-            json!({"metadata": {"name": "my-artifacts", "uid": "u", "ownerReferences": owner}});
+    world.change(PVC, |pvc| {
+        *pvc = json!({"metadata": {"name": "my-artifacts", "uid": "u", "ownerReferences": owner}});
     });
-    record(text, &world, "another claim has the name").await;
+    append_status(text, &world, "another claim has the name").await;
     let world = World::new(ISO);
     world.settle().await;
     make_unschedulable(&world);
@@ -63,7 +62,7 @@ async fn before_the_build(text: &mut String) {
         (1801, "no node fits, until the timeout"),
     ] {
         world.change_pod(|pod| pod["metadata"]["creationTimestamp"] = json!(at(-seconds)));
-        record(text, &world, situation).await;
+        append_status(text, &world, situation).await;
     }
 }
 
@@ -80,36 +79,36 @@ async fn in_the_build(text: &mut String) {
     ] {
         let (world, _) = building(ISO).await;
         world.report(phase, 2, &state);
-        record(text, &world, situation).await;
+        append_status(text, &world, situation).await;
     }
     let keep = |pod: &mut Value| pod["metadata"]["finalizers"] = json!(["kubelet"]);
     let (world, _) = building(ISO).await;
     world.change_pod(keep);
     let evicted = json!({"type": "DisruptionTarget", "status": "True", "message": "CAUSE"});
     world.change_pod(|pod| pod["status"]["conditions"] = json!([evicted]));
-    record(text, &world, "the Pod is evicted").await;
+    append_status(text, &world, "the Pod is evicted").await;
     let (world, _) = building(ISO).await;
     world.change_pod(keep);
     world.edit(|artifact| artifact["spec"]["grubConfig"] = json!("x"));
-    record(text, &world, "an edit waits for the previous build").await;
+    append_status(text, &world, "an edit waits for the previous build").await;
 }
 
 async fn after_the_build(text: &mut String) {
     let world = exporting("").await;
-    record(text, &world, "an exporter runs").await;
+    append_status(text, &world, "an exporter runs").await;
     add_pod(&world, "Failed", 22, 10);
     end(&world, "Failed").await;
-    record(text, &world, "an exporter fails").await;
+    append_status(text, &world, "an exporter fails").await;
     let world = exporting("").await;
     *world.events.lock().unwrap() = vec![json!({"metadata": {}, "eventTime": at(-6),
         "type": "Warning", "reason": "FailedCreate", "note": "exceeded quota"})];
     change_job(&world, |job| {
         job["metadata"]["creationTimestamp"] = json!(at(-1801));
     });
-    record(text, &world, "an exporter gets no Pod, until the timeout").await;
+    append_status(text, &world, "an exporter gets no Pod, until the timeout").await;
     let (world, _) = ready(ISO).await;
-    world.remove(CLAIM);
-    record(text, &world, "the claim is deleted").await;
+    world.remove(PVC);
+    append_status(text, &world, "the claim is deleted").await;
 }
 
 #[tokio::test]

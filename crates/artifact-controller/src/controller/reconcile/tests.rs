@@ -9,7 +9,7 @@ use crate::testing::{World, at};
 use api_types::names::{DOWNLOAD_POD, FINALIZER_GO_OPERATOR_OSARTIFACT};
 use api_types::osartifact::{ArtifactPhase, BuildReason};
 
-pub(super) const CLAIM: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/my-artifacts";
+pub(super) const PVC: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/my-artifacts";
 pub(super) const ISO: &str = "{imageName: a, iso: true}";
 /// Number of containers of the builder Pod for [`ISO`].
 const STEPS: usize = 6;
@@ -304,7 +304,7 @@ async fn a_rejection_by_the_api_server_is_reported_and_only_an_invalid_pod_is_fi
 #[tokio::test]
 async fn a_foreign_object_with_a_name_that_the_build_needs_is_left_alone() {
     let world = World::new(ISO);
-    let path = CLAIM;
+    let path = PVC;
     let owner = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "theirs"}]);
     let theirs =
         json!({"metadata": {"name": "my-artifacts", "uid": "u", "ownerReferences": owner}});
@@ -323,13 +323,13 @@ async fn a_foreign_object_with_a_name_that_the_build_needs_is_left_alone() {
 #[tokio::test]
 async fn a_retained_claim_loses_its_owner_and_can_be_used_again() {
     let (world, _) = building(ISO).await;
-    let path = CLAIM;
+    let path = PVC;
     world.edit(|artifact| {
         artifact["metadata"]["annotations"] = json!({"build.kairos.io/retain": "true"});
     });
     world.reconcile().await;
-    let claim = world.object(path).unwrap();
-    assert_eq!(claim["metadata"]["ownerReferences"], json!([]));
+    let pvc = world.object(path).unwrap();
+    assert_eq!(pvc["metadata"]["ownerReferences"], json!([]));
     world.edit(|artifact| artifact["spec"]["grubConfig"] = json!("x"));
     world.settle().await;
     assert_eq!(world.pods().len(), 1, "the next build uses it");
@@ -391,10 +391,10 @@ async fn a_deleted_artifact_loses_only_the_finalizer_of_the_go_operator() {
     });
 }
 
-/// Returns a cluster in which the files are built and their claim is bound, and the status.
+/// Returns a cluster in which the files are built and their PVC is bound, and the status.
 pub(super) async fn ready(spec: &str) -> (World, OSArtifactStatus) {
     let (world, _) = building(spec).await;
-    world.change(CLAIM, |claim| claim["status"] = json!({"phase": "Bound"}));
+    world.change(PVC, |pvc| pvc["status"] = json!({"phase": "Bound"}));
     world.report("Succeeded", 99, &Value::Null);
     let status = world.settle().await;
     assert_eq!(status.phase, Some(ArtifactPhase::Ready), "{status:#?}");
@@ -427,8 +427,8 @@ async fn a_corrected_storage_class_replaces_a_claim_that_was_never_bound() {
         for _ in 0..3 {
             world.settle().await;
         }
-        let claim = world.object(CLAIM).unwrap();
-        assert_eq!(claim["spec"]["storageClassName"], "fast");
+        let pvc = world.object(PVC).unwrap();
+        assert_eq!(pvc["spec"]["storageClassName"], "fast");
         let status = world.settle().await;
         assert_eq!(status.phase, Some(ArtifactPhase::Pending));
         assert_eq!((status.interruptions, world.pods().len()), (None, 1));
@@ -438,27 +438,27 @@ async fn a_corrected_storage_class_replaces_a_claim_that_was_never_bound() {
 #[tokio::test]
 async fn an_edit_never_replaces_a_pending_claim_that_has_had_a_volume() {
     let bindings: [fn(&mut Value); 2] = [
-        |claim| claim["spec"]["volumeName"] = json!("pv-1"),
-        |claim| claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"] = json!("yes"),
+        |pvc| pvc["spec"]["volumeName"] = json!("pv-1"),
+        |pvc| pvc["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"] = json!("yes"),
     ];
     for bind in bindings {
         let world = World::new("{imageName: a, iso: true, volume: {storageClassName: slow}}");
         world.settle().await;
-        world.change(CLAIM, bind);
-        world.change(CLAIM, |claim| claim["status"] = json!({"phase": "Pending"}));
-        let claim = world.object(CLAIM);
+        world.change(PVC, bind);
+        world.change(PVC, |pvc| pvc["status"] = json!({"phase": "Pending"}));
+        let pvc = world.object(PVC);
         world.edit(|artifact| artifact["spec"]["volume"]["storageClassName"] = json!("fast"));
         for _ in 0..3 {
             world.settle().await;
         }
-        assert_eq!(world.object(CLAIM), claim);
+        assert_eq!(world.object(PVC), pvc);
     }
 }
 
 #[tokio::test]
 async fn an_edit_never_replaces_a_bound_claim_and_the_status_says_so() {
     let (world, _) = ready(ISO).await;
-    let claim = world.object(CLAIM);
+    let pvc = world.object(PVC);
     let larger = json!({"requests": {"storage": "50Gi"}});
     world.edit(|artifact| artifact["spec"]["volume"] = json!({"resources": larger}));
     assert_eq!(
@@ -472,9 +472,9 @@ async fn an_edit_never_replaces_a_bound_claim_and_the_status_says_so() {
         warning_reasons(&world.settle().await),
         json!(["ClaimNotUpdated"])
     );
-    assert_eq!(world.object(CLAIM), claim);
+    assert_eq!(world.object(PVC), pvc);
 
-    world.change(CLAIM, |claim| claim["spec"]["resources"] = larger);
+    world.change(PVC, |pvc| pvc["spec"]["resources"] = larger);
     assert_eq!(world.settle().await.warnings, []);
 }
 
@@ -643,7 +643,7 @@ async fn after_the_claim_was_deleted_a_new_retry_builds_again() {
     let (world, first) = ready(ISO).await;
     world.retry("before the deletion");
     world.settle().await;
-    world.remove(CLAIM);
+    world.remove(PVC);
     let status = world.settle().await;
     assert_eq!(status.builder_pod, first.builder_pod);
     assert_eq!((status.claim_name, status.artifacts), (None, vec![]));
@@ -658,7 +658,7 @@ async fn after_the_claim_was_deleted_a_new_retry_builds_again() {
     let status = world.settle().await;
     assert_eq!(status.phase, Some(ArtifactPhase::Pending));
     assert!(world.pods()[0].ends_with(&status.builder_pod.unwrap()));
-    assert!(world.object(CLAIM).is_some());
+    assert!(world.object(PVC).is_some());
 }
 
 #[tokio::test]
@@ -734,8 +734,8 @@ async fn the_finished_builder_pod_does_not_keep_a_deleted_claim() {
         Next::OnChange,
         "claims are not watched"
     );
-    world.change(CLAIM, |claim| {
-        claim["metadata"]["deletionTimestamp"] = json!(at(0));
+    world.change(PVC, |pvc| {
+        pvc["metadata"]["deletionTimestamp"] = json!(at(0));
     });
     let status = world.settle().await;
     assert_eq!(world.pods(), [""; 0]);

@@ -17,7 +17,7 @@ use super::pod_status;
 
 /// A Pod that has been idle for less than this is starting normally.
 const NORMAL_START: SignedDuration = SignedDuration::from_secs(5);
-/// Set by Kubernetes on a claim once it has been bound.
+/// Set by Kubernetes on a PVC once it has been bound.
 const ANNOTATION_BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 
 /// An OSArtifact and its objects, as the API server had them at `now`.
@@ -28,8 +28,8 @@ pub(crate) struct Observed<'a> {
     pub(crate) pods: Vec<Pod>,
     /// The Jobs that the OSArtifact owns.
     pub(crate) jobs: Vec<Job>,
-    /// The claim with the name that the controller uses, whoever owns it.
-    pub(crate) claim: Option<PersistentVolumeClaim>,
+    /// The PVC with the name that the controller uses, whoever owns it.
+    pub(crate) pvc: Option<PersistentVolumeClaim>,
     /// The Events about the [`Self::stalled_objects`], by UID.
     pub(crate) events: BTreeMap<String, Vec<Event>>,
     /// The objects that this reconcile failed to create, by name.
@@ -94,35 +94,35 @@ impl Observed<'_> {
         self.pods.iter().filter(move |pod| is_owned_by(*pod, job))
     }
 
-    /// Returns the claim, unless it is missing or being deleted.
-    pub(crate) fn live_claim(&self) -> Option<&PersistentVolumeClaim> {
-        let claim = self.claim.as_ref();
-        claim.filter(|claim| claim.metadata.deletion_timestamp.is_none())
+    /// Returns the PVC, unless it is missing or being deleted.
+    pub(crate) fn live_pvc(&self) -> Option<&PersistentVolumeClaim> {
+        let pvc = self.pvc.as_ref();
+        pvc.filter(|pvc| pvc.metadata.deletion_timestamp.is_none())
     }
 
-    /// Returns the claim, if it is waiting for a volume. One that has lost its volume is in phase
+    /// Returns the PVC, if it is waiting for a volume. One that has lost its volume is in phase
     /// `Lost`.
-    pub(crate) fn unbound_claim(&self) -> Option<&PersistentVolumeClaim> {
-        self.live_claim().filter(|claim| {
-            let phase = claim
+    pub(crate) fn unbound_pvc(&self) -> Option<&PersistentVolumeClaim> {
+        self.live_pvc().filter(|pvc| {
+            let phase = pvc
                 .status
                 .as_ref()
                 .and_then(|status| status.phase.as_deref());
-            // The placeholder of an unreadable claim has no phase either.
-            matches!(phase, None | Some("Pending")) && unreadable_reason(*claim).is_none()
+            // The placeholder of an unreadable PVC has no phase either.
+            matches!(phase, None | Some("Pending")) && unreadable_reason(*pvc).is_none()
         })
     }
 
-    /// Reports whether the claim certainly holds no data. The phase alone does not show that: it is
-    /// written after the binding, and a claim restored from a backup starts as `Pending`.
-    pub(crate) fn is_claim_never_bound(&self) -> bool {
-        self.unbound_claim().is_some_and(|claim| {
-            let volume = claim
+    /// Reports whether the PVC certainly holds no data. The phase alone does not show that: it is
+    /// written after the binding, and a PVC restored from a backup starts as `Pending`.
+    pub(crate) fn is_pvc_never_bound(&self) -> bool {
+        self.unbound_pvc().is_some_and(|pvc| {
+            let volume = pvc
                 .spec
                 .as_ref()
                 .and_then(|spec| spec.volume_name.as_deref());
             volume.is_none_or(str::is_empty)
-                && !claim.annotations().contains_key(ANNOTATION_BIND_COMPLETED)
+                && !pvc.annotations().contains_key(ANNOTATION_BIND_COMPLETED)
         })
     }
 
@@ -146,7 +146,7 @@ impl Observed<'_> {
         pods.retain(|pod| self.stalled_since(pod).is_some());
         for pod in pods {
             match pod_status::unschedulable(pod) {
-                Some(_) => stalled.extend(self.unbound_claim().map(Resource::meta)),
+                Some(_) => stalled.extend(self.unbound_pvc().map(Resource::meta)),
                 None => stalled.push(&pod.metadata),
             }
         }

@@ -125,7 +125,7 @@ pub(crate) fn is_built(status: &OSArtifactStatus) -> bool {
     conditions::is_true(&status.conditions, types::BUILT)
 }
 
-/// Reports whether the files of a finished build were deleted with the controller's claim.
+/// Reports whether the files of a finished build were deleted with the controller's PVC.
 pub(crate) fn are_files_lost(artifact: &OSArtifact, status: &OSArtifactStatus) -> bool {
     artifact.spec.own_volume().is_none() && status.claim_name.is_none()
 }
@@ -140,7 +140,7 @@ pub(crate) fn reason(status: &OSArtifactStatus) -> BuildReason {
 /// Returns the message of phase Ready: which files there are, and where.
 pub(crate) fn ready_message(artifact: &OSArtifact, status: &OSArtifactStatus) -> String {
     let location = match (&status.claim_name, artifact.spec.own_volume()) {
-        (Some(claim), _) => format!("claim {claim}"),
+        (Some(pvc), _) => format!("claim {pvc}"),
         (None, volume) => format!("volume {}", volume.map_or("", |volume| &volume.name)),
     };
     if status.artifacts.is_empty() {
