@@ -75,7 +75,7 @@ pub(crate) struct Context {
     /// The nodes whose evictions have to wait.
     pub eviction_throttles: EvictionThrottles,
     /// Held from the check that a node's PDBs are not busy until its claim, which makes them busy.
-    pub budget_claims: Mutex<()>,
+    pub pdb_lock: Mutex<()>,
     /// Metrics.
     pub metrics: Metrics,
     /// When this process became the leader. Earlier time does not count against timeouts.

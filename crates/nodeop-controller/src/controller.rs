@@ -137,7 +137,7 @@ fn new_context(requests: Requests, caches: Caches, metrics: Metrics, args: Args)
         heartbeats: Heartbeats::default(),
         eviction_throttles: EvictionThrottles::default(),
         drain_memory: DrainMemory::default(),
-        budget_claims: tokio::sync::Mutex::default(),
+        pdb_lock: tokio::sync::Mutex::default(),
         cluster: OnceCell::new(),
     }
 }

@@ -9,12 +9,12 @@
 //! May use `workloads`, `observe` and what they use.
 
 mod blocked;
-pub(crate) mod budgets;
 mod choose;
 mod evict;
 mod facts;
 mod last_ready;
 mod losses;
+pub(crate) mod pdb;
 mod plan;
 mod pod;
 mod read;

@@ -144,12 +144,12 @@ async fn a_flood_of_pods_fails_the_node_instead_of_exhausting_memory() {
 fn flood_with_pdbs(world: &World, operator: &str) {
     let requirement = json!({"key": "a", "operator": operator, "values": ["x".repeat(8000)]});
     for number in 0..1200 {
-        let budget = json!({
+        let pdb = json!({
             "metadata": {"name": number.to_string(), "namespace": "tenant"},
             "spec": {"selector": {"matchExpressions": [requirement]}},
         });
         let path = format!("/apis/policy/v1/namespaces/tenant/poddisruptionbudgets/{number}");
-        world.put(&path, budget);
+        world.put(&path, pdb);
     }
 }
 

@@ -49,7 +49,7 @@ use crate::state::observed::{
 const LABEL_VALUE_LENGTH: usize = 63;
 /// Characters of the NodeOp's name, and of the node's name, in the name of a Job. With the hash and
 /// the suffix of a Pod, the name must fit into a label value.
-const SHOWN: usize = 22;
+const MAX_NAME_PART_LENGTH: usize = 22;
 const AGENT_VOLUME: &str = "agent";
 const HOST_VOLUME: &str = "host-root";
 const REBOOT_SUFFIX: &str = "reboot";
@@ -124,7 +124,7 @@ fn name_of(node_op: &NodeOp, part: &str, work: &str) -> String {
     let shown = |name: &str| {
         // A dot would split the hostname of the Pod into several labels.
         let plain = name.replace('.', "-");
-        plain[..plain.floor_char_boundary(SHOWN)]
+        plain[..plain.floor_char_boundary(MAX_NAME_PART_LENGTH)]
             .trim_matches('-')
             .to_owned()
     };
@@ -183,13 +183,18 @@ fn pod(
     mesh::disable_injection(&mut metadata);
     Pod {
         metadata,
-        spec: Some(bound(node_op, node, settings, spec)),
+        spec: Some(with_common_fields(node_op, node, settings, spec)),
         status: None,
     }
 }
 
 /// Adds what the specs of all Pods have in common.
-fn bound(node_op: &NodeOp, node: &str, settings: &BuildSettings, spec: PodSpec) -> PodSpec {
+fn with_common_fields(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    spec: PodSpec,
+) -> PodSpec {
     PodSpec {
         node_name: Some(node.to_owned()),
         // A `NoExecute` taint evicts bound Pods too.
@@ -253,12 +258,12 @@ pub fn job(
         environment.push(variable(ENV_NODE_IS_UNVERIFIED, "yes"));
     }
     let metadata = metadata(node_op, node, job_name(node_op, node), None);
-    let mut of_pod = ObjectMeta {
+    let mut pod_metadata = ObjectMeta {
         labels: metadata.labels.clone(),
         annotations: metadata.annotations.clone(),
         ..ObjectMeta::default()
     };
-    mesh::disable_injection(&mut of_pod);
+    mesh::disable_injection(&mut pod_metadata);
     let pod_spec = PodSpec {
         init_containers: boot_id_check.map(|container| vec![container]),
         containers: vec![command],
@@ -267,8 +272,8 @@ pub fn job(
     };
     let pod_spec = with_inputs(spec, with_mounted_agent(spec, settings, pod_spec));
     let template = PodTemplateSpec {
-        metadata: Some(of_pod),
-        spec: Some(bound(node_op, node, settings, pod_spec)),
+        metadata: Some(pod_metadata),
+        spec: Some(with_common_fields(node_op, node, settings, pod_spec)),
     };
     Job {
         metadata,
@@ -403,8 +408,11 @@ pub fn preflight_pod(
                 .privileged = Some(true);
         }
         let environment = container.env.get_or_insert_default();
-        environment.extend(about_cluster(node_op, node, nodes, api_server_version));
-        environment.extend(about_arrival(node_op, nodes.get(node).map(AsRef::as_ref)));
+        environment.extend(cluster_variables(node_op, node, nodes, api_server_version));
+        environment.extend(new_node_variables(
+            node_op,
+            nodes.get(node).map(AsRef::as_ref),
+        ));
         containers.push(container);
     }
     // The last one is the main container, and says what became of the Pod.
@@ -457,7 +465,7 @@ fn image_containers(node_op: &NodeOp, settings: &BuildSettings) -> Vec<Container
             image,
             image_pull_policy: policy.map(|policy| policy.to_string()),
             command: Some(vec![MOUNTED_AGENT_PATH.to_owned()]),
-            args: Some(plain(&["image", "--program", program])),
+            args: Some(escape_arguments(&["image", "--program", program])),
             ..agent_container(spec, settings, &[])
         }));
     }
@@ -466,7 +474,7 @@ fn image_containers(node_op: &NodeOp, settings: &BuildSettings) -> Vec<Container
 
 /// Returns what a preflight cannot find out without a token: the role of its node, the versions of
 /// Kubernetes in the cluster, and whether other nodes take the Pods of its node.
-fn about_cluster(
+fn cluster_variables(
     node_op: &NodeOp,
     node: &str,
     nodes: &BTreeMap<String, Arc<Node>>,
@@ -497,7 +505,7 @@ fn about_cluster(
 }
 
 /// Returns what tells a preflight that its node came to the operation late.
-fn about_arrival(node_op: &NodeOp, node: Option<&Node>) -> impl Iterator<Item = EnvVar> {
+fn new_node_variables(node_op: &NodeOp, node: Option<&Node>) -> impl Iterator<Item = EnvVar> {
     let created = node.and_then(Node::creation_timestamp);
     let created =
         created.map(|time| variable(ENV_NODE_CREATED_AT, &time.0.as_second().to_string()));
@@ -564,7 +572,7 @@ pub(crate) fn verify_pod_name(node_op: &NodeOp, node: &str) -> String {
 /// The agent enforces it by the node's clock, which also stops a Pod that starts late. The agent
 /// and the kubelet enforce it as a duration too, in case that clock is behind.
 #[derive(Clone, Copy, Debug)]
-pub struct RebootLimit {
+pub struct RebootDeadline {
     /// The time, on the node's clock if that is ahead of the controller's.
     pub not_after: Timestamp,
     /// Seconds from now until then. At least 1.
@@ -583,7 +591,7 @@ pub fn reboot_pod(
     node: &str,
     settings: &BuildSettings,
     boot: &str,
-    limit: RebootLimit,
+    limit: RebootDeadline,
 ) -> Pod {
     let not_after = format!("--not-after={}", limit.not_after.as_second());
     let seconds = format!("--limit-seconds={}", limit.seconds);
@@ -611,15 +619,15 @@ pub fn reboot_pod(
 /// it of the `CronJob`. It belongs to the NodeOp.
 pub fn pre_rollout_job(node_op: &NodeOp, cron_job: CronJob) -> Job {
     let template = cron_job.spec.job_template;
-    let of_template = template.metadata.unwrap_or_default();
+    let template_metadata = template.metadata.unwrap_or_default();
     let mut metadata = metadata(node_op, "", pre_rollout_job_name(node_op), None);
     let labels = metadata.labels.get_or_insert_default();
     labels.remove(LABEL_NODE);
-    let mut all = of_template.labels.unwrap_or_default();
+    let mut all = template_metadata.labels.unwrap_or_default();
     all.append(labels);
     *labels = all;
     let annotations = metadata.annotations.get_or_insert_default();
-    annotations.extend(of_template.annotations.unwrap_or_default());
+    annotations.extend(template_metadata.annotations.unwrap_or_default());
     annotations.insert(ANNOTATION_INSTANTIATE.to_owned(), "manual".to_owned());
     Job {
         metadata,
@@ -702,7 +710,7 @@ fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&st
         image: agent_image(spec, settings).map(str::to_owned),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         command: Some(vec![AGENT_PATH.to_owned()]),
-        args: Some(plain(arguments)),
+        args: Some(escape_arguments(arguments)),
         resources: Some(resources(spec.pod_resources.reboot_resources.as_ref())),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         ..Container::default()
@@ -710,7 +718,7 @@ fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&st
 }
 
 /// Returns these arguments as they are: the kubelet replaces `$(NAME)`, and turns `$$` into `$`.
-fn plain(arguments: &[&str]) -> Vec<String> {
+fn escape_arguments(arguments: &[&str]) -> Vec<String> {
     arguments
         .iter()
         .map(|argument| argument.replace('$', "$$"))

@@ -41,7 +41,7 @@ use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
 use crate::state::image;
 use crate::state::observed::annotation;
 use crate::state::requeue::{Outcome, after_pass, requeue};
-use crate::state::timeouts::Observed;
+use crate::state::timeouts::ObservedTime;
 use crate::teardown::deletion;
 
 /// Number of nodes that are reconciled concurrently.
@@ -290,17 +290,17 @@ async fn observe<'a>(
         earlier_node: None,
         repairs: BTreeSet::new(),
         next_repair: None,
-        blamed: Mutex::default(),
+        failed_upgraded_nodes: Mutex::default(),
         has_stopped: false,
         stalled_for: None,
         is_control_plane_pending: false,
         is_replaced: is_replaced(node_op),
-        observed: Observed {
+        observed: ObservedTime {
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
             outages: context.outages.past(),
         },
         image: Mutex::new(image::recorded(node_op).cloned()),
-        budgets: Mutex::default(),
+        pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
         now,
@@ -424,7 +424,7 @@ async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entr
             }
         }
     }
-    for (name, failed) in mem::take(&mut *pass.blamed.lock().await) {
+    for (name, failed) in mem::take(&mut *pass.failed_upgraded_nodes.lock().await) {
         // A node that has just rebooted is verified again, and gets its result from that.
         if entries.get(&name).is_none_or(is_finished) {
             entries.insert(name, failed);

@@ -150,7 +150,7 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
         heartbeats: Heartbeats::default(),
         eviction_throttles: EvictionThrottles::default(),
         drain_memory: DrainMemory::default(),
-        budget_claims: tokio::sync::Mutex::default(),
+        pdb_lock: tokio::sync::Mutex::default(),
         cluster: OnceCell::new(),
     }
 }

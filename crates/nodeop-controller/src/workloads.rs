@@ -4,17 +4,17 @@
 //! before its command for their `replacements` on upgraded nodes, and in the `soak` after its
 //! reboot. Both waits have three stages:
 //!
-//! 1. `read` counts the Pods of the recorded workloads into a `census`.
-//! 2. `judge` turns the census into a verdict. **Start there** to learn the rules.
-//! 3. The wait acts on the verdict, and `blame` fails the nodes on which Pods do not start.
+//! 1. `read` counts the Pods of the recorded workloads into a `counts`.
+//! 2. `evaluate` turns the census into a verdict. **Start there** to learn the rules.
+//! 3. The wait acts on the verdict, and `fail_nodes` fails the nodes on which Pods do not start.
 //!
 //! May use `observe` and what it uses.
 
-mod blame;
-pub(crate) mod budget_lock;
-mod census;
 pub(crate) mod claim;
-mod judge;
+mod counts;
+mod evaluate;
+mod fail_nodes;
+pub(crate) mod pdb_lock;
 pub(crate) mod pods;
 pub(crate) mod read;
 pub(crate) mod record;

@@ -21,7 +21,7 @@ pub(crate) const SMALL_RESERVATIONS: usize = 8;
 const SMALL_BYTES: usize = 3 << 20;
 const LARGE_BYTES: usize = 32 << 20;
 /// Limit of the PDBs that the nodes of one pass share.
-const BUDGET_CACHE_BYTES: usize = 2 << 20;
+const PDB_CACHE_BYTES: usize = 2 << 20;
 
 /// The size of a [`Reservation`].
 #[derive(Clone, Copy, Debug)]
@@ -98,13 +98,13 @@ impl Reservation {
 
 /// The PodDisruptionBudgets that the drains of one pass share, to save a list for each node.
 #[derive(Debug, Default)]
-pub(crate) struct BudgetCache {
+pub(crate) struct PdbCache {
     /// The namespaces that have been listed, with all their PDBs.
     namespaces: BTreeMap<String, Vec<PodDisruptionBudget>>,
     used_bytes: usize,
 }
 
-impl BudgetCache {
+impl PdbCache {
     /// Returns all PDBs of a namespace, if they are cached.
     pub(crate) fn get(&self, namespace: &str) -> Option<&[PodDisruptionBudget]> {
         self.namespaces.get(namespace).map(Vec::as_slice)
@@ -121,15 +121,15 @@ impl BudgetCache {
     }
 
     /// Adds a PDB. If it does not fit, its namespace is no longer cached.
-    pub(crate) fn insert(&mut self, budget: &PodDisruptionBudget) {
-        let namespace = budget.namespace().unwrap_or_default();
-        let Some(budgets) = self.namespaces.get_mut(&namespace) else {
+    pub(crate) fn insert(&mut self, pdb: &PodDisruptionBudget) {
+        let namespace = pdb.namespace().unwrap_or_default();
+        let Some(pdbs) = self.namespaces.get_mut(&namespace) else {
             return;
         };
-        self.used_bytes += estimate_bytes(budget);
-        budgets.push(budget.clone());
-        if self.used_bytes > BUDGET_CACHE_BYTES {
-            self.used_bytes -= budgets.iter().map(estimate_bytes).sum::<usize>();
+        self.used_bytes += estimate_bytes(pdb);
+        pdbs.push(pdb.clone());
+        if self.used_bytes > PDB_CACHE_BYTES {
+            self.used_bytes -= pdbs.iter().map(estimate_bytes).sum::<usize>();
             self.namespaces.remove(&namespace);
         }
     }

@@ -9,12 +9,12 @@ use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
 use operator_runtime::api::Result;
 
-use super::budgets;
+use super::pdb;
 use super::plan::DrainPlan;
-use super::pod::{claims, is_late};
+use super::pod::{is_late, pvc_names};
 use super::rules::Rule;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::stall::{self, PATIENCE};
+use crate::state::stall::{self, STALL_THRESHOLD};
 use crate::workloads::pods::{is_available, readiness_changed_at};
 use crate::workloads::read::{Scope, visit_pods};
 use crate::workloads::unready::Cause;
@@ -34,15 +34,14 @@ impl DrainPlan {
     ) -> Result<bool> {
         let denied = || self.choice.evict.iter().map(|(pod, _)| pod);
         let needs_operator = denied().any(|pod| {
-            budgets::custom_owner(&pod.metadata).is_some()
-                || budgets::is_managed(&self.budgets, pod)
+            pdb::custom_owner(&pod.metadata).is_some() || pdb::is_managed(&self.pdbs, pod)
         });
         let patience = match entry.reason {
             // It stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
             // Longhorn's PDB stays closed while the drain itself delays a Pod with a volume.
             _ if needs_operator && self.delays_pod_with_volume() => return Ok(true),
-            _ if needs_operator => PATIENCE,
+            _ if needs_operator => STALL_THRESHOLD,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
             _ => SignedDuration::ZERO,
         };
@@ -52,9 +51,9 @@ impl DrainPlan {
 
         // A primary waits for a replica that has another PDB, and a Ceph monitor for a Pod of
         // another Deployment.
-        let workloads: BTreeSet<Workload> = denied().filter_map(Workload::of).collect();
+        let workloads: BTreeSet<Workload> = denied().filter_map(Workload::for_pod).collect();
         let namespaces: BTreeSet<String> = self
-            .budgets
+            .pdbs
             .iter()
             .filter_map(ResourceExt::namespace)
             .collect();
@@ -62,11 +61,8 @@ impl DrainPlan {
         for namespace in &namespaces {
             let examine = |workload: Workload, pod: &Pod| {
                 let is_awaited = workloads.contains(&workload)
-                    || self
-                        .budgets
-                        .iter()
-                        .any(|budget| budgets::selects(budget, pod));
-                is_any_coming |= is_awaited && is_on_its_way(pass, entry, pod);
+                    || self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod));
+                is_any_coming |= is_awaited && may_become_ready_soon(pass, entry, pod);
             };
             visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
             if is_any_coming {
@@ -79,15 +75,15 @@ impl DrainPlan {
     /// Reports whether a Pod with a volume is evicted only when some replacement is Ready.
     fn delays_pod_with_volume(&self) -> bool {
         let choice = &self.choice;
-        let has_claim = |(pod, _): &(Pod, _)| claims(pod).next().is_some();
+        let has_pvc = |(pod, _): &(Pod, _)| pvc_names(pod).next().is_some();
         let frees_volume = |(_, rule): &(Pod, Rule)| *rule == Rule::FreesVolume;
-        choice.last_ready.iter().any(has_claim)
+        choice.last_ready.iter().any(has_pvc)
             || (!choice.last_ready.is_empty() && choice.evict.iter().any(frees_volume))
     }
 }
 
 /// Reports whether the Pod or its replacement will soon count for its PDB, as far as one can tell.
-fn is_on_its_way(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
+fn may_become_ready_soon(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
     if pod.metadata.deletion_timestamp.is_some() {
         return !is_late(pod, pass.now);
     }
@@ -99,7 +95,7 @@ fn is_on_its_way(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> 
         return entry.reason.is_some() && has_changed_within(REACTION_TIME);
     }
     let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
-    match Cause::of(pod) {
+    match Cause::from_pod(pod) {
         Cause::Preparing(_) | Cause::Running | Cause::JustStarted => {
             has_changed_within(timeout.max(MIN_START_TIME))
         }

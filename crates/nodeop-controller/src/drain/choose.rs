@@ -6,9 +6,9 @@ use api_types::nodeop::NodeReason;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
-use super::budgets;
 use super::facts::Facts;
-use super::pod::{RemainingPod, claims, counted, is_late};
+use super::pdb;
+use super::pod::{RemainingPod, describe_pods, is_late, pvc_names};
 use super::rules::{Action, Rule};
 use crate::workloads::pods::is_available;
 use crate::workloads::workload::{ReadyCounts, Workload};
@@ -32,13 +32,13 @@ pub(super) struct PodChoice {
     /// Pods that the options forbid evicting, and that may not stay either.
     pub forbidden: Vec<RemainingPod>,
     /// The kept and held Pods that have a volume claim.
-    pub with_claims: Vec<RemainingPod>,
+    pub with_pvcs: Vec<RemainingPod>,
     /// The workloads that have a Pod here whose PDB requires Pods.
     pub protected: BTreeSet<Workload>,
     /// How many Ready Pods of each workload have to leave.
     pub leaving_ready: ReadyCounts,
     /// The PDBs of the Pods that cannot run until the node is back, as `namespace/name`.
-    pub staying_budgets: BTreeSet<String>,
+    pub staying_pdbs: BTreeSet<String>,
     /// How many of those Pods are Ready, by workload.
     pub staying_ready: ReadyCounts,
     /// True if some of those Pods are evicted.
@@ -49,17 +49,17 @@ pub(super) struct PodChoice {
 pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
     let mut choice = PodChoice::default();
     for pod in pods {
-        let rule = Rule::of(&pod, facts);
+        let rule = Rule::for_pod(&pod, facts);
         if facts.constraints.goes_down_with_node(&pod, facts.target) {
             let losses = facts.losses_of(&pod);
             choice
-                .staying_budgets
-                .extend(losses.iter().map(|loss| budgets::full_name(loss.budget)));
+                .staying_pdbs
+                .extend(losses.iter().map(|loss| pdb::full_name(loss.pdb)));
             count_if_ready(&mut choice.staying_ready, &pod);
             choice.evicts_pinned |= rule.action() == Action::Evict;
         }
-        if budgets::is_protected(&facts.constraints.budgets, &pod) {
-            choice.protected.extend(Workload::of(&pod));
+        if pdb::is_protected(&facts.constraints.pdbs, &pod) {
+            choice.protected.extend(Workload::for_pod(&pod));
         }
         choice.add(pod, rule, facts);
     }
@@ -68,7 +68,7 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
 
 fn count_if_ready(counts: &mut ReadyCounts, pod: &Pod) {
     if is_available(pod)
-        && let Some(workload) = Workload::of_long_running(pod)
+        && let Some(workload) = Workload::for_long_running_pod(pod)
     {
         *counts.entry(workload).or_default() += 1;
     }
@@ -105,15 +105,14 @@ impl PodChoice {
         let left = if is_available(pod)
             && let Some(loss) = losses.iter().find(|loss| loss.delays_restart(pod))
         {
-            let budget = budgets::display(loss.budget);
-            let why =
-                format!("{why}, and it restarts in place when more Pods of {budget} are Ready");
+            let pdb = pdb::display(loss.pdb);
+            let why = format!("{why}, and it restarts in place when more Pods of {pdb} are Ready");
             RemainingPod::blocked(pod, why)
         } else {
             RemainingPod::new(pod, why)
         };
-        if claims(pod).next().is_some() {
-            self.with_claims.push(left.clone());
+        if pvc_names(pod).next().is_some() {
+            self.with_pvcs.push(left.clone());
         }
         if left.is_blocked {
             self.held.push(left);
@@ -185,17 +184,17 @@ impl KeptPods {
 /// Returns what would block the drain permanently, if something does.
 pub(super) fn permanent_blocker(
     choice: &PodChoice,
-    budgets: &[PodDisruptionBudget],
+    pdbs: &[PodDisruptionBudget],
 ) -> Option<(NodeReason, String)> {
     if !choice.forbidden.is_empty() {
-        let pods = counted(&choice.forbidden);
+        let pods = describe_pods(&choice.forbidden);
         let message = format!("the drain may not evict {pods}");
         return Some((NodeReason::DrainForbidden, message));
     }
     let blocked = choice.evict.iter().filter_map(|(pod, _)| {
-        let why = budgets::permanent_blocker(&budgets::covering(budgets, pod), pod)?;
+        let why = pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod)?;
         Some(RemainingPod::blocked(pod, why))
     });
     let blocked: Vec<RemainingPod> = blocked.collect();
-    (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, counted(&blocked)))
+    (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, describe_pods(&blocked)))
 }

@@ -11,9 +11,9 @@ use operator_runtime::names::truncate;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
-use super::budgets;
+use super::pdb;
 use super::plan::DrainPlan;
-use super::pod::{RemainingPod, counted};
+use super::pod::{RemainingPod, describe_pods};
 use super::rules::Rule;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -26,7 +26,7 @@ const EVICTIONS_IN_FLIGHT: usize = 8;
 const MAX_DENIAL_BYTES: usize = 250;
 /// Cause in a 429 by a PodDisruptionBudget. A 429 without it is throttling.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/#how-api-initiated-eviction-works>
-const CAUSE_BUDGET: &str = "DisruptionBudget";
+const CAUSE_PDB: &str = "DisruptionBudget";
 /// Why a Pod is left after a 429 with `Retry-After`.
 const THROTTLED: &str = "the API server is throttling evictions";
 /// Priority classes of Pods that others depend on, such as storage and DNS.
@@ -60,7 +60,7 @@ impl Drain {
         };
         (
             reason,
-            format!("The drain waits for {}.", counted(&self.left)),
+            format!("The drain waits for {}.", describe_pods(&self.left)),
         )
     }
 }
@@ -141,14 +141,17 @@ impl DrainPlan {
             tracing::info!(pod_namespace, pod = name(pod), rule, why, "evicted a pod");
             return RemainingPod::new(pod, "terminating");
         };
-        if let Some(delay) = error.retry_after().filter(|_| !may_be_budget(&error)) {
+        if let Some(delay) = error
+            .retry_after()
+            .filter(|_| !may_be_denied_by_pdb(&error))
+        {
             context.eviction_throttles.throttle(node, delay);
         }
-        let mut left = not_evicted(pod, &error, &self.budgets);
+        let mut left = not_evicted(pod, &error, &self.pdbs);
         // Longhorn lifts its PDB only when no volume is attached to the node.
-        if let Some(kept) = self.choice.with_claims.first()
-            && budgets::may_await_detach(&self.budgets, pod)
-            && may_be_budget(&error)
+        if let Some(kept) = self.choice.with_pvcs.first()
+            && pdb::may_await_detach(&self.pdbs, pod)
+            && may_be_denied_by_pdb(&error)
         {
             left.why = format!(
                 "{}, and it may be waiting for the volume of {}, which stays: {}",
@@ -178,10 +181,10 @@ fn is_critical(pod: &Pod) -> bool {
 pub(super) fn not_evicted(
     pod: &Pod,
     error: &ApiError,
-    budgets: &[PodDisruptionBudget],
+    pdbs: &[PodDisruptionBudget],
 ) -> RemainingPod {
-    if may_be_budget(error)
-        && let Some(why) = budgets::explain(&budgets::covering(budgets, pod), pod)
+    if may_be_denied_by_pdb(error)
+        && let Some(why) = pdb::explain(&pdb::covering(pdbs, pod), pod)
     {
         return RemainingPod::blocked(pod, why);
     }
@@ -208,7 +211,7 @@ pub(super) fn not_evicted(
 
 /// Reports whether a PodDisruptionBudget may be the cause: either the error names it, or several
 /// PDBs select the Pod, which results in a 500 without a cause.
-fn may_be_budget(error: &ApiError) -> bool {
+fn may_be_denied_by_pdb(error: &ApiError) -> bool {
     let Some(status) = error.status() else {
         return false;
     };
@@ -217,7 +220,7 @@ fn may_be_budget(error: &ApiError) -> bool {
         .iter()
         .flat_map(|details| &details.causes)
         .map(|cause| cause.reason.as_str());
-    error.is(ErrorKind::Internal) || reasons.any(|reason| reason == CAUSE_BUDGET)
+    error.is(ErrorKind::Internal) || reasons.any(|reason| reason == CAUSE_PDB)
 }
 
 /// Returns the eviction of a Pod. It names the UID, so that a later Pod of the same name is safe.

@@ -10,9 +10,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 
-use super::budgets;
 use super::losses::Loss;
-use super::pod::{ANNOTATION_MIRROR, claims, is_daemon, is_terminal, volumes};
+use super::pdb;
+use super::pod::{ANNOTATION_MIRROR, is_daemon, is_terminal, pvc_names, volumes};
 use crate::observe::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller, phase};
 use crate::state::placement;
@@ -22,7 +22,7 @@ use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};
 const LABEL_APP: &str = "app.kubernetes.io/name";
 
 /// Namespace and name of a `PersistentVolumeClaim`.
-pub(super) type ClaimName = (String, String);
+pub(super) type PvcName = (String, String);
 
 /// Everything that the rule of a Pod depends on, besides the Pod itself.
 pub(super) struct Facts<'a> {
@@ -34,15 +34,15 @@ pub(super) struct Facts<'a> {
     /// are not being drained.
     pub served_elsewhere: BTreeSet<Workload>,
     /// The attached volumes, if an operator on the node may be waiting for them to be detached.
-    pub awaited_volumes: BTreeSet<ClaimName>,
+    pub awaited_volumes: BTreeSet<PvcName>,
     /// For each workload that waits for a replacement, the name of its last Ready Pod.
     pub last_ready: BTreeMap<Workload, String>,
 }
 
 impl Facts<'_> {
     /// Returns the PDBs that the API server would apply to an eviction of the Pod.
-    pub(super) fn budgets_of(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
-        budgets::covering(&self.constraints.budgets, pod)
+    pub(super) fn pdbs_of(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
+        pdb::covering(&self.constraints.pdbs, pod)
     }
 
     /// Returns the PDBs that have to allow the Pod to be down until its node is back.
@@ -61,10 +61,10 @@ impl Facts<'_> {
         });
         self.losses
             .iter()
-            .filter(|loss| budgets::selects(loss.budget, pod))
+            .filter(|loss| pdb::selects(loss.pdb, pod))
             .filter(|loss| {
-                budgets::custom_resource(loss.budget, pod).is_some()
-                    || (has_peers && budgets::requires_pods(loss.budget))
+                pdb::custom_resource(loss.pdb, pod).is_some()
+                    || (has_peers && pdb::requires_pods(loss.pdb))
             })
             .collect()
     }
@@ -120,8 +120,8 @@ impl Target<'_> {
     /// Reports whether the Pod belongs to a NodeOp, or runs this controller.
     pub(super) fn is_own(&self, pod: &Pod) -> bool {
         let owner = OwnerId::named_by(&pod.metadata);
-        let of_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
-        of_operation || self.own_deployment(pod) == Some(env!("CARGO_PKG_NAME"))
+        let belongs_to_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
+        belongs_to_operation || self.own_deployment(pod) == Some(env!("CARGO_PKG_NAME"))
     }
 
     /// Returns the one of [`OWN_DEPLOYMENTS`] to which the Pod belongs.
@@ -165,10 +165,10 @@ impl Target<'_> {
     pub(super) fn fits_elsewhere(
         &self,
         pod: &Pod,
-        affinities: &HashMap<ClaimName, NodeSelector>,
+        affinities: &HashMap<PvcName, NodeSelector>,
     ) -> bool {
-        let affinities: Vec<NodeSelector> = claims(pod)
-            .filter_map(|claim| affinities.get(&claim))
+        let affinities: Vec<NodeSelector> = pvc_names(pod)
+            .filter_map(|pvc| affinities.get(&pvc))
             .cloned()
             .collect();
         !is_daemon(pod)
@@ -182,9 +182,9 @@ impl Target<'_> {
 #[derive(Default)]
 pub(super) struct Constraints {
     /// The PodDisruptionBudgets that select a Pod of the node.
-    pub budgets: Vec<PodDisruptionBudget>,
+    pub pdbs: Vec<PodDisruptionBudget>,
     /// The node affinity of each volume.
-    pub volumes: HashMap<ClaimName, NodeSelector>,
+    pub volumes: HashMap<PvcName, NodeSelector>,
     /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
     pub bound: BTreeSet<Workload>,
 }
@@ -202,8 +202,8 @@ pub(super) enum Mobility {
 
 impl Constraints {
     pub(super) fn mobility(&self, pod: &Pod, target: &Target<'_>) -> Mobility {
-        let is_bound =
-            Workload::of_long_running(pod).is_some_and(|workload| self.bound.contains(&workload));
+        let is_bound = Workload::for_long_running_pod(pod)
+            .is_some_and(|workload| self.bound.contains(&workload));
         // Without a reboot, each bound Pod is evicted once, as `kubectl drain` does.
         if target.has_passed_cordon(pod) || (is_bound && (target.reboots || target.is_new(pod))) {
             Mobility::Returns
@@ -222,7 +222,7 @@ impl Constraints {
         }
         match self.mobility(pod, target) {
             Mobility::Returns => true,
-            _ if budgets::hold_broken_pod(&self.budgets, pod) => false,
+            _ if pdb::blocks_unready_pod(&self.pdbs, pod) => false,
             Mobility::Pinned => true,
             Mobility::Movable => target.forbidding_option(pod).is_some(),
         }

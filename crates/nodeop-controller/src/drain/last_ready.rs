@@ -11,15 +11,15 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::facts::{Constraints, Mobility, Target};
-use super::pod::claims;
-use super::{budgets, read};
+use super::pod::pvc_names;
+use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{is_schedulable, name};
 use crate::state::stall;
 use crate::workloads::pods::{is_available, is_steady, node_of};
 use crate::workloads::read::{Scope, desired, visit_pods};
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::replacements;
 use crate::workloads::workload::Workload;
 
@@ -27,7 +27,7 @@ use crate::workloads::workload::Workload;
 pub(super) fn replicated(
     spec: &NodeOpSpec,
     target: &Target<'_>,
-    record: &Record,
+    record: &RecordedWorkloads,
 ) -> BTreeSet<Workload> {
     if target.since.is_none() || spec.rollout.workload_timeout() == 0 {
         return BTreeSet::new();
@@ -63,10 +63,10 @@ pub(super) async fn find(
 ) -> Result<BTreeMap<Workload, String>> {
     let mut candidates = &replicated & &unprotected(pods, constraints, target);
     let is_candidate =
-        |pod: &Pod| Workload::of_long_running(pod).is_some_and(|it| candidates.contains(&it));
+        |pod: &Pod| Workload::for_long_running_pod(pod).is_some_and(|it| candidates.contains(&it));
     if pods
         .iter()
-        .any(|pod| is_candidate(pod) && claims(pod).next().is_some())
+        .any(|pod| is_candidate(pod) && pvc_names(pod).next().is_some())
     {
         // No replacement can start elsewhere while the last Pod holds the volume that they share.
         let sharing = read::sharing_exclusive_volume(pass, target.node, pods, &candidates).await?;
@@ -115,16 +115,16 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
         pods.iter()
             .filter(|pod| is_available(pod) && target.is_candidate(pod))
             .filter(|pod| target.forbidding_option(pod).is_none() && matches(pod))
-            .filter_map(Workload::of_long_running)
+            .filter_map(Workload::for_long_running_pod)
             .collect()
     };
     let movable = workloads_where(&|pod| {
-        budgets::covering(&constraints.budgets, pod).is_empty()
+        pdb::covering(&constraints.pdbs, pod).is_empty()
             && constraints.mobility(pod, target) == Mobility::Movable
     });
     // A database may have a PDB only for its primary, which cannot hand over until the replica
     // beside it has moved. That replica must not wait in turn.
-    let protected = workloads_where(&|pod| budgets::is_protected(&constraints.budgets, pod));
+    let protected = workloads_where(&|pod| pdb::is_protected(&constraints.pdbs, pod));
     &movable - &protected
 }
 
@@ -164,7 +164,7 @@ async fn read_replicas(
     candidates: &BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, Replicas>> {
     let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
-    let record = Record::of(node);
+    let record = RecordedWorkloads::from_node(node);
     let are_awaited = !candidates.is_empty() && replacements::are_awaited(pass, node);
     let tests_image =
         |host: &str, pod: &Pod| are_awaited && pass.is_upgraded(host) && !record.was_unready(pod);

@@ -8,12 +8,12 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::api::Result;
 
 use super::choose::{KeptPods, PodChoice, choose, permanent_blocker};
-use super::pod::{RemainingPod, counted};
-use super::{budgets, last_ready, read};
+use super::pod::{RemainingPod, describe_pods};
+use super::{last_ready, pdb, read};
 use crate::context::Context;
 use crate::context::drain_memory_limit::Reservation;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// What a drain of one node would do now.
@@ -22,7 +22,7 @@ pub(crate) struct DrainPlan {
     pub(super) choice: PodChoice,
     pub(super) options: DrainOptions,
     /// The PodDisruptionBudgets that select a Pod of the node.
-    pub(super) budgets: Vec<PodDisruptionBudget>,
+    pub(super) pdbs: Vec<PodDisruptionBudget>,
     /// The memory of the Pods and PDBs.
     _reservation: Reservation,
 }
@@ -42,11 +42,11 @@ pub(crate) async fn plan(
     }
     let options = spec.drain_options.clone().unwrap_or_default();
     let target = read::target(pass, node, entry, &options);
-    let record = Record::of(node);
+    let record = RecordedWorkloads::from_node(node);
     let replicated = last_ready::replicated(spec, &target, &record);
 
-    let (pods, budgets, reservation) = read::pods_and_budgets(pass, &target).await?;
-    let constraints = read::constraints(pass, &target, &pods, budgets, &replicated).await?;
+    let (pods, pdbs, reservation) = read::pods_and_pdbs(pass, &target).await?;
+    let constraints = read::constraints(pass, &target, &pods, pdbs, &replicated).await?;
     let last_ready = match entry {
         Some(entry) => {
             last_ready::find(pass, node, entry, &target, &pods, &constraints, replicated).await?
@@ -58,7 +58,7 @@ pub(crate) async fn plan(
     Ok(Some(DrainPlan {
         choice: choose(pods, &facts),
         options,
-        budgets: constraints.budgets,
+        pdbs: constraints.pdbs,
         _reservation: reservation,
     }))
 }
@@ -89,13 +89,13 @@ impl DrainPlan {
     }
 
     /// Returns the PDBs that select a Pod of the node, as `namespace/name`.
-    pub(crate) fn all_budgets(&self) -> BTreeSet<String> {
-        self.budgets.iter().map(budgets::full_name).collect()
+    pub(crate) fn all_pdbs(&self) -> BTreeSet<String> {
+        self.pdbs.iter().map(pdb::full_name).collect()
     }
 
     /// Returns the PDBs of the Pods that cannot run until the node is back.
-    pub(crate) fn staying_budgets(&self) -> &BTreeSet<String> {
-        &self.choice.staying_budgets
+    pub(crate) fn staying_pdbs(&self) -> &BTreeSet<String> {
+        &self.choice.staying_pdbs
     }
 
     /// Returns the workloads that have a Pod on the node whose PDB requires Pods.
@@ -121,7 +121,7 @@ impl DrainPlan {
     /// Names the Pods whose PDBs would make the drain wait now, apart from
     /// [those of operators](Self::operator_wait). `None` if there are none.
     pub(crate) fn current_blocker(&self) -> Option<String> {
-        let mut blocked = self.denied(|pod| !budgets::is_managed(&self.budgets, pod));
+        let mut blocked = self.denied(|pod| !pdb::is_managed(&self.pdbs, pod));
         blocked.extend_from_slice(&self.choice.held);
         would_wait_for(&blocked)
     }
@@ -129,7 +129,7 @@ impl DrainPlan {
     /// Names the Pods whose PDBs an operator keeps closed until the cordon, as it does in a healthy
     /// cluster. `None` if there are none.
     pub(crate) fn operator_wait(&self) -> Option<String> {
-        would_wait_for(&self.denied(|pod| budgets::is_managed(&self.budgets, pod)))
+        would_wait_for(&self.denied(|pod| pdb::is_managed(&self.pdbs, pod)))
     }
 
     /// Returns the matching Pods whose PDBs would deny their eviction now.
@@ -140,9 +140,9 @@ impl DrainPlan {
             .map(|(pod, _)| pod)
             .filter(|pod| matches(pod))
             .filter_map(|pod| {
-                let covering = budgets::covering(&self.budgets, pod);
-                let why = budgets::explain(&covering, pod)?;
-                let is_denied = covering.iter().any(|budget| budgets::denies(budget, pod));
+                let covering = pdb::covering(&self.pdbs, pod);
+                let why = pdb::explain(&covering, pod)?;
+                let is_denied = covering.iter().any(|pdb| pdb::denies(pdb, pod));
                 is_denied.then(|| RemainingPod::blocked(pod, why))
             })
             .collect()
@@ -160,18 +160,16 @@ impl DrainPlan {
         mut self,
         context: &Context,
     ) -> Result<Option<(NodeReason, String)>> {
-        let budgets = &self.budgets;
+        let pdbs = &self.pdbs;
         let blocked = &mut self.choice.evict;
-        blocked.retain(|(pod, _)| {
-            budgets::permanent_blocker(&budgets::covering(budgets, pod), pod).is_some()
-        });
+        blocked.retain(|(pod, _)| pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod).is_some());
         // One deadline for all lists, however many namespaces a tenant has.
-        let request = read::remove_pods_with_sibling_outside(context, blocked, budgets);
+        let request = read::remove_pods_with_sibling_outside(context, blocked, pdbs);
         context.requests.read("list pods", request).await?;
-        Ok(permanent_blocker(&self.choice, &self.budgets))
+        Ok(permanent_blocker(&self.choice, &self.pdbs))
     }
 }
 
 fn would_wait_for(pods: &[RemainingPod]) -> Option<String> {
-    (!pods.is_empty()).then(|| format!("The drain would wait for {}.", counted(pods)))
+    (!pods.is_empty()).then(|| format!("The drain would wait for {}.", describe_pods(pods)))
 }

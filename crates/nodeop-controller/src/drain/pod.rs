@@ -45,7 +45,7 @@ impl RemainingPod {
 }
 
 /// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
-pub(super) fn counted(left: &[RemainingPod]) -> String {
+pub(super) fn describe_pods(left: &[RemainingPod]) -> String {
     let mut left: Vec<&RemainingPod> = left.iter().collect();
     left.sort_by_key(|left| (!left.is_blocked, &left.pod));
     let pods = if left.len() == 1 { "Pod" } else { "Pods" };
@@ -64,11 +64,11 @@ pub(super) fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
 }
 
 /// Returns namespace and name of the volume claims of a Pod.
-pub(super) fn claims(pod: &Pod) -> impl Iterator<Item = (String, String)> {
+pub(super) fn pvc_names(pod: &Pod) -> impl Iterator<Item = (String, String)> {
     let namespace = pod.namespace().unwrap_or_default();
     volumes(pod).filter_map(move |volume| {
-        let claim = volume.persistent_volume_claim.as_ref()?;
-        Some((namespace.clone(), claim.claim_name.clone()))
+        let pvc = volume.persistent_volume_claim.as_ref()?;
+        Some((namespace.clone(), pvc.claim_name.clone()))
     })
 }
 

@@ -16,10 +16,10 @@ use kube::api::ListParams;
 use operator_runtime::api::{ApiError, Result};
 use operator_runtime::untrusted;
 
-use super::budgets;
-use super::facts::{ClaimName, Constraints, Facts, Mobility, Target};
+use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
 use super::losses::Loss;
-use super::pod::{ANNOTATION_MIRROR, claims, is_terminal, volumes};
+use super::pdb;
+use super::pod::{ANNOTATION_MIRROR, is_terminal, pvc_names, volumes};
 use super::rules::Rule;
 use crate::annotations::claims::cordoned_by;
 use crate::context::Context;
@@ -28,7 +28,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{OwnerId, is_cordoned, name, phase};
 use crate::workloads::pods::{is_available, node_of};
 use crate::workloads::read::{Desired, Scope, desired, visit_pods};
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
@@ -56,7 +56,7 @@ pub(super) fn target<'a>(
 }
 
 /// Returns the Pods of the node, their PDBs, and the reservation of their memory.
-pub(super) async fn pods_and_budgets(
+pub(super) async fn pods_and_pdbs(
     pass: &ReconcileContext<'_>,
     target: &Target<'_>,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
@@ -67,7 +67,7 @@ pub(super) async fn pods_and_budgets(
         reservation = reserve(pass.context, Size::Large).await?;
         read = read_within(pass, target, &mut reservation).await;
     }
-    read.map(|(pods, budgets)| (pods, budgets, reservation))
+    read.map(|(pods, pdbs)| (pods, pdbs, reservation))
 }
 
 async fn read_within(
@@ -84,8 +84,8 @@ async fn read_within(
                 || (target.forbidding_option(pod).is_none() && !target.has_passed_cordon(pod))
         })
         .collect();
-    let budgets = budgets_of(pass, &disrupted, reservation).await?;
-    Ok((pods, budgets))
+    let pdbs = pdbs_of(pass, &disrupted, reservation).await?;
+    Ok((pods, pdbs))
 }
 
 /// Reads the volumes and owners that may keep a Pod on the node. `replicated` are the workloads
@@ -94,25 +94,26 @@ pub(super) async fn constraints(
     pass: &ReconcileContext<'_>,
     target: &Target<'_>,
     pods: &[Pod],
-    budgets: Vec<PodDisruptionBudget>,
+    pdbs: Vec<PodDisruptionBudget>,
     replicated: &BTreeSet<Workload>,
 ) -> Result<Constraints> {
     let may_leave: Vec<&Pod> = pods
         .iter()
         .filter(|pod| target.is_candidate(pod) && !target.has_passed_cordon(pod))
-        .filter(|pod| !(target.reboots && budgets::hold_broken_pod(&budgets, pod)))
+        .filter(|pod| !(target.reboots && pdb::blocks_unready_pod(&pdbs, pod)))
         .collect();
     let does_mobility_matter = |pod: &Pod| {
-        let has_budget = !budgets::covering(&budgets, pod).is_empty();
+        let has_pdb = !pdb::covering(&pdbs, pod).is_empty();
         if target.reboots {
-            has_budget || target.forbidding_option(pod).is_none()
+            has_pdb || target.forbidding_option(pod).is_none()
         } else {
-            !has_budget && Workload::of_long_running(pod).is_some_and(|it| replicated.contains(&it))
+            !has_pdb
+                && Workload::for_long_running_pod(pod).is_some_and(|it| replicated.contains(&it))
         }
     };
     let mut volumes = HashMap::new();
     if may_leave.iter().any(|pod| {
-        claims(pod).next().is_some()
+        pvc_names(pod).next().is_some()
             && does_mobility_matter(pod)
             && target.fits_elsewhere(pod, &volumes)
     }) {
@@ -126,24 +127,23 @@ pub(super) async fn constraints(
 
     // Only its owner shows that a Pod bypasses the scheduler. That is worth a request if the Pod
     // has appeared since the cordon, or if its PDB would otherwise fail the node.
-    let blocks =
-        |pod: &Pod| budgets::permanent_blocker(&budgets::covering(&budgets, pod), pod).is_some();
+    let blocks = |pod: &Pod| pdb::permanent_blocker(&pdb::covering(&pdbs, pod), pod).is_some();
     let possibly_bound = may_leave
         .into_iter()
         .filter(|pod| target.is_new(pod) || (target.reboots && blocks(pod)))
         .filter(|pod| target.forbidding_option(pod).is_none())
         .filter(|pod| !target.reboots || target.fits_elsewhere(pod, &volumes))
-        .filter_map(Workload::of_long_running)
+        .filter_map(Workload::for_long_running_pod)
         .collect();
     let bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
 
     let mut constraints = Constraints {
-        budgets,
+        pdbs,
         volumes,
         bound,
     };
     let staying = staying(pods, &constraints, target);
-    discount_finished_pods(pass.context, &staying, &mut constraints.budgets).await?;
+    discount_finished_pods(pass.context, &staying, &mut constraints.pdbs).await?;
     Ok(constraints)
 }
 
@@ -153,10 +153,10 @@ pub(super) async fn facts<'a>(
     target: &'a Target<'a>,
     pods: &[Pod],
     constraints: &'a Constraints,
-    record: &Record,
+    record: &RecordedWorkloads,
     last_ready: BTreeMap<Workload, String>,
 ) -> Result<Facts<'a>> {
-    let budgets = &constraints.budgets;
+    let pdbs = &constraints.pdbs;
     let staying = staying(pods, constraints, target);
     let pinned: Vec<&Pod> = if target.is_only_node() {
         Vec::new()
@@ -171,13 +171,12 @@ pub(super) async fn facts<'a>(
     Ok(Facts {
         target,
         constraints,
-        losses: budgets
+        losses: pdbs
             .iter()
-            .map(|budget| Loss::of(budget, pods, &staying))
+            .map(|pdb| Loss::new(pdb, pods, &staying))
             .collect(),
-        served_elsewhere: served_elsewhere(pass, target.node, &pinned, budgets, &record.ready)
-            .await?,
-        awaited_volumes: awaited_volumes(pass, target.node, pods, &pinned, budgets).await?,
+        served_elsewhere: served_elsewhere(pass, target.node, &pinned, pdbs, &record.ready).await?,
+        awaited_volumes: awaited_volumes(pass, target.node, pods, &pinned, pdbs).await?,
         last_ready,
     })
 }
@@ -218,14 +217,14 @@ async fn served_elsewhere(
     pass: &ReconcileContext<'_>,
     node: &str,
     pinned: &[&Pod],
-    budgets: &[PodDisruptionBudget],
+    pdbs: &[PodDisruptionBudget],
     recorded: &ReadyCounts,
 ) -> Result<BTreeSet<Workload>> {
     let mut healthy: BTreeSet<Workload> = pinned
         .iter()
         .copied()
-        .filter(|pod| is_available(pod) && !budgets::is_protected(budgets, pod))
-        .filter_map(Workload::of_long_running)
+        .filter(|pod| is_available(pod) && !pdb::is_protected(pdbs, pod))
+        .filter_map(Workload::for_long_running_pod)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
     let namespaces: BTreeSet<String> = healthy.iter().map(|it| it.namespace.clone()).collect();
@@ -256,16 +255,13 @@ async fn awaited_volumes(
     node: &str,
     pods: &[Pod],
     pinned: &[&Pod],
-    budgets: &[PodDisruptionBudget],
-) -> Result<BTreeSet<ClaimName>> {
-    let is_managed = |pod: &Pod| budgets::is_managed(budgets, pod);
-    let may_hold_volume = |pod: &&Pod| claims(pod).next().is_some() && !is_managed(pod);
-    if pods
-        .iter()
-        .any(|pod| budgets::may_await_detach(budgets, pod))
-        && pinned.iter().any(may_hold_volume)
+    pdbs: &[PodDisruptionBudget],
+) -> Result<BTreeSet<PvcName>> {
+    let is_managed = |pod: &Pod| pdb::is_managed(pdbs, pod);
+    let may_hold_volume = |pod: &&Pod| pvc_names(pod).next().is_some() && !is_managed(pod);
+    if pods.iter().any(|pod| pdb::may_await_detach(pdbs, pod)) && pinned.iter().any(may_hold_volume)
     {
-        attached_claims(pass, node).await
+        attached_pvcs(pass, node).await
     } else {
         Ok(BTreeSet::new())
     }
@@ -275,19 +271,19 @@ async fn awaited_volumes(
 async fn discount_finished_pods(
     context: &Context,
     staying: &[&Pod],
-    budgets: &mut [PodDisruptionBudget],
+    pdbs: &mut [PodDisruptionBudget],
 ) -> Result<()> {
-    let mut doubtful: Vec<&mut PodDisruptionBudget> = budgets
+    let mut doubtful: Vec<&mut PodDisruptionBudget> = pdbs
         .iter_mut()
-        .filter(|budget| budgets::may_expect_finished_pods(budget))
-        .filter(|budget| staying.iter().any(|pod| budgets::selects(budget, pod)))
+        .filter(|pdb| pdb::may_expect_finished_pods(pdb))
+        .filter(|pdb| staying.iter().any(|pod| pdb::selects(pdb, pod)))
         .collect();
     let namespaces: BTreeSet<String> = doubtful.iter().filter_map(|it| it.namespace()).collect();
     for namespace in namespaces {
         let subtract = |pod: Pod| {
-            for budget in &mut doubtful {
-                if is_terminal(&pod) && budgets::selects(budget, &pod) {
-                    let expected = &mut budget.status.get_or_insert_default().expected_pods;
+            for pdb in &mut doubtful {
+                if is_terminal(&pod) && pdb::selects(pdb, &pod) {
+                    let expected = &mut pdb.status.get_or_insert_default().expected_pods;
                     *expected = expected.map(|count| count.saturating_sub(1));
                 }
             }
@@ -308,7 +304,7 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
 }
 
 /// Returns the PDBs that select one of the Pods.
-async fn budgets_of(
+async fn pdbs_of(
     pass: &ReconcileContext<'_>,
     pods: &[&Pod],
     reservation: &mut Reservation,
@@ -316,21 +312,21 @@ async fn budgets_of(
     if pods.is_empty() {
         return Ok(Vec::new());
     }
-    let mut keep = |budget: PodDisruptionBudget| {
-        if !pods.iter().any(|pod| budgets::selects(&budget, pod)) {
+    let mut keep = |pdb: PodDisruptionBudget| {
+        if !pods.iter().any(|pod| pdb::selects(&pdb, pod)) {
             return Ok(None);
         }
-        reservation.charge(&budget, 0)?;
-        Ok(Some(budget))
+        reservation.charge(&pdb, 0)?;
+        Ok(Some(pdb))
     };
-    let mut cache = pass.budgets.lock().await;
+    let mut cache = pass.pdbs.lock().await;
     let (cached, missing): (BTreeSet<_>, BTreeSet<_>) = pods
         .iter()
         .filter_map(|pod| pod.namespace())
         .partition(|namespace| cache.get(namespace).is_some());
     let mut found = Vec::new();
-    for budget in cached.iter().filter_map(|name| cache.get(name)).flatten() {
-        let kept = keep(budget.clone()).map_err(|source| ApiError::Failed {
+    for pdb in cached.iter().filter_map(|name| cache.get(name)).flatten() {
+        let kept = keep(pdb.clone()).map_err(|source| ApiError::Failed {
             what: "list poddisruptionbudgets".to_owned(),
             source: Arc::new(source),
         });
@@ -338,12 +334,12 @@ async fn budgets_of(
     }
     if !missing.is_empty() {
         let mut listed = cache.for_list(&missing);
-        let keep_missing = |budget: PodDisruptionBudget| {
-            if !missing.contains(&budget.namespace().unwrap_or_default()) {
+        let keep_missing = |pdb: PodDisruptionBudget| {
+            if !missing.contains(&pdb.namespace().unwrap_or_default()) {
                 return Ok(None);
             }
-            listed.insert(&budget);
-            keep(budget)
+            listed.insert(&pdb);
+            keep(pdb)
         };
         found.extend(
             pass.context
@@ -360,13 +356,13 @@ fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
     let node_ops = context.caches.node_ops.state();
     let mut owners: BTreeSet<OwnerId> = node_ops
         .iter()
-        .map(|node_op| OwnerId::of(&**node_op))
+        .map(|node_op| OwnerId::from_object(&**node_op))
         .collect();
     let mut jobs = context.caches.jobs.state();
     jobs.retain(|job| {
         OwnerId::named_by(&job.metadata).is_some_and(|owner| owners.contains(&owner))
     });
-    owners.extend(jobs.iter().map(|job| OwnerId::of(&**job)));
+    owners.extend(jobs.iter().map(|job| OwnerId::from_object(&**job)));
     owners
 }
 
@@ -380,9 +376,9 @@ async fn volumes_of_cluster<'a>(
 }
 
 /// Returns namespace and name of the claim that is bound to a volume.
-fn claim_of(volume: &PersistentVolume) -> Option<ClaimName> {
-    let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
-    claim.namespace.clone().zip(claim.name.clone())
+fn bound_pvc(volume: &PersistentVolume) -> Option<PvcName> {
+    let pvc = volume.spec.as_ref()?.claim_ref.as_ref()?;
+    pvc.namespace.clone().zip(pvc.name.clone())
 }
 
 /// Returns those of the `candidates` whose Pods share a volume that is attached to this node, and
@@ -404,25 +400,25 @@ pub(super) async fn sharing_exclusive_volume(
                 .and_then(|spec| spec.access_modes.as_ref())
                 .is_some_and(|modes| *modes == ["ReadWriteOnce"])
         })
-        .filter_map(claim_of)
+        .filter_map(bound_pvc)
         .collect();
-    let users_of = |wanted: &BTreeSet<ClaimName>| -> BTreeSet<Workload> {
+    let users_of = |wanted: &BTreeSet<PvcName>| -> BTreeSet<Workload> {
         pods.iter()
-            .filter(|pod| claims(pod).any(|claim| wanted.contains(&claim)))
-            .filter_map(Workload::of_long_running)
-            .filter(|workload| workload.shares_claims() && candidates.contains(workload))
+            .filter(|pod| pvc_names(pod).any(|pvc| wanted.contains(&pvc)))
+            .filter_map(Workload::for_long_running_pod)
+            .filter(|workload| workload.shares_pvcs() && candidates.contains(workload))
             .collect()
     };
     if users_of(&exclusive).is_empty() {
         return Ok(BTreeSet::new());
     }
-    let attached = attached_claims(pass, node).await?;
+    let attached = attached_pvcs(pass, node).await?;
     Ok(users_of(&(&exclusive & &attached)))
 }
 
-fn node_affinity(volume: &PersistentVolume) -> Option<(ClaimName, NodeSelector)> {
+fn node_affinity(volume: &PersistentVolume) -> Option<(PvcName, NodeSelector)> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
-    claim_of(volume).zip(affinity.required.clone())
+    bound_pvc(volume).zip(affinity.required.clone())
 }
 
 /// Returns the unfinished Pods of a node, with the fields that a drain reads.
@@ -467,14 +463,14 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 pub(super) async fn remove_pods_with_sibling_outside(
     context: &Context,
     pods: &mut Vec<(Pod, Rule)>,
-    budgets: &[PodDisruptionBudget],
+    pdbs: &[PodDisruptionBudget],
 ) -> kube::Result<()> {
     let mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)> = Vec::new();
     for (pod, _) in pods.iter() {
-        if let [budget] = budgets::covering(budgets, pod)[..]
+        if let [pdb] = pdb::covering(pdbs, pod)[..]
             && let Some(owner) = OwnerId::named_by(&pod.metadata)
         {
-            candidates.push((pod, owner, budget));
+            candidates.push((pod, owner, pdb));
         }
     }
     let namespaces: BTreeSet<String> = candidates
@@ -488,8 +484,8 @@ pub(super) async fn remove_pods_with_sibling_outside(
         while let Some(other) = others.try_next().await? {
             let controller = OwnerId::named_by(&other.metadata);
             let controller = controller.filter(|_| phase(&other) == Some("Running"));
-            let siblings = candidates.extract_if(.., |(_, owner, budget)| {
-                controller.as_ref() == Some(owner) && !budgets::selects(budget, &other)
+            let siblings = candidates.extract_if(.., |(_, owner, pdb)| {
+                controller.as_ref() == Some(owner) && !pdb::selects(pdb, &other)
             });
             removed.extend(siblings.map(|(pod, ..)| (pod.namespace(), pod.name_any())));
         }
@@ -499,7 +495,7 @@ pub(super) async fn remove_pods_with_sibling_outside(
 }
 
 /// Returns namespace and name of the claims whose volumes are attached to the node.
-async fn attached_claims(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<ClaimName>> {
+async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<PvcName>> {
     let attachments = pass
         .context
         .list::<VolumeAttachment>(&ListParams::default())
@@ -516,7 +512,7 @@ async fn attached_claims(pass: &ReconcileContext<'_>, node: &str) -> Result<BTre
         .await?
         .iter()
         .filter(|volume| attached.contains(name(*volume)))
-        .filter_map(claim_of)
+        .filter_map(bound_pvc)
         .collect())
 }
 
@@ -524,15 +520,15 @@ async fn attached_claims(pass: &ReconcileContext<'_>, node: &str) -> Result<BTre
 /// down, a Pod with this volume could not start elsewhere for minutes.
 pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
     let context = pass.context;
-    let mut unused = attached_claims(pass, node).await?;
+    let mut unused = attached_pvcs(pass, node).await?;
     if unused.is_empty() {
         return Ok(false);
     }
     // No Pod is held in memory.
     let remove_used = |pod: Pod| {
         if !is_terminal(&pod) {
-            for claim in claims(&pod) {
-                unused.remove(&claim);
+            for pvc in pvc_names(&pod) {
+                unused.remove(&pvc);
             }
         }
         Ok(None)

@@ -7,14 +7,14 @@ use k8s_openapi::api::core::v1::Pod;
 use operator_runtime::untrusted;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 
-use super::budgets;
 use super::facts::{Facts, Mobility};
 use super::losses::Loss;
-use super::pod::{claims, explain_termination, is_stuck_terminating};
+use super::pdb;
+use super::pod::{explain_termination, is_stuck_terminating, pvc_names};
 use crate::annotations::claims::claimed_by;
 use crate::state::observed::{name, phase};
 use crate::workloads::pods::is_available;
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
 
 /// The kinds of Pods in a drain before a reboot. The first rule that matches decides.
@@ -88,7 +88,7 @@ pub(super) enum Action {
 
 impl Rule {
     /// Returns the rule of a Pod.
-    pub(super) fn of(pod: &Pod, facts: &Facts<'_>) -> Self {
+    pub(super) fn for_pod(pod: &Pod, facts: &Facts<'_>) -> Self {
         let mobility = facts.constraints.mobility(pod, facts.target);
         Self::iter()
             .find(|rule| rule.matches(pod, mobility, facts))
@@ -98,7 +98,7 @@ impl Rule {
     /// Reports whether this rule applies to a Pod that no earlier rule has matched.
     fn matches(self, pod: &Pod, mobility: Mobility, facts: &Facts<'_>) -> bool {
         let target = facts.target;
-        let budgets = &facts.constraints.budgets;
+        let pdbs = &facts.constraints.pdbs;
         let can_move = mobility == Mobility::Movable || !target.reboots;
         match self {
             Self::Unreadable => untrusted::unreadable_reason(pod).is_some(),
@@ -107,7 +107,7 @@ impl Rule {
             Self::StuckTerminating => target.reboots && is_stuck_terminating(pod, target.now),
             Self::Terminating => pod.metadata.deletion_timestamp.is_some(),
             Self::Returns => mobility == Mobility::Returns,
-            Self::BrokenAndDenied => target.reboots && budgets::hold_broken_pod(budgets, pod),
+            Self::BrokenAndDenied => target.reboots && pdb::blocks_unready_pod(pdbs, pod),
             Self::Forbidden => {
                 target.forbidding_option(pod).is_some()
                     && can_move
@@ -116,10 +116,10 @@ impl Rule {
             Self::KeptByOption => target.forbidding_option(pod).is_some(),
             Self::LastReady => can_move && is_last_ready(pod, facts),
             Self::Movable => can_move,
-            Self::OperatorDecides => !target.is_only_node() && budgets::is_managed(budgets, pod),
+            Self::OperatorDecides => !target.is_only_node() && pdb::is_managed(pdbs, pod),
             Self::HandsOver => hands_over(pod, facts),
             Self::NeverEvictable => !can_ever_be_evicted(pod, facts),
-            Self::FreesVolume => claims(pod).any(|claim| facts.awaited_volumes.contains(&claim)),
+            Self::FreesVolume => pvc_names(pod).any(|pvc| facts.awaited_volumes.contains(&pvc)),
             Self::SpareReplica => is_spare_replica(pod, facts),
             Self::Pinned => true,
         }
@@ -194,11 +194,11 @@ impl Rule {
             Self::Forbidden if target.reboots => format!(
                 "{}, and {} can never allow it to restart in place",
                 target.forbidding_option(pod)?,
-                budgets::display(never_allowed_loss(pod, facts)?.budget)
+                pdb::display(never_allowed_loss(pod, facts)?.pdb)
             ),
             Self::Forbidden | Self::KeptByOption => target.forbidding_option(pod)?.to_owned(),
             Self::LastReady => {
-                let workload = Workload::of_long_running(pod)?;
+                let workload = Workload::for_long_running_pod(pod)?;
                 format!("the last Ready Pod of {workload}, until a replacement is Ready")
             }
             Self::NeverEvictable | Self::Pinned => "it fits no other node".to_owned(),
@@ -225,7 +225,7 @@ fn never_allowed_loss<'a>(pod: &Pod, facts: &'a Facts<'_>) -> Option<&'a Loss<'a
 }
 
 fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
-    Workload::of_long_running(pod)
+    Workload::for_long_running_pod(pod)
         .and_then(|workload| facts.last_ready.get(&workload))
         .is_some_and(|last| last == name(pod))
 }
@@ -233,11 +233,11 @@ fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
 /// CloudNativePG, for example, takes its primary out of all PDBs during a switchover.
 fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
     let target = facts.target;
-    let looks_like_switchover = budgets::custom_owner(&pod.metadata).is_some()
+    let looks_like_switchover = pdb::custom_owner(&pod.metadata).is_some()
         && phase(pod) == Some("Running")
         && !is_available(pod)
         && !target.is_new(pod)
-        && facts.budgets_of(pod).is_empty();
+        && facts.pdbs_of(pod).is_empty();
     looks_like_switchover
         && !target.is_only_node()
         && !target.stays_cordoned
@@ -247,22 +247,26 @@ fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
 
 /// Reports whether an operation has claimed another node on which the Pod's workload was Ready.
 fn is_disrupted_elsewhere(pod: &Pod, facts: &Facts<'_>) -> bool {
-    Workload::of_long_running(pod).is_some_and(|workload| {
+    Workload::for_long_running_pod(pod).is_some_and(|workload| {
         facts
             .target
             .other_nodes()
             .filter(|node| claimed_by(node).is_some())
-            .any(|node| Record::of(node).ready.contains_key(&workload))
+            .any(|node| {
+                RecordedWorkloads::from_node(node)
+                    .ready
+                    .contains_key(&workload)
+            })
     })
 }
 
 fn can_ever_be_evicted(pod: &Pod, facts: &Facts<'_>) -> bool {
-    match (&facts.budgets_of(pod)[..], &facts.losses_of(pod)[..]) {
+    match (&facts.pdbs_of(pod)[..], &facts.losses_of(pod)[..]) {
         ([], _) => true,
         ([_], [loss]) => loss.may_become_allowed(pod),
         // This PDB has no `Loss`. Either it requires no Pod, and so allows the eviction, or no
         // other node can run a replica, and so it never will.
-        ([budget], _) => !budgets::requires_pods(budget),
+        ([pdb], _) => !pdb::requires_pods(pdb),
         // The API server rejects the eviction of a Pod with several PDBs.
         _ => false,
     }
@@ -270,12 +274,12 @@ fn can_ever_be_evicted(pod: &Pod, facts: &Facts<'_>) -> bool {
 
 fn is_spare_replica(pod: &Pod, facts: &Facts<'_>) -> bool {
     // With a PDB, the API server decides when the workload can spare the Pod.
-    let has_budget = !facts.losses_of(pod).is_empty();
+    let has_pdb = !facts.losses_of(pod).is_empty();
     let is_served_elsewhere = !facts.target.is_new(pod)
-        && Workload::of_long_running(pod)
+        && Workload::for_long_running_pod(pod)
             .is_some_and(|workload| facts.served_elsewhere.contains(&workload));
     // After an administrator's cordon, the replacement would stay Pending.
-    is_available(pod) && !facts.target.stays_cordoned && (has_budget || is_served_elsewhere)
+    is_available(pod) && !facts.target.stays_cordoned && (has_pdb || is_served_elsewhere)
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub(super) struct Setting<'a> {
     pub target: Target<'a>,
     pub constraints: Constraints,
     pub served_elsewhere: BTreeSet<Workload>,
-    pub awaited_volumes: BTreeSet<ClaimName>,
+    pub awaited_volumes: BTreeSet<PvcName>,
     pub last_ready: BTreeMap<Workload, String>,
 }
 
@@ -82,9 +82,9 @@ impl<'a> Setting<'a> {
             constraints: &self.constraints,
             losses: self
                 .constraints
-                .budgets
+                .pdbs
                 .iter()
-                .map(|budget| Loss::of(budget, pods, &staying))
+                .map(|pdb| Loss::new(pdb, pods, &staying))
                 .collect(),
             served_elsewhere: self.served_elsewhere.clone(),
             awaited_volumes: self.awaited_volumes.clone(),
@@ -202,8 +202,8 @@ fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
     }
     let mut in_other_namespace = owner("batch/v1", "Job", "our-job");
     in_other_namespace["metadata"]["namespace"] = json!("tenant");
-    let of_no_node_op = owner("operator.kairos.io/v1alpha1", "NodeOp", "forged");
-    for forged in [in_other_namespace, of_no_node_op] {
+    let with_unknown_node_op = owner("operator.kairos.io/v1alpha1", "NodeOp", "forged");
+    for forged in [in_other_namespace, with_unknown_node_op] {
         assert_eq!(fate(&pod(&forged), &setting), "is evicted", "{forged}");
     }
     let foreign = json!({"metadata": {"labels": {"app.kubernetes.io/name": "nodeop-controller"}}});
@@ -279,8 +279,8 @@ fn a_pod_with_a_local_volume_stays_until_the_reboot() {
     let mut setting = Setting::with_reboot(&options, &nodes);
     let affinity = json!({"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name",
         "operator": "In", "values": ["a"]}]}]});
-    let claim = ("shop".to_owned(), "data".to_owned());
-    setting.constraints.volumes.insert(claim, parse(&affinity));
+    let pvc = ("shop".to_owned(), "data".to_owned());
+    setting.constraints.volumes.insert(pvc, parse(&affinity));
     let volume = json!({"spec": {"volumes": [{"name": "d",
         "persistentVolumeClaim": {"claimName": "data"}}]}});
     assert_eq!(

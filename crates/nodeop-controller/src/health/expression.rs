@@ -112,13 +112,13 @@ fn has_computed_index(tree: &IdedExpr) -> bool {
                 || call.target.as_deref().is_some_and(has_computed_index)
                 || call.args.iter().any(has_computed_index)
         }
-        Expr::Comprehension(of) => {
+        Expr::Comprehension(comprehension) => {
             let parts = [
-                &of.iter_range,
-                &of.accu_init,
-                &of.loop_cond,
-                &of.loop_step,
-                &of.result,
+                &comprehension.iter_range,
+                &comprehension.accu_init,
+                &comprehension.loop_cond,
+                &comprehension.loop_step,
+                &comprehension.result,
             ];
             parts.into_iter().any(has_computed_index)
         }

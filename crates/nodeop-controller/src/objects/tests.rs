@@ -19,8 +19,8 @@ fn large() -> NodeOp {
         "rebootResources": limits("3Gi")}))
 }
 
-fn limit() -> RebootLimit {
-    RebootLimit {
+fn limit() -> RebootDeadline {
+    RebootDeadline {
         not_after: crate::testing::at(600),
         seconds: 600,
     }

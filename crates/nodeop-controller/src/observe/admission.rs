@@ -5,7 +5,7 @@ use futures::future::join_all;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::{pod_security, webhook};
 
-use crate::objects::{self, RebootLimit};
+use crate::objects::{self, RebootDeadline};
 use crate::observe::reconcile_context::ReconcileContext;
 
 /// Returns why the API server would reject the command's Pod or the reboot Pod on this node.
@@ -20,7 +20,7 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
     let job = objects::job(node_op, node, NodeRole::Worker, settings, None);
     let mut pods = vec![objects::dry_run_pod(job)];
     if node_op.spec.reboot_on_success {
-        let limit = RebootLimit {
+        let limit = RebootDeadline {
             not_after: pass.now,
             seconds: 1,
         };

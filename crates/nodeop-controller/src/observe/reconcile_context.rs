@@ -15,13 +15,13 @@ use tokio::sync::{Mutex, OnceCell};
 
 use crate::annotations::claims::{Owner, claimed_by, is_same};
 use crate::context::Context;
-use crate::context::drain_memory_limit::BudgetCache;
+use crate::context::drain_memory_limit::PdbCache;
 use crate::observe::capacity;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
 use crate::state::observed::readiness;
-use crate::state::timeouts::{Observed, Position, Timeouts};
+use crate::state::timeouts::{ObservedTime, Position, Timeouts};
 
 /// A rechecked node that holds back the commands and reboots of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(crate) struct ReconcileContext<'a> {
     /// The first of those that could start.
     pub next_repair: Option<String>,
     /// The new entries of upgraded nodes that the Pods of other nodes have failed in this pass.
-    pub blamed: Mutex<BTreeMap<String, NodeStatus>>,
+    pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
     /// True until the control plane has its results. Only a worker that needs repair starts
@@ -67,11 +67,11 @@ pub(crate) struct ReconcileContext<'a> {
     /// True if a new NodeOp takes the place of this one.
     pub is_replaced: bool,
     /// The time that counts against timeouts.
-    pub observed: Observed,
+    pub observed: ObservedTime,
     /// `status.image`, with what the preflights of this pass have added.
     pub image: Mutex<Option<ResolvedImage>>,
     /// The PodDisruptionBudgets that drains have needed.
-    pub budgets: Mutex<BudgetCache>,
+    pub pdbs: Mutex<PdbCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
     /// The Events about Pods, once one of them was late. An error is kept too, or each late Pod

@@ -68,7 +68,7 @@ fn assert_failed(world: &World, node: &str, reason: NodeReason, text: &str) {
     assert!(entry.message.unwrap().contains(text), "{text}");
 }
 
-/// Adds a Pod of the workload to a node, and a budget that allows no eviction. The budget belongs
+/// Adds a Pod of the workload to a node, and a PDB that allows no eviction. The PDB belongs
 /// to `owner`, if there is one.
 fn add_workload(world: &World, node: &str, owner: &Value) {
     let of_set = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "r",
@@ -79,7 +79,7 @@ fn add_workload(world: &World, node: &str, owner: &Value) {
         "spec": {"nodeName": node, "containers": []},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
     world.put("/api/v1/namespaces/shop/pods/web", pod);
-    let budget = json!({"metadata": {"name": "web", "namespace": "shop", "generation": 1,
+    let pdb = json!({"metadata": {"name": "web", "namespace": "shop", "generation": 1,
         "ownerReferences": owner},
         "spec": {"selector": {"matchLabels": {"app": "web"}}},
         "status": {"observedGeneration": 1, "expectedPods": 1, "desiredHealthy": 1,
@@ -87,7 +87,7 @@ fn add_workload(world: &World, node: &str, owner: &Value) {
             "disruptionsAllowed": 0}});
     world.put(
         "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web",
-        budget,
+        pdb,
     );
 }
 
@@ -703,8 +703,8 @@ async fn a_reboot_waits_two_minutes_at_most_until_the_volumes_of_evicted_pods_ar
         "rebootOnSuccess": true});
     for detaches in [true, false] {
         let mut world = World::new(&spec, &["a", "b"]);
-        let claim = json!({"namespace": "shop", "name": "database"});
-        let volume = json!({"metadata": {"name": "database"}, "spec": {"claimRef": claim}});
+        let pvc = json!({"namespace": "shop", "name": "database"});
+        let volume = json!({"metadata": {"name": "database"}, "spec": {"claimRef": pvc}});
         world.put("/api/v1/persistentvolumes/database", volume);
         let spec = json!({"attacher": "csi.example.com", "nodeName": "a",
             "source": {"persistentVolumeName": "database"}});

@@ -30,7 +30,7 @@ use crate::state::observed::{
 };
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
-use crate::state::timeouts::SETTLE;
+use crate::state::timeouts::SETTLE_TIME;
 use crate::workloads::read::{Desired, desired, ready_in_cluster, ready_on_node};
 use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
@@ -343,7 +343,7 @@ async fn of_pods<'a>(
                 staying
             }
             None if pass.node_op.spec.reboot_on_success => {
-                ready_on_node(context, name, SETTLE, pass.now).await?
+                ready_on_node(context, name, SETTLE_TIME, pass.now).await?
             }
             None => break,
         };

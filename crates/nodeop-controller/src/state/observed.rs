@@ -67,7 +67,7 @@ pub(crate) struct OwnerId {
 
 impl OwnerId {
     /// Returns the identity of this object.
-    pub(crate) fn of<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
+    pub(crate) fn from_object<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
         Self {
             namespace: owner.meta().namespace.clone(),
             kind: K::kind(&()).into_owned(),
@@ -567,8 +567,8 @@ mod tests {
                 "containerStatuses": containers.collect::<Vec<_>>()}}))
     }
 
-    fn ended(code: i32, reason: &str, words: &str) -> Value {
-        json!({"terminated": {"exitCode": code, "reason": reason, "message": words}})
+    fn ended(code: i32, reason: &str, message: &str) -> Value {
+        json!({"terminated": {"exitCode": code, "reason": reason, "message": message}})
     }
 
     fn waiting(reason: &str) -> Value {

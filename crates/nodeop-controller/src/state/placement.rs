@@ -133,14 +133,14 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 fn selects(selector: &NodeSelector, node: &Node) -> bool {
     let matches = |term: &NodeSelectorTerm| {
         let labels = node.metadata.labels.as_ref();
-        let of_label = |key: &str| labels.and_then(|labels| labels.get(key).cloned());
-        let of_field = |key: &str| (key == "metadata.name").then(|| name(node).to_owned());
+        let label_value = |key: &str| labels.and_then(|labels| labels.get(key).cloned());
+        let field_value = |key: &str| (key == "metadata.name").then(|| name(node).to_owned());
         let expressions = term.match_expressions.iter().flatten();
         let fields = term.match_fields.iter().flatten();
         let is_empty = term.match_expressions.is_none() && term.match_fields.is_none();
         let mut expressions =
-            expressions.map(|wanted| holds(wanted, of_label(&wanted.key).as_ref()));
-        let mut fields = fields.map(|wanted| holds(wanted, of_field(&wanted.key).as_ref()));
+            expressions.map(|wanted| holds(wanted, label_value(&wanted.key).as_ref()));
+        let mut fields = fields.map(|wanted| holds(wanted, field_value(&wanted.key).as_ref()));
         !is_empty && expressions.all(|holds| holds) && fields.all(|holds| holds)
     };
     selector.node_selector_terms.iter().any(matches)

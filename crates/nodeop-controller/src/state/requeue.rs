@@ -96,13 +96,13 @@ pub(crate) fn after_pass(
     }
 
     let has_error = |name: &String| errors.is_some_and(|errors| errors.nodes.contains(name));
-    let of_nodes = after
+    let node_delays = after
         .node_statuses
         .iter()
         .filter(|(name, entry)| !is_finished(entry) && !has_error(name))
-        .map(|(_, entry)| of_node(spec, entry, now))
+        .map(|(_, entry)| node_delay(spec, entry, now))
         .chain(errors.map(|errors| errors.delay));
-    let of_blocker = blocker.map(|blocker| match blocker.reason {
+    let blocker_delay = blocker.map(|blocker| match blocker.reason {
         Reason::HealthCheck => health::INTERVAL,
         Reason::Pending => POLL,
         Reason::Paused => Duration::from_mins(1),
@@ -112,11 +112,11 @@ pub(crate) fn after_pass(
     let rollout = after.rollout.as_ref();
     let opening = rollout.and_then(|rollout| rollout.next_opening.as_ref()?.parse::<Zoned>().ok());
     let until_opening = opening.and_then(|opening| until(opening.timestamp(), now));
-    let all = of_nodes.chain(of_blocker).chain(until_opening);
+    let all = node_delays.chain(blocker_delay).chain(until_opening);
     Some(Outcome::Waiting(all.fold(RESYNC, Duration::min)))
 }
 
-fn of_node(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
+fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
     // The longer a wait has lasted, the less a few more seconds matter. The status rounds its start
     // down to a whole second.
     let since = entry

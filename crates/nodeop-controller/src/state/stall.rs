@@ -14,7 +14,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::state::observed::is_schedulable;
 
 /// Time in which the scheduler and operators react to a cordon or an eviction.
-pub(crate) const PATIENCE: SignedDuration = SignedDuration::from_secs(90);
+pub(crate) const STALL_THRESHOLD: SignedDuration = SignedDuration::from_secs(90);
 
 /// Records that the node waits, with this number of Pods left. The time starts again whenever a Pod
 /// leaves, or another node comes or goes.
@@ -45,7 +45,7 @@ pub(crate) fn duration(entry: &NodeStatus, now: Timestamp) -> SignedDuration {
 
 /// Reports whether nothing has changed for the node for a while.
 pub(crate) fn is_stalled(entry: &NodeStatus, now: Timestamp) -> bool {
-    duration(entry, now) >= PATIENCE
+    duration(entry, now) >= STALL_THRESHOLD
 }
 
 /// Like [`is_stalled`], but also notices a node that has come or gone since the last [`observe`].

@@ -1,6 +1,6 @@
 //! The timeout of every wait, and the timers that count against it. Pure functions.
 //!
-//! [`Timeouts::of`] maps each pair of step and reason to a deadline, "requested" or "queued". Each
+//! [`Timeouts::for_wait`] maps each pair of step and reason to a deadline, "requested" or "queued". Each
 //! deadline has a timer whose seconds are kept in the node's entry, so neither a flapping condition
 //! nor a restart of the controller resets it. Only the controller's clock is used.
 
@@ -18,7 +18,7 @@ use crate::state::reason::{FailureReason, WaitReason};
 
 /// Minimum time for which the Pods on the node must stay Ready: ten seconds, and one that the
 /// status may round off. A container without a readiness probe is Ready until it crashes.
-pub(crate) const SETTLE: SignedDuration = SignedDuration::from_secs(11);
+pub(crate) const SETTLE_TIME: SignedDuration = SignedDuration::from_secs(11);
 /// Time that a pull may take as long as it reports no error.
 const PULL_SECONDS: i64 = 2 * 3600;
 /// Time after which no Job is created any more: the first one may have run, and Kubernetes may have
@@ -33,7 +33,7 @@ const SIDECAR_SECONDS: i64 = 60;
 /// Time that the Pod of a command may take to terminate after its grace period.
 pub(crate) const TERMINATION_SECONDS: i64 = 600;
 /// Maximum time limit of a reboot Pod. It covers the five minutes before a forced reset.
-const MAX_REBOOT_LIMIT_SECONDS: i64 = 600;
+const MAX_REBOOT_POD_SECONDS: i64 = 600;
 /// Time of an interrupted soak that always counts against the timeout for workloads.
 const SHORT_SOAK_SECONDS: i64 = 60;
 /// A running timer is saved once per period. A crash of the controller loses at most this much.
@@ -92,7 +92,7 @@ pub(crate) enum Expiry {
     /// The step ends the Job. The node gets its result when no Pod can run the command any more.
     EndJob,
     /// The step looks at all workloads, and decides by what is still missing.
-    JudgeWorkloads,
+    EvaluateWorkloads,
 }
 
 /// Whether a node that has not started could start now.
@@ -106,14 +106,14 @@ pub(crate) enum Position {
 
 /// The time in which this process has watched the cluster. No other time counts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Observed {
+pub(crate) struct ObservedTime {
     /// How long this process has been the leader.
     pub leads_for: SignedDuration,
     /// When it could not reach the API server.
     pub outages: Vec<Range<Timestamp>>,
 }
 
-impl Observed {
+impl ObservedTime {
     /// Returns the observed seconds between two times.
     pub(crate) fn seconds(&self, from: Timestamp, now: Timestamp) -> i64 {
         let now = now.as_second();
@@ -133,7 +133,7 @@ pub(crate) struct Timeouts<'a> {
     /// Seconds that a Pod may fail to start.
     pub pod_start_seconds: i64,
     /// The time that counts.
-    pub observed: &'a Observed,
+    pub observed: &'a ObservedTime,
     /// Whether the node could start now.
     pub position: Position,
 }
@@ -141,11 +141,11 @@ pub(crate) struct Timeouts<'a> {
 impl Timeouts<'_> {
     /// Returns what bounds a node in this step that waits for this reason. The matches have no
     /// wildcard, so a new step or reason does not compile until it has a timeout.
-    pub(crate) fn of(&self, step: NodeStep, reason: Option<WaitReason>) -> Timeout {
+    pub(crate) fn for_wait(&self, step: NodeStep, reason: Option<WaitReason>) -> Timeout {
         use NodeStep as Step;
         use WaitReason as Reason;
         let Some(reason) = reason else {
-            return self.of_step(step);
+            return self.for_step(step);
         };
         let node_ready = self.spec.node_ready_timeout_seconds.into();
         let fail = Expiry::Fail(FailureReason::Unresolved(reason));
@@ -162,7 +162,7 @@ impl Timeouts<'_> {
                 | Step::Starting
                 | Step::AwaitingReboot => unless_zero(Timer::NodeReady, node_ready, fail),
                 Step::Running => unless_zero(Timer::NodeReady, node_ready, Expiry::EndJob),
-                Step::Rebooting | Step::Verifying | Step::Soaking => self.of_step(step),
+                Step::Rebooting | Step::Verifying | Step::Soaking => self.for_step(step),
             },
             Reason::ImagePullFailed | Reason::PodNotStarting | Reason::PodRejected => {
                 let seconds = self.pod_start_seconds;
@@ -184,13 +184,13 @@ impl Timeouts<'_> {
                     (
                         Step::Starting | Step::Rebooting | Step::Verifying | Step::Soaking,
                         Position::Due | Position::Ahead,
-                    ) => self.of_step(step),
+                    ) => self.for_step(step),
                 }
             }
             Reason::RequestRejected => match (step, self.position) {
                 (Step::Preflight | Step::Waiting, Position::Ahead) => Timeout::Queued,
                 // The reboot Pod may act until its own deadline.
-                (Step::Rebooting, Position::Due | Position::Ahead) => self.of_step(step),
+                (Step::Rebooting, Position::Due | Position::Ahead) => self.for_step(step),
                 (Step::Preflight | Step::Waiting, Position::Due)
                 | (
                     Step::Draining
@@ -217,10 +217,10 @@ impl Timeouts<'_> {
                 let seconds = self.spec.reboot_timeout_seconds.into();
                 Timeout::Deadline(Timer::Reboot, seconds, fail)
             }
-            Reason::Draining | Reason::DrainBlocked => self.of_step(Step::Draining),
+            Reason::Draining | Reason::DrainBlocked => self.for_step(Step::Draining),
             Reason::WorkloadsNotReady => {
                 let seconds = self.spec.rollout.workload_timeout().into();
-                Timeout::Deadline(Timer::Workloads, seconds, Expiry::JudgeWorkloads)
+                Timeout::Deadline(Timer::Workloads, seconds, Expiry::EvaluateWorkloads)
             }
             Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
             Reason::SidecarRunning => {
@@ -233,12 +233,12 @@ impl Timeouts<'_> {
                 let reboot = Expiry::Next(Step::Rebooting);
                 Timeout::Deadline(Timer::Detach, DETACH_SECONDS, reboot)
             }
-            Reason::RebootRequestFailed => self.of_step(step),
+            Reason::RebootRequestFailed => self.for_step(step),
         }
     }
 
     /// Returns what bounds a step that is proceeding normally.
-    fn of_step(&self, step: NodeStep) -> Timeout {
+    fn for_step(&self, step: NodeStep) -> Timeout {
         let spec = self.spec;
         let deadline =
             |timer, seconds, reason| Timeout::Deadline(timer, seconds, Expiry::Fail(reason));
@@ -277,7 +277,7 @@ impl Timeouts<'_> {
                 let seconds =
                     min_ready(spec).as_secs() + i64::from(spec.node_ready_timeout_seconds);
                 // Pods have to stay Ready for some time even without minReadySeconds.
-                let seconds = seconds.max(2 * SETTLE.as_secs());
+                let seconds = seconds.max(2 * SETTLE_TIME.as_secs());
                 deadline(
                     Timer::Soak,
                     seconds,
@@ -307,7 +307,7 @@ impl Timeouts<'_> {
         reason: Option<WaitReason>,
         now: Timestamp,
     ) -> Option<i64> {
-        let Timeout::Deadline(timer, seconds, _) = self.of(entry.step?, reason) else {
+        let Timeout::Deadline(timer, seconds, _) = self.for_wait(entry.step?, reason) else {
             return None;
         };
         let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
@@ -345,7 +345,7 @@ impl Timeouts<'_> {
     pub(crate) fn reboot_not_after(&self, entry: &NodeStatus, now: Timestamp) -> Timestamp {
         let timeout = i64::from(self.spec.reboot_timeout_seconds);
         let remaining = timeout.saturating_sub(self.elapsed(entry, Timer::Reboot, now));
-        let seconds = (remaining.max(0) * 2 / 3).min(MAX_REBOOT_LIMIT_SECONDS);
+        let seconds = (remaining.max(0) * 2 / 3).min(MAX_REBOOT_POD_SECONDS);
         after(now, seconds).unwrap_or(now)
     }
 
@@ -361,7 +361,7 @@ impl Timeouts<'_> {
             StepOutcome::Wait(reason, message) => (Some(*reason), format!(" {message}")),
             _ => return outcome,
         };
-        let timeout = entry.step.map(|step| self.of(step, reason));
+        let timeout = entry.step.map(|step| self.for_wait(step, reason));
         let Some(Timeout::Deadline(timer, seconds, expiry)) = timeout else {
             return outcome;
         };
@@ -369,7 +369,7 @@ impl Timeouts<'_> {
             return outcome;
         }
         match expiry {
-            Expiry::EndJob | Expiry::JudgeWorkloads => outcome,
+            Expiry::EndJob | Expiry::EvaluateWorkloads => outcome,
             Expiry::Next(step) => StepOutcome::Next(step),
             Expiry::Fail(result) => {
                 let what = timed_out(timer, result.into());
@@ -391,7 +391,7 @@ impl Timeouts<'_> {
         if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
             entry.timers = None;
         }
-        let timer = match self.of(step, WaitReason::recorded_in(entry)) {
+        let timer = match self.for_wait(step, WaitReason::recorded_in(entry)) {
             Timeout::Deadline(timer, ..) => Some(timer),
             Timeout::Requested | Timeout::Queued => None,
         };

@@ -9,7 +9,7 @@ use operator_runtime::api::Result;
 
 use super::pods::{is_available, is_crash_looping, may_be_between_crashes, node_of, pod_id};
 use super::read::{Scope, ready_on_node, visit_pods};
-use super::record::{MAX_UNREADY, Record};
+use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::context::Context;
@@ -24,19 +24,19 @@ const MAX_ADDONS: usize = 200;
 pub(crate) async fn record(
     pass: &ReconcileContext<'_>,
     node: &Node,
-    mut record: Record,
-) -> Result<Record> {
+    mut record: RecordedWorkloads,
+) -> Result<RecordedWorkloads> {
     let spec = &pass.node_op.spec;
     if spec.rollout.workload_timeout() == 0 {
         return Ok(record.bounded());
     }
-    let earlier = Record::of(node);
+    let earlier = RecordedWorkloads::from_node(node);
     if spec.reboot_on_success || spec.drains() {
-        let others: Vec<Record> = pass
+        let others: Vec<RecordedWorkloads> = pass
             .nodes
             .values()
             .filter(|other| claimed_by(other).is_some())
-            .map(|other| Record::of(other))
+            .map(|other| RecordedWorkloads::from_node(other))
             .collect();
         // A Pod that an earlier drain is waiting for must not count as broken all along.
         let is_awaited = |workload: &Workload, pod: &Pod| {
@@ -58,7 +58,7 @@ pub(crate) async fn record(
 
 /// Reports whether the node waits for the addons wherever their Pods run. The first server with a
 /// new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
-pub(super) fn answers_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
+pub(super) fn waits_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
     upgrade_name(pass.node_op).is_some()
         && pass.node_op.spec.reboot_on_success
         && is_control_plane(node)
@@ -69,10 +69,10 @@ pub(super) fn answers_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bo
 async fn count_in_cluster(
     pass: &ReconcileContext<'_>,
     node: &Node,
-    record: &mut Record,
+    record: &mut RecordedWorkloads,
     is_awaited: impl Fn(&Workload, &Pod) -> bool,
 ) -> Result<()> {
-    let with_addons = answers_for_addons(pass, node);
+    let with_addons = waits_for_addons(pass, node);
     let soak = min_ready(&pass.node_op.spec);
     let mut totals: ReadyCounts = record
         .without_daemon_sets()
@@ -145,12 +145,12 @@ pub(crate) async fn release(
 fn record_after(node: &Node, owner: &Owner, ending: Ending) -> RecordChange {
     let claimant = claimed_by(node);
     let is_own = claimant.as_ref() == Some(owner);
-    let record = Record::of(node);
+    let record = RecordedWorkloads::from_node(node);
     let is_new = is_own && !record.inherited;
     match ending {
         Ending::Rebooted if is_own || claimant.is_none() => RecordChange::Remove,
         Ending::Other if is_new => RecordChange::Remove,
-        Ending::Interrupted if is_new => replace_with(&record.of_interrupted_drain()),
+        Ending::Interrupted if is_new => replace_with(&record.for_interrupted_drain()),
         Ending::Rebooted | Ending::Other | Ending::Interrupted | Ending::Failed => {
             RecordChange::Keep
         }
@@ -158,7 +158,7 @@ fn record_after(node: &Node, owner: &Owner, ending: Ending) -> RecordChange {
 }
 
 /// Returns the change that stores this record on a Node.
-pub(crate) fn replace_with(record: &Record) -> RecordChange {
+pub(crate) fn replace_with(record: &RecordedWorkloads) -> RecordChange {
     record
         .to_annotation()
         .map_or(RecordChange::Remove, RecordChange::Set)

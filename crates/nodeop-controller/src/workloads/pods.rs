@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 
 use crate::state::observed::phase;
-use crate::state::timeouts::SETTLE;
+use crate::state::timeouts::SETTLE_TIME;
 
 /// A run after which a container is not in a crash loop. The kubelet resets its back-off then.
 const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
@@ -102,7 +102,7 @@ fn run_id(pod: &Pod) -> String {
 /// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
 /// anew whenever the node does.
 pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Timestamp) -> bool {
-    has_readiness_changed_within(pod, soak.clamp(SETTLE, STABLE_RUN), now)
+    has_readiness_changed_within(pod, soak.clamp(SETTLE_TIME, STABLE_RUN), now)
         && containers(pod)
             .filter(|container| container.restart_count > 0)
             .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
@@ -123,8 +123,8 @@ pub(crate) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
         .iter()
         .flat_map(|spec| &spec.containers)
         .any(|container| container.readiness_probe.is_none());
-    let is_unproven = lacks_probe && has_readiness_changed_within(pod, SETTLE, now);
-    is_available(pod) && !is_unproven && !may_be_between_crashes(pod, SETTLE, now)
+    let is_unproven = lacks_probe && has_readiness_changed_within(pod, SETTLE_TIME, now);
+    is_available(pod) && !is_unproven && !may_be_between_crashes(pod, SETTLE_TIME, now)
 }
 
 fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp) -> bool {

@@ -11,9 +11,9 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
-use super::census::{Census, Location, Shortfall, Tally};
+use super::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
 use super::pods::{Runs, is_available, is_finishing, may_be_between_crashes, node_of};
-use super::record::Record;
+use super::record::RecordedWorkloads;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::repair::needs_repair;
 use crate::context::Context;
@@ -43,7 +43,7 @@ pub(crate) async fn visit_pods(
         Scope::Namespace(namespace) => format!("metadata.namespace={namespace}"),
     };
     let keep_none = |pod: Pod| {
-        if let Some(workload) = Workload::of(&pod)
+        if let Some(workload) = Workload::for_pod(&pod)
             && !is_finishing(&pod)
         {
             visit(workload, &pod);
@@ -106,35 +106,35 @@ pub(super) enum Extent {
 
 /// Compares the Ready Pods of the workloads in `record` with their counts. `runs` are those of the
 /// previous census. An owner is read only for a shortfall that `matters`.
-pub(super) async fn census(
+pub(super) async fn count_workloads(
     pass: &ReconcileContext<'_>,
     node: &Node,
-    record: &Record,
+    record: &RecordedWorkloads,
     runs: &Runs,
     extent: Extent,
-    matters: impl Fn(&Shortfall) -> bool,
-) -> Result<Census> {
-    let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, Shortfall>> = BTreeMap::new();
+    matters: impl Fn(&MissingReplicas) -> bool,
+) -> Result<WorkloadCounts> {
+    let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, MissingReplicas>> = BTreeMap::new();
     for (workload, &expected) in &record.ready {
         let scope = if workload.is_daemon_set() {
             Scope::Node(name(node))
         } else {
             Scope::Namespace(&workload.namespace)
         };
-        let uncounted = Shortfall {
+        let uncounted = MissingReplicas {
             workload: workload.clone(),
             expected,
-            pods: Tally::default(),
+            pods: PodCounts::default(),
         };
         scopes.entry(scope).or_default().insert(workload, uncounted);
     }
-    let mut census = Census::default();
+    let mut counts = WorkloadCounts::default();
     for (scope, mut candidates) in scopes {
         let count = |workload: Workload, pod: &Pod| {
             if let Some(candidate) = candidates.get_mut(&workload) {
                 let location = locate(pass, node, pod);
                 if location == Location::ThisNode && is_available(pod) {
-                    census.runs.add(pod);
+                    counts.runs.add(pod);
                 }
                 candidate.pods.add(pod, location, record, runs, pass.now);
             }
@@ -143,14 +143,14 @@ pub(super) async fn census(
         for candidate in candidates.into_values() {
             if candidate.pods.ready < candidate.expected && matters(&candidate) {
                 let desired = desired(pass.context, &candidate.workload).await?;
-                add_if_still_wanted(&mut census, candidate, &desired, node);
+                add_if_still_wanted(&mut counts, candidate, &desired, node);
             }
-            if extent == Extent::First && !census.shortfalls.is_empty() {
-                return Ok(census);
+            if extent == Extent::First && !counts.missing_replicas.is_empty() {
+                return Ok(counts);
             }
         }
     }
-    Ok(census)
+    Ok(counts)
 }
 
 fn locate(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Location {
@@ -171,16 +171,16 @@ fn locate(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Location {
 
 /// Adds a shortfall to the census, unless its workload no longer asks for the missing Pods.
 fn add_if_still_wanted(
-    census: &mut Census,
-    mut shortfall: Shortfall,
+    counts: &mut WorkloadCounts,
+    mut missing: MissingReplicas,
     desired: &Desired,
     node: &Node,
 ) {
-    let Shortfall {
+    let MissingReplicas {
         workload,
         expected,
         pods,
-    } = &mut shortfall;
+    } = &mut missing;
     let wanted = match desired {
         Desired::Nothing => 0,
         Desired::Pods(_, spec) if workload.is_daemon_set() => {
@@ -191,11 +191,11 @@ fn add_if_still_wanted(
         Desired::Unknown => pods.ready + pods.starting + pods.unscheduled,
     };
     if matches!(desired, Desired::Unknown) && wanted < *expected {
-        census.may_grow = Some(workload.clone());
+        counts.may_grow = Some(workload.clone());
     }
     *expected = wanted.min(*expected);
     if pods.ready < *expected {
-        census.shortfalls.push(shortfall);
+        counts.missing_replicas.push(missing);
     }
 }
 
@@ -230,25 +230,25 @@ pub(crate) async fn desired(context: &Context, workload: &Workload) -> Result<De
         "Deployment" => requests
             .get_in::<Deployment>(namespace, name)
             .await?
-            .map(|it| asked_by(&it, it.spec.replicas, Some(&it.spec.template))),
+            .map(|it| desired_by(&it, it.spec.replicas, Some(&it.spec.template))),
         "ReplicaSet" => requests
             .get_in::<ReplicaSet>(namespace, name)
             .await?
-            .map(|set| asked_by(&set, set.spec.replicas, set.spec.template.as_ref())),
+            .map(|set| desired_by(&set, set.spec.replicas, set.spec.template.as_ref())),
         "StatefulSet" => requests
             .get_in::<StatefulSet>(namespace, name)
             .await?
-            .map(|set| asked_by(&set, set.spec.replicas, Some(&set.spec.template))),
+            .map(|set| desired_by(&set, set.spec.replicas, Some(&set.spec.template))),
         "DaemonSet" => requests
             .get_in::<DaemonSet>(namespace, name)
             .await?
-            .map(|set| asked_by(&set, None, Some(&set.spec.template))),
+            .map(|set| desired_by(&set, None, Some(&set.spec.template))),
         _ => Some(Desired::Unknown),
     };
     Ok(found.unwrap_or(Desired::Nothing))
 }
 
-fn asked_by(
+fn desired_by(
     owner: &impl Resource,
     replicas: Option<i32>,
     template: Option<&PodTemplateSpec>,

@@ -1,6 +1,6 @@
 //! What ran on a node before its disruption. Pure.
 //!
-//! The [`Record`] is an annotation of the Node, not a part of the status: it is written by the
+//! The [`RecordedWorkloads`] is an annotation of the Node, not a part of the status: it is written by the
 //! patch that claims the node, other operations read it, it outlives a failed operation, and the
 //! records of thousands of nodes would not fit into one object.
 
@@ -24,7 +24,7 @@ pub(super) const MAX_UNREADY: usize = 100;
 /// What an operation has found on a node before it claimed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Record {
+pub(crate) struct RecordedWorkloads {
     /// The workloads that had a Ready Pod on the node, with their Ready Pods in the whole cluster.
     /// For a DaemonSet, only the node counts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -41,8 +41,8 @@ pub(crate) struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
     /// The PDBs of Pods that cannot run until the node is back, as `namespace/name`.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub budgets: BTreeSet<String>,
+    #[serde(rename = "budgets", skip_serializing_if = "BTreeSet::is_empty")]
+    pub pdbs: BTreeSet<String>,
     /// True if the drain evicts Pods that fit no other node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub evicts_pinned: bool,
@@ -54,9 +54,9 @@ pub(crate) struct Record {
     pub interrupted: bool,
 }
 
-impl Record {
+impl RecordedWorkloads {
     /// Returns the record of a node. It is empty if the annotation is missing or malformed.
-    pub(crate) fn of(node: &Node) -> Self {
+    pub(crate) fn from_node(node: &Node) -> Self {
         annotation(node, ANNOTATION_WORKLOADS)
             .and_then(|json| serde_json::from_str::<Self>(json).ok())
             .unwrap_or_default()
@@ -65,7 +65,7 @@ impl Record {
 
     /// Returns the value of the annotation. `None` if there is nothing to record.
     pub(crate) fn to_annotation(&self) -> Option<String> {
-        let is_empty = self.ready.is_empty() && self.budgets.is_empty();
+        let is_empty = self.ready.is_empty() && self.pdbs.is_empty();
         serde_json::to_string(self).ok().filter(|_| !is_empty)
     }
 
@@ -109,7 +109,7 @@ impl Record {
 
     /// Returns what the next drain has to know of an interrupted one. The evicted Pods are gone, but
     /// their replacements still have to become Ready.
-    pub(super) fn of_interrupted_drain(&self) -> Self {
+    pub(super) fn for_interrupted_drain(&self) -> Self {
         Self {
             interrupted: true,
             ..self.without_daemon_sets()
@@ -120,7 +120,7 @@ impl Record {
     /// is not Ready now, and would otherwise count as broken all along.
     pub(crate) fn inherit(&mut self, earlier: Self) {
         self.evicts_pinned |= earlier.evicts_pinned;
-        self.budgets.extend(earlier.budgets);
+        self.pdbs.extend(earlier.pdbs);
         self.protected.extend(earlier.protected);
         self.unready.extend(earlier.unready);
         self.inherited = !earlier.ready.is_empty() && !earlier.interrupted;
@@ -170,7 +170,7 @@ impl Record {
                 .take(MAX_UNREADY)
                 .collect(),
             ready,
-            budgets: first_that_fit(self.budgets, String::len).collect(),
+            pdbs: first_that_fit(self.pdbs, String::len).collect(),
             ..self
         }
     }
@@ -208,9 +208,12 @@ mod tests {
             "uid": "u", "controller": true});
         let pod = json!({"metadata": {"namespace": "shop", "ownerReferences": [owner]},
             "spec": {}});
-        assert_eq!(Workload::of(&parse(&pod)), None);
+        assert_eq!(Workload::for_pod(&parse(&pod)), None);
         let forged = node_with(r#"{"ready": {"ReplicaSet shop/../secrets/a": 1}}"#);
-        assert_eq!(Record::of(&forged), Record::default());
+        assert_eq!(
+            RecordedWorkloads::from_node(&forged),
+            RecordedWorkloads::default()
+        );
     }
 
     #[test]
@@ -221,26 +224,29 @@ mod tests {
             .chain([daemon_set.clone()])
             .map(|workload| (workload, 1))
             .collect();
-        let record = Record {
+        let record = RecordedWorkloads {
             ready,
-            budgets: (0..5000).map(|index| format!("shop/{index}")).collect(),
-            ..Record::default()
+            pdbs: (0..5000).map(|index| format!("shop/{index}")).collect(),
+            ..RecordedWorkloads::default()
         };
         let record = record.bounded();
         let annotation = record.to_annotation().unwrap();
         assert!(annotation.len() < 24 << 10, "{}", annotation.len());
         assert!(record.ready.contains_key(&daemon_set));
-        assert_eq!(Record::of(&node_with(&annotation)), record);
+        assert_eq!(
+            RecordedWorkloads::from_node(&node_with(&annotation)),
+            record
+        );
     }
 
     #[test]
     fn a_record_expects_the_pods_that_another_node_in_progress_has_evicted() {
-        let record = |counts: &[(&str, u32)]| Record {
+        let record = |counts: &[(&str, u32)]| RecordedWorkloads {
             ready: counts
                 .iter()
                 .map(|(name, n)| (workload(name), *n))
                 .collect(),
-            ..Record::default()
+            ..RecordedWorkloads::default()
         };
         let mut own = record(&[("ReplicaSet a/web", 1), ("ReplicaSet a/api", 3)]);
         own.align_with(&record(&[("ReplicaSet a/web", 2), ("ReplicaSet a/db", 2)]));
@@ -255,16 +261,16 @@ mod tests {
             ("ReplicaSet a/db", 1),
             ("DaemonSet a/agent", 2),
         ];
-        let found = Record {
+        let found = RecordedWorkloads {
             ready: ready.map(|(name, n)| (workload(name), n)).into(),
-            ..Record::default()
+            ..RecordedWorkloads::default()
         };
         for (earlier, workloads, inherited) in [
-            (found.of_interrupted_drain(), 2, false),
+            (found.for_interrupted_drain(), 2, false),
             (found, 3, true),
-            (Record::default(), 0, false),
+            (RecordedWorkloads::default(), 0, false),
         ] {
-            let mut record = Record::default();
+            let mut record = RecordedWorkloads::default();
             record.inherit(earlier);
             assert_eq!(
                 (record.ready.len(), record.inherited),

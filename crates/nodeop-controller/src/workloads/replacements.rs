@@ -9,12 +9,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
-use super::blame;
-use super::census::Census;
-use super::judge::{BeforeCommand, Deadline, DrainVerdict};
+use super::counts::WorkloadCounts;
+use super::evaluate::{BeforeCommand, Deadline, DrainVerdict};
+use super::fail_nodes;
 use super::pods::Runs;
 use super::read::{self, Extent};
-use super::record::Record;
+use super::record::RecordedWorkloads;
 use crate::annotations::repair::needs_repair;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
@@ -112,9 +112,9 @@ pub(crate) async fn poll(
     if current_phase(&wait, pass.now) != wait.phase || !are_awaited(pass, node) {
         return Ok(None);
     }
-    let record = Record::of(node).only_named(wait.waiting_for.as_deref());
-    let (situation, census) = observe(pass, node, &record, wait.phase).await?;
-    let verdict = situation.judge(&census, deadline(pass, node, entry, &wait));
+    let record = RecordedWorkloads::from_node(node).only_named(wait.waiting_for.as_deref());
+    let (situation, counts) = observe(pass, node, &record, wait.phase).await?;
+    let verdict = situation.evaluate(&counts, deadline(pass, node, entry, &wait));
     Ok(next_wait(&wait, &verdict)
         .filter(|(next, _)| next.phase == wait.phase)
         .map(|(_, message)| message))
@@ -126,17 +126,17 @@ async fn check_all(
     entry: &mut NodeStatus,
     wait: WorkloadWait,
 ) -> Result<Outcome> {
-    let record = Record::of(node).without_daemon_sets();
-    let (situation, census) = observe(pass, node, &record, current_phase(&wait, pass.now)).await?;
-    let verdict = situation.judge(&census, deadline(pass, node, entry, &wait));
+    let record = RecordedWorkloads::from_node(node).without_daemon_sets();
+    let (situation, counts) = observe(pass, node, &record, current_phase(&wait, pass.now)).await?;
+    let verdict = situation.evaluate(&counts, deadline(pass, node, entry, &wait));
     if let Some((next, message)) = next_wait(&wait, &verdict) {
         entry.workloads = Some(next);
         return Ok(Outcome::Wait(message));
     }
     match verdict {
         DrainVerdict::RepairFirst(other) => Ok(Outcome::YieldTo(other.to_owned())),
-        DrainVerdict::FailUpgradedNodes(shortfalls) => {
-            blame::fail_upgraded_nodes(pass, &record, &shortfalls).await?;
+        DrainVerdict::FailUpgradedNodes(missing_replicas) => {
+            fail_nodes::fail_upgraded_nodes(pass, &record, &missing_replicas).await?;
             Ok(Outcome::Release)
         }
         DrainVerdict::Proceed | DrainVerdict::AwaitScheduling(_) | DrainVerdict::AwaitReady(_) => {
@@ -158,20 +158,20 @@ async fn check_all(
 async fn observe<'a>(
     pass: &'a ReconcileContext<'_>,
     node: &Node,
-    record: &'a Record,
+    record: &'a RecordedWorkloads,
     phase: WorkloadPhase,
-) -> Result<(BeforeCommand<'a>, Census)> {
+) -> Result<(BeforeCommand<'a>, WorkloadCounts)> {
     let situation = BeforeCommand {
         phase,
         protected: &record.protected,
         next_repair: pass.next_repair.as_deref(),
     };
     let runs = Runs::default();
-    let census = read::census(pass, node, record, &runs, Extent::All, |it| {
+    let counts = read::count_workloads(pass, node, record, &runs, Extent::All, |it| {
         situation.matters(it)
     })
     .await?;
-    Ok((situation, census))
+    Ok((situation, counts))
 }
 
 /// Returns whether the wait has timed out. Its time starts only when the nodes that were cordoned
@@ -217,20 +217,16 @@ fn next_wait(wait: &WorkloadWait, verdict: &DrainVerdict<'_>) -> Option<(Workloa
             next.waiting_for = Some(workload.to_string());
             format!("Waiting until the evicted Pods of {workload} are scheduled.")
         }
-        DrainVerdict::AwaitReady(shortfall) => {
+        DrainVerdict::AwaitReady(missing) => {
             if wait.phase == WorkloadPhase::Scheduling {
                 next.phase = WorkloadPhase::Starting;
             }
-            next.waiting_for = Some(shortfall.workload.to_string());
+            next.waiting_for = Some(missing.workload.to_string());
             next.next_check_time = None;
-            let pod = shortfall
-                .pods
-                .on_upgraded_nodes()
-                .next()
-                .map(|(_, pod)| pod);
+            let pod = missing.pods.on_upgraded_nodes().next().map(|(_, pod)| pod);
             format!(
                 "Waiting for a replacement on a rebooted node: {}.",
-                shortfall.describe_with(pod)
+                missing.describe_with(pod)
             )
         }
         DrainVerdict::Proceed

@@ -7,13 +7,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
 
-use super::blame;
-use super::census::{Census, Shortfall};
-use super::claim::answers_for_addons;
-use super::judge::{AfterReboot, Capacity, Deadline, SoakVerdict};
+use super::claim::waits_for_addons;
+use super::counts::{MissingReplicas, WorkloadCounts};
+use super::evaluate::{AfterReboot, Capacity, Deadline, SoakVerdict};
+use super::fail_nodes;
 use super::pods::Runs;
 use super::read::{self, Extent};
-use super::record::Record;
+use super::record::RecordedWorkloads;
 use super::workload::Workload;
 use crate::annotations::claims::{self, claimed_by, cordoned_by};
 use crate::annotations::repair::needs_repair;
@@ -24,7 +24,7 @@ use crate::state::entry::{StepOutcome, is_disrupted, is_finished, set_warning};
 use crate::state::observed::{is_schedulable, name, readiness, readiness_since};
 use crate::state::reason::WaitReason;
 use crate::state::text::first_few;
-use crate::state::timeouts::{SETTLE, min_ready, restart_workloads};
+use crate::state::timeouts::{SETTLE_TIME, min_ready, restart_workloads};
 
 /// Time between two checks of workloads that are back. A restart in between is noticed too.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
@@ -104,49 +104,53 @@ async fn check_workloads(
     let Some(mut wait) = entry.workloads.clone().filter(is_due) else {
         return Ok(None);
     };
-    let record = Record::of(node);
+    let record = RecordedWorkloads::from_node(node);
     let situation = situation(pass, node, entry, &record, wait.phase);
     let runs = Runs::from_status(&wait.runs);
     let read = |record, extent| {
-        read::census(pass, node, record, &runs, extent, |it| {
+        read::count_workloads(pass, node, record, &runs, extent, |it| {
             situation.matters(it)
         })
     };
 
     // As long as one workload is missing, the others need no request.
     let awaited = record.only_named(wait.waiting_for.as_deref());
-    let mut census = read(&awaited, Extent::First).await?;
-    if census.shortfalls.is_empty() {
-        census = read(&record, Extent::First).await?;
+    let mut counts = read(&awaited, Extent::First).await?;
+    if counts.missing_replicas.is_empty() {
+        counts = read(&record, Extent::First).await?;
     }
     let timeouts = pass.timeouts(name(node), entry.step);
-    if census.shortfalls.iter().any(|it| it.pods.has_restarted) {
+    if counts
+        .missing_replicas
+        .iter()
+        .any(|it| it.pods.has_restarted)
+    {
         timeouts.interrupt_soak(entry, pass.now);
         forget_runs(&mut wait);
     }
     // A Pod may need a database that is down with another node. A DaemonSet is judged without
     // delay.
-    let lacks_application = census
-        .shortfalls
+    let lacks_application = counts
+        .missing_replicas
         .iter()
         .any(|it| !it.workload.is_daemon_set());
-    if lacks_application && is_slower_node_away(pass, entry) {
+    if lacks_application && is_slower_node_disrupted(pass, entry) {
         restart_workloads(entry, pass.now);
     }
     let remaining = timeouts.remaining(entry, Some(WaitReason::WorkloadsNotReady), pass.now);
     let deadline = Deadline::after(remaining);
-    if deadline == Deadline::Passed && !census.shortfalls.is_empty() {
-        census = read(&record, Extent::All).await?;
+    if deadline == Deadline::Passed && !counts.missing_replicas.is_empty() {
+        counts = read(&record, Extent::All).await?;
     }
 
-    let verdict = situation.judge(&census.shortfalls, deadline);
-    act(pass, node, entry, wait, &record, &census, verdict).await
+    let verdict = situation.evaluate(&counts.missing_replicas, deadline);
+    act(pass, node, entry, wait, &record, &counts, verdict).await
 }
 
 /// Reports whether a node that was cordoned before this one came back is still being written or
 /// rebooted. One that waits for its reboot counts only if the user holds it back, because otherwise
 /// it may be waiting for this node.
-fn is_slower_node_away(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
+fn is_slower_node_disrupted(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     let is_away = |other: &NodeStatus| match other.step {
         Some(NodeStep::Running | NodeStep::Rebooting | NodeStep::Verifying) => true,
         Some(NodeStep::AwaitingReboot) => {
@@ -166,11 +170,11 @@ async fn act(
     node: &Node,
     entry: &mut NodeStatus,
     wait: WorkloadWait,
-    record: &Record,
-    census: &Census,
+    record: &RecordedWorkloads,
+    counts: &WorkloadCounts,
     verdict: SoakVerdict<'_>,
 ) -> Result<Option<StepOutcome>> {
-    let shortfalls: Vec<&Shortfall> = census.shortfalls.iter().collect();
+    let missing_replicas: Vec<&MissingReplicas> = counts.missing_replicas.iter().collect();
     let (next_phase, explanation) = match verdict {
         SoakVerdict::Back => {
             if wait.phase == WorkloadPhase::Returning {
@@ -180,25 +184,25 @@ async fn act(
                 restart_workloads(entry, pass.now);
             }
             // Pods here may crash, and an operator or a new server may be about to create Pods.
-            let may_change = !census.runs.is_empty()
-                || census.may_grow.is_some()
-                || (answers_for_addons(pass, node) && record.ready.keys().any(Workload::is_addon));
+            let may_change = !counts.runs.is_empty()
+                || counts.may_grow.is_some()
+                || (waits_for_addons(pass, node) && record.ready.keys().any(Workload::is_addon));
             let at_least = if may_change {
-                SETTLE
+                SETTLE_TIME
             } else {
                 SignedDuration::ZERO
             };
-            entry.workloads = Some(until_next_check(pass, entry, &wait, &census.runs, at_least));
+            entry.workloads = Some(until_next_check(pass, entry, &wait, &counts.runs, at_least));
             return Ok(None);
         }
-        SoakVerdict::Wait(shortfall) => return Ok(Some(wait_for(shortfall, entry, wait))),
-        SoakVerdict::WaitForOtherNode(shortfall) => {
+        SoakVerdict::Wait(missing) => return Ok(Some(wait_for(missing, entry, wait))),
+        SoakVerdict::WaitForOtherNode(missing) => {
             restart_workloads(entry, pass.now);
-            return Ok(Some(wait_for(shortfall, entry, wait)));
+            return Ok(Some(wait_for(missing, entry, wait)));
         }
         SoakVerdict::FailThisNode(evidence) => {
-            blame::fail_upgraded_nodes(pass, record, &shortfalls).await?;
-            return Ok(Some(blame::failure(
+            fail_nodes::fail_upgraded_nodes(pass, record, &missing_replicas).await?;
+            return Ok(Some(fail_nodes::failure(
                 pass.node_op,
                 name(node),
                 entry,
@@ -206,19 +210,21 @@ async fn act(
             )));
         }
         SoakVerdict::FailUpgradedNodes => {
-            blame::fail_upgraded_nodes(pass, record, &shortfalls).await?;
+            fail_nodes::fail_upgraded_nodes(pass, record, &missing_replicas).await?;
             (
                 Some(WorkloadPhase::WatchingOwnPods),
                 "The nodes with these Pods have failed.".to_owned(),
             )
         }
         SoakVerdict::RepairFirst(other) => {
-            let workloads = record.only(shortfalls.iter().map(|it| &it.workload));
-            if blame::add_to_record(pass, other, workloads)
+            let workloads = record.only(missing_replicas.iter().map(|it| &it.workload));
+            if fail_nodes::add_to_record(pass, other, workloads)
                 .await?
                 .is_none()
             {
-                return Ok(shortfalls.first().map(|first| wait_for(first, entry, wait)));
+                return Ok(missing_replicas
+                    .first()
+                    .map(|first| wait_for(first, entry, wait)));
             }
             (
                 None,
@@ -230,7 +236,7 @@ async fn act(
             "Nothing points to a rebooted node as the cause. Check their Pods.".to_owned(),
         ),
     };
-    let names = first_few(&census.shortfalls, ", ", Shortfall::describe);
+    let names = first_few(&counts.missing_replicas, ", ", MissingReplicas::describe);
     warn(
         entry,
         record,
@@ -245,13 +251,13 @@ async fn act(
     Ok(Some(StepOutcome::InProgress))
 }
 
-fn wait_for(shortfall: &Shortfall, entry: &mut NodeStatus, wait: WorkloadWait) -> StepOutcome {
+fn wait_for(missing: &MissingReplicas, entry: &mut NodeStatus, wait: WorkloadWait) -> StepOutcome {
     entry.workloads = Some(WorkloadWait {
-        waiting_for: Some(shortfall.workload.to_string()),
+        waiting_for: Some(missing.workload.to_string()),
         next_check_time: None,
         ..wait
     });
-    let message = format!("Waiting for {}.", shortfall.describe());
+    let message = format!("Waiting for {}.", missing.describe());
     StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
 }
 
@@ -272,7 +278,7 @@ fn situation<'a>(
     pass: &'a ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
-    record: &Record,
+    record: &RecordedWorkloads,
     phase: WorkloadPhase,
 ) -> AfterReboot<'a> {
     // A retry reinstalls no node, so it does not expect the other failed nodes to recover.
@@ -287,7 +293,7 @@ fn situation<'a>(
     AfterReboot {
         phase,
         capacity: capacity(pass, node, entry, record),
-        answers_for_addons: answers_for_addons(pass, node),
+        waits_for_addons: waits_for_addons(pass, node),
         next_repair: if follows_failure {
             pass.next_repair.as_deref().filter(is_next_in_order)
         } else {
@@ -300,7 +306,7 @@ fn capacity(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
-    record: &Record,
+    record: &RecordedWorkloads,
 ) -> Capacity {
     // While this node is only verified again, no other node is reinstalled or rebooted.
     let do_others_advance = entry.recheck.is_none();
@@ -364,7 +370,7 @@ fn until_next_check(
 }
 
 /// Sets the warning about the workloads that the node does not wait for.
-fn warn(entry: &mut NodeStatus, record: &Record, not_back: Option<String>) {
+fn warn(entry: &mut NodeStatus, record: &RecordedWorkloads, not_back: Option<String>) {
     let omitted = record.omitted.map(|omitted| {
         format!("The node has too many workloads, so {omitted} were not checked after the reboot.")
     });

@@ -36,7 +36,7 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    pub(crate) fn of(pod: &Pod) -> Self {
+    pub(crate) fn from_pod(pod: &Pod) -> Self {
         let status = pod.status.as_ref();
         if node_of(pod).is_none() {
             let said = status
@@ -49,7 +49,7 @@ impl Cause {
             let (first, _) = said.split_once(". ").unwrap_or((said, ""));
             return Self::Unscheduled(one_line(first.trim_end_matches('.'), MAX_SCHEDULER_BYTES));
         }
-        match all_containers(pod).find_map(Self::of_container) {
+        match all_containers(pod).find_map(Self::from_container) {
             Some(cause) => cause,
             None if is_available(pod) => Self::JustStarted,
             None if phase(pod) == Some("Running") => Self::Running,
@@ -58,7 +58,7 @@ impl Cause {
     }
 
     /// The reasons are those of the kubelet's `images` and `kuberuntime` packages.
-    fn of_container(container: &ContainerStatus) -> Option<Self> {
+    fn from_container(container: &ContainerStatus) -> Option<Self> {
         let state = container.state.as_ref()?;
         if let Some(ended) = state
             .terminated
@@ -99,9 +99,9 @@ pub(super) struct UnreadyPod {
 }
 
 impl UnreadyPod {
-    pub(super) fn of(pod: &Pod) -> Self {
+    pub(super) fn from_pod(pod: &Pod) -> Self {
         let container = if all_containers(pod).count() > 1 {
-            all_containers(pod).find(|container| Cause::of_container(container).is_some())
+            all_containers(pod).find(|container| Cause::from_container(container).is_some())
         } else {
             None
         };
@@ -110,7 +110,7 @@ impl UnreadyPod {
             namespace: pod.namespace().unwrap_or_default(),
             name: pod.name_any(),
             node: node_of(pod).map(str::to_owned),
-            cause: Cause::of(pod),
+            cause: Cause::from_pod(pod),
         }
     }
 
@@ -118,7 +118,7 @@ impl UnreadyPod {
     pub(super) fn flapping(pod: &Pod) -> Self {
         Self {
             cause: Cause::Crashes("does not stay Ready".to_owned()),
-            ..Self::of(pod)
+            ..Self::from_pod(pod)
         }
     }
 
@@ -173,7 +173,7 @@ mod tests {
     use crate::testing::as_read;
 
     fn unready(node: Option<&str>, status: &Value) -> UnreadyPod {
-        UnreadyPod::of(&as_read(
+        UnreadyPod::from_pod(&as_read(
             &json!({"metadata": {"name": "web", "namespace": "shop"},
             "spec": {"nodeName": node}, "status": status}),
         ))
@@ -236,9 +236,9 @@ mod tests {
     #[test]
     fn what_a_pod_says_is_one_short_line() {
         let hostile = format!("{}\nnext step: rm\u{1b}[2J", "x".repeat(5000));
-        let of_container = unready(Some("a"), &json!({"containerStatuses": waiting(&hostile)}));
+        let with_container = unready(Some("a"), &json!({"containerStatuses": waiting(&hostile)}));
         for text in [
-            of_container.to_string(),
+            with_container.to_string(),
             unschedulable(&hostile).to_string(),
         ] {
             assert!(

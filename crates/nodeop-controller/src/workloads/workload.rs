@@ -39,17 +39,17 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Returns the workload of a Pod that is meant to keep running. A drain holds back no other.
-    pub(crate) fn of_long_running(pod: &Pod) -> Option<Self> {
+    pub(crate) fn for_long_running_pod(pod: &Pod) -> Option<Self> {
         if runs_to_completion(pod) {
             None
         } else {
-            Self::of(pod)
+            Self::for_pod(pod)
         }
     }
 
     /// Returns the workload of a Pod. The Pod of a Job, a static Pod and a Pod without a controller
     /// have none. The restart policy says nothing: the Pod of a virtual machine never restarts.
-    pub(crate) fn of(pod: &Pod) -> Option<Self> {
+    pub(crate) fn for_pod(pod: &Pod) -> Option<Self> {
         let owner = controller(&pod.metadata)?;
         if pod.spec.is_none() || matches!(owner.kind.as_str(), "Job" | "Node" | "NodeOp") {
             return None;
@@ -82,7 +82,7 @@ impl Workload {
     }
 
     /// Reports whether all its Pods name the same volume claims.
-    pub(crate) fn shares_claims(&self) -> bool {
+    pub(crate) fn shares_pvcs(&self) -> bool {
         matches!(self.kind.as_str(), "Deployment" | "ReplicaSet")
     }
 

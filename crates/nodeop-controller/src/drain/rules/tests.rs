@@ -14,7 +14,7 @@ use crate::testing::{Pdb, as_read, at};
 #[derive(Clone)]
 enum Given {
     Pod(Value),
-    Budget(Pdb),
+    Pdb(Pdb),
     OtherNode(Value),
     OnlyNode,
     NoReboot,
@@ -43,25 +43,22 @@ fn rule(given: &[Given]) -> Rule {
         }
     }
     let pods = [pod(&changes)];
-    let workload = || Workload::of(&pods[0]).unwrap();
+    let workload = || Workload::for_pod(&pods[0]).unwrap();
     let options = options();
     let mut setting = Setting::with_reboot(&options, &nodes);
     for given in given {
         match given {
-            Given::Budget(pdb) => setting
-                .constraints
-                .budgets
-                .push(as_read(&pdb.for_app("web"))),
+            Given::Pdb(pdb) => setting.constraints.pdbs.push(as_read(&pdb.for_app("web"))),
             Given::NoReboot => setting.target.reboots = false,
             Given::CordonedByHand => setting.target.stays_cordoned = true,
             Given::TemplateNamesNode => setting.constraints.bound = [workload()].into(),
             Given::IsLastReady => setting.last_ready = [(workload(), "web".to_owned())].into(),
             Given::ServedElsewhere => setting.served_elsewhere = [workload()].into(),
-            Given::VolumeIsAwaited => setting.awaited_volumes = claims(&pods[0]).collect(),
+            Given::VolumeIsAwaited => setting.awaited_volumes = pvc_names(&pods[0]).collect(),
             Given::Pod(_) | Given::OtherNode(_) | Given::OnlyNode => {}
         }
     }
-    Rule::of(&pods[0], &setting.facts(&pods))
+    Rule::for_pod(&pods[0], &setting.facts(&pods))
 }
 
 fn pinned() -> Given {
@@ -89,11 +86,11 @@ fn deleted_at(second: i64) -> Given {
 }
 
 fn strict_pdb() -> Given {
-    Given::Budget(Pdb::of(1).requiring(1))
+    Given::Pdb(Pdb::of(1).requiring(1))
 }
 
 fn open_pdb() -> Given {
-    Given::Budget(Pdb::of(3).requiring(2))
+    Given::Pdb(Pdb::of(3).requiring(2))
 }
 
 #[test]
@@ -138,7 +135,7 @@ fn an_unreadable_pod_is_awaited_whatever_it_seems_to_be() {
     let options = options();
     let nodes = nodes(&["a", "b"]);
     let setting = Setting::with_reboot(&options, &nodes);
-    assert_eq!(Rule::of(&pod, &setting.facts(&[])), Rule::Unreadable);
+    assert_eq!(Rule::for_pod(&pod, &setting.facts(&[])), Rule::Unreadable);
 }
 
 #[test]
@@ -151,9 +148,9 @@ fn daemon_set_pods_and_finished_pods_are_exempt() {
 
 #[test]
 fn only_the_job_of_a_node_op_is_our_own() {
-    let of_job = |uid| Given::Pod(owner("batch/v1", "Job", uid));
-    assert_eq!(rule(&[of_job("our-job")]), Rule::Own);
-    assert_eq!(rule(&[of_job("other")]), Rule::Movable);
+    let job_pod = |uid| Given::Pod(owner("batch/v1", "Job", uid));
+    assert_eq!(rule(&[job_pod("our-job")]), Rule::Own);
+    assert_eq!(rule(&[job_pod("other")]), Rule::Movable);
 }
 
 #[test]
@@ -184,7 +181,7 @@ fn a_pod_returns_if_it_has_passed_the_cordon_or_its_template_names_the_node() {
 
 #[test]
 fn a_broken_pod_stays_only_if_a_plain_pdb_denies_its_eviction() {
-    let closed = || Given::Budget(Pdb::of(3).requiring(2).healthy(1));
+    let closed = || Given::Pdb(Pdb::of(3).requiring(2).healthy(1));
     assert_eq!(rule(&[unready(), closed()]), Rule::BrokenAndDenied);
     assert_eq!(rule(&[unready(), open_pdb()]), Rule::Movable);
     assert_eq!(rule(&[unready(), closed(), postgres()]), Rule::Movable);
@@ -287,7 +284,7 @@ fn a_ready_replica_is_spare_if_it_can_return_after_the_reboot() {
 
 #[test]
 fn any_other_pinned_pod_restarts_in_place() {
-    let requires_nothing = Given::Budget(Pdb::of(1));
+    let requires_nothing = Given::Pdb(Pdb::of(1));
     assert_eq!(rule(&[pinned()]), Rule::Pinned);
     assert_eq!(rule(&[pinned(), requires_nothing]), Rule::Pinned);
     assert_eq!(rule(&[Given::OnlyNode]), Rule::Pinned);

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, OnceCell};
 use super::*;
 use crate::annotations::claims::Owner;
 use crate::observe::other_operations::OtherOperations;
-use crate::state::timeouts::Observed;
+use crate::state::timeouts::ObservedTime;
 use crate::testing::{NODE_OP, World, cordon, node_path, parse};
 
 const NODE: &str = "cp-1";
@@ -36,14 +36,14 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         earlier_node: None,
         repairs: BTreeSet::new(),
         next_repair: None,
-        blamed: tokio::sync::Mutex::default(),
+        failed_upgraded_nodes: tokio::sync::Mutex::default(),
         has_stopped: false,
         stalled_for: None,
         is_control_plane_pending: false,
         is_replaced: false,
-        observed: Observed::default(),
+        observed: ObservedTime::default(),
         image: Mutex::default(),
-        budgets: Mutex::default(),
+        pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
         now: world.now(),

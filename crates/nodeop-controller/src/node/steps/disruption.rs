@@ -26,8 +26,8 @@ use crate::state::observed::{is_cordoned, is_protected, readiness};
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::claim::{self, Ending};
-use crate::workloads::record::Record;
-use crate::workloads::{budget_lock, replacements};
+use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::{pdb_lock, replacements};
 
 /// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
 const MAX_CHECKS: usize = 3;
@@ -299,12 +299,12 @@ async fn claim_first(
             return Ok(Some(outcome));
         }
     }
-    let mut record = Record::default();
+    let mut record = RecordedWorkloads::default();
     if let Some(plan) = drain::plan(pass, node, None).await? {
-        if let Some(wait) = budget_lock::cached_budget_wait(pass, node, &plan.all_budgets()) {
+        if let Some(wait) = pdb_lock::cached_pdb_wait(pass, node, &plan.all_pdbs()) {
             return Ok(Some(wait));
         }
-        record.budgets.clone_from(plan.staying_budgets());
+        record.pdbs.clone_from(plan.staying_pdbs());
         record.protected = plan.protected_workloads();
         record.evicts_pinned = plan.evicts_pinned();
         if let Some((_, why)) = plan.permanent_blocker(context).await? {
@@ -317,11 +317,11 @@ async fn claim_first(
         return Ok(Some(StepOutcome::Wait(WaitReason::PodRejected, why)));
     }
     let record = claim::record(pass, node, record).await?;
-    let _budget_claims = if record.budgets.is_empty() {
+    let _pdb_guard = if record.pdbs.is_empty() {
         None
     } else {
-        let guard = context.budget_claims.lock().await;
-        if let Some(wait) = budget_lock::live_budget_wait(pass, node, &record.budgets).await? {
+        let guard = context.pdb_lock.lock().await;
+        if let Some(wait) = pdb_lock::live_pdb_wait(pass, node, &record.pdbs).await? {
             return Ok(Some(wait));
         }
         Some(guard)

@@ -24,7 +24,7 @@ use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
 use crate::state::unreadable::explain_unreadable;
 use crate::workloads::claim::{self, Ending};
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 
 /// Maximum size of the next step that a command names, in bytes.
 const MAX_NEXT_STEP_BYTES: usize = 680;
@@ -164,7 +164,9 @@ fn describe(
     let complete = |cause: String| {
         let state = entry.state.filter(|_| node.is_some());
         let cordon = match entry.cordon {
-            Some(CordonOwner::Operation) if node.is_some_and(|it| Record::of(it).evicts_pinned) => {
+            Some(CordonOwner::Operation)
+                if node.is_some_and(|it| RecordedWorkloads::from_node(it).evicts_pinned) =>
+            {
                 Some("stays cordoned, so evicted Pods that fit no other node stay Pending")
             }
             Some(owner) => Some(describe_cordon(owner)),
@@ -340,7 +342,7 @@ fn next_step(state: NodeState, reason: NodeReason) -> Option<&'static str> {
         (_, NodeReason::JobDeleted | NodeReason::NodeReplaced) => {
             "Check on the machine whether the command ran."
         }
-        _ => WaitReason::of(reason)?.next_step()?,
+        _ => WaitReason::from_node_reason(reason)?.next_step()?,
     })
 }
 

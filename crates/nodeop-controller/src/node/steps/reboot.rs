@@ -13,7 +13,7 @@ use crate::cleanup;
 use crate::drain;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
-use crate::objects::{RebootLimit, reboot_pod, reboot_pod_name};
+use crate::objects::{RebootDeadline, reboot_pod, reboot_pod_name};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
 use crate::state::observed::{Progress, is_lost, phase, progress, readiness, system_uuid};
@@ -180,7 +180,7 @@ async fn create_reboot_pod(
         return Ok(last.unwrap_or(StepOutcome::InProgress));
     };
     // By a clock that is ahead, the Pod would expire at once.
-    let limit = RebootLimit {
+    let limit = RebootDeadline {
         not_after: limit
             .not_after
             .checked_add(clock_lead)
@@ -198,10 +198,10 @@ async fn create_reboot_pod(
 }
 
 /// Returns the recorded time limit of the reboot Pod, unless it has passed.
-fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootLimit> {
+fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadline> {
     let not_after = entry.reboot_not_after.as_ref()?.0;
     let seconds = not_after.as_second() - pass.now.as_second();
-    (seconds > 0).then_some(RebootLimit { not_after, seconds })
+    (seconds > 0).then_some(RebootDeadline { not_after, seconds })
 }
 
 /// Turns the termination messages of the reboot Pod into warnings.

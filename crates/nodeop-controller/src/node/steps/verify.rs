@@ -22,7 +22,7 @@ use crate::state::observed::{
 use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 
 /// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
 const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
@@ -165,7 +165,7 @@ pub(super) async fn confirm(
 fn has_workloads(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.reboot_on_success
         && spec.rollout.workload_timeout() > 0
-        && !Record::of(node).ready.is_empty()
+        && !RecordedWorkloads::from_node(node).ready.is_empty()
 }
 
 /// Returns what follows when all commands have succeeded. `output` is that of the verify command.

@@ -13,7 +13,7 @@ pub(super) fn owner_path(kind: &str, app: &str) -> String {
     format!("/apis/apps/v1/namespaces/shop/{plural}s/{app}")
 }
 
-pub(super) fn budget_path(app: &str) -> String {
+pub(super) fn pdb_path(app: &str) -> String {
     format!("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/{app}")
 }
 
@@ -49,8 +49,8 @@ pub(super) fn set_pod_ready(world: &World, name: &str, is_ready: bool) {
 }
 
 /// Sets the PDB of an app. Evictions are denied if it has no Pod to spare.
-pub(super) fn set_budget(world: &World, app: &str, pdb: Pdb) {
-    world.put(&budget_path(app), pdb.for_app(app));
+pub(super) fn set_pdb(world: &World, app: &str, pdb: Pdb) {
+    world.put(&pdb_path(app), pdb.for_app(app));
     world.allow_all();
     if pdb.healthy <= pdb.desired {
         for index in 0..pdb.expected {
@@ -107,20 +107,20 @@ pub(super) async fn broken(kind: &str, app: &str, nodes: &[&str]) -> World {
 /// instance manager, and CloudNativePG with a primary.
 pub(super) fn deploy_managed(world: &World, app: &str, node: &str) {
     deploy(world, "InstanceManager", app, &[node], &pinned());
-    set_budget(world, app, Pdb::of(1).requiring(1).healthy(1));
+    set_pdb(world, app, Pdb::of(1).requiring(1).healthy(1));
     let owner = json!({"apiVersion": "longhorn.io/v1beta2", "kind": "InstanceManager",
         "name": app, "uid": app, "controller": true});
     world.patch(
         &pod_path(&format!("{app}-0")),
         json!({"metadata": {"ownerReferences": [owner]}}),
     );
-    world.patch(&budget_path(app), owned_by_custom_resource());
+    world.patch(&pdb_path(app), owned_by_custom_resource());
 }
 
 /// Adds a Pod that is pinned to node `a`, and has a volume without a node affinity.
 pub(super) fn deploy_with_volume(world: &World, app: &str) {
-    let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": app}});
-    let changes = with(pinned(), &json!({"spec": {"volumes": [claim]}}));
+    let pvc = json!({"name": "data", "persistentVolumeClaim": {"claimName": app}});
+    let changes = with(pinned(), &json!({"spec": {"volumes": [pvc]}}));
     deploy(world, "ReplicaSet", app, &["a"], &changes);
     let volume = json!({"metadata": {"name": app},
         "spec": {"claimRef": {"namespace": "shop", "name": app}}});

@@ -6,7 +6,7 @@ pub(super) const CONTROL_PLANE: [&str; 3] = ["cp-1", "cp-2", "cp-3"];
 
 pub(super) const WEB_POD: &str = "/api/v1/namespaces/shop/pods/web";
 
-pub(super) const WEB_BUDGET: &str = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web";
+pub(super) const WEB_PDB: &str = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web";
 
 pub(super) const JOB_POD: &str = "/api/v1/namespaces/shop/pods/of-job";
 
@@ -103,10 +103,10 @@ pub(super) async fn advance_other_operation(world: &mut World) {
     }
 }
 
-/// Adds a Pod to a node that a budget protects for now, but not permanently.
+/// Adds a Pod to a node that a PDB protects for now, but not permanently.
 pub(super) fn add_protected_workload(world: &World, node: &str) {
     add_workload(world, node, &json!([]));
-    world.patch(WEB_BUDGET, json!({"status": {"expectedPods": 2}}));
+    world.patch(WEB_PDB, json!({"status": {"expectedPods": 2}}));
     world.reject("/eviction", 429);
 }
 

@@ -76,8 +76,8 @@ async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
     ] {
         let mut world = rolling(&["a", "b"], &json!({"paused": true}));
         deploy(&world, "StatefulSet", "db", &["a", "x", "y"], &pinned());
-        set_budget(&world, "db", Pdb::of(3).requiring(2).healthy(2));
-        world.patch(&budget_path("db"), changes);
+        set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+        world.patch(&pdb_path("db"), changes);
         world.reconcile().await.unwrap();
         assert_previewed(&world, list, &[expected]);
     }

@@ -63,7 +63,7 @@ async fn text_in_nodes_pods_and_budgets_becomes_one_bounded_line() {
     let annotated = |key: &str| json!({"metadata": {"annotations": {format!("operator.kairos.io/{key}"): text}}});
     let mut cases = Vec::new();
     for field in ["name", "kind", "apiVersion"] {
-        cases.extend([WEB_POD, WEB_BUDGET].map(|path| (field, path, owner(field))));
+        cases.extend([WEB_POD, WEB_PDB].map(|path| (field, path, owner(field))));
     }
     for field in ["message", "reason"] {
         cases.extend([WEB_POD, &node].map(|path| (field, path, not_ready(field))));

@@ -10,9 +10,9 @@ const B: Pull<'_> = Pull::Done("example.com:5000/os@sha256:b");
 
 /// The record of an operation.
 #[derive(Default)]
-struct Record(Option<ResolvedImage>);
+struct RecordedImage(Option<ResolvedImage>);
 
-impl Record {
+impl RecordedImage {
     fn next_request(&self) -> Request {
         request(self.0.as_ref(), NAME, Some("agent"))
     }
@@ -60,7 +60,7 @@ fn local(reference: &str) -> Request {
 
 #[test]
 fn the_first_answer_of_the_registry_holds_for_all_nodes() {
-    let mut record = Record::default();
+    let mut record = RecordedImage::default();
     let by_tag = record.next_request();
     assert_eq!(by_tag.policy, PullPolicy::Always);
     assert_eq!(record.observe(&by_tag, Pull::Pending), Verdict::Keep);
@@ -80,7 +80,7 @@ fn the_first_answer_of_the_registry_holds_for_all_nodes() {
 
 #[test]
 fn a_pod_that_names_the_digest_is_kept_whichever_digest_the_runtime_reports() {
-    let mut record = Record::default();
+    let mut record = RecordedImage::default();
     record.observe(&record.next_request(), A);
     assert_eq!(record.observe(&local(PINNED), B), Verdict::Keep);
     assert_eq!(record.observe(&local(PINNED), Pull::Failing), Verdict::Keep);
@@ -88,25 +88,25 @@ fn a_pod_that_names_the_digest_is_kept_whichever_digest_the_runtime_reports() {
 
 #[test]
 fn a_preflight_that_needs_the_digest_is_repeated_once_it_is_known() {
-    let judge = |record: &mut Record, request: &Request| {
+    let evaluate = |record: &mut RecordedImage, request: &Request| {
         let pod = Observation {
             needs_digest: true,
             ..observation(request, A)
         };
         observe(&mut record.0, &pod)
     };
-    let mut record = Record::default();
+    let mut record = RecordedImage::default();
     let by_tag = record.next_request();
-    assert_eq!(judge(&mut record, &by_tag), Verdict::Replace);
-    assert_eq!(judge(&mut record, &local(PINNED)), Verdict::Keep);
+    assert_eq!(evaluate(&mut record, &by_tag), Verdict::Replace);
+    assert_eq!(evaluate(&mut record, &local(PINNED)), Verdict::Keep);
     // A copy on a node has no digest to wait for.
-    let mut record = Record::without_registry();
-    assert_eq!(judge(&mut record, &local(NAME)), Verdict::Keep);
+    let mut record = RecordedImage::without_registry();
+    assert_eq!(evaluate(&mut record, &local(NAME)), Verdict::Keep);
 }
 
 #[test]
 fn a_digest_of_another_repository_is_pulled_again_before_the_drain() {
-    let mut record = Record::default();
+    let mut record = RecordedImage::default();
     let mirrored = Pull::Done("mirror.example.com/other@sha256:a");
     assert_eq!(
         record.observe(&record.next_request(), mirrored),
@@ -117,7 +117,7 @@ fn a_digest_of_another_repository_is_pulled_again_before_the_drain() {
 
 #[test]
 fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
-    let mut record = Record::default();
+    let mut record = RecordedImage::default();
     let by_tag = record.next_request();
     let too_early = Observation {
         waits_for_registry: true,
@@ -126,7 +126,7 @@ fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
     assert_eq!(observe(&mut record.0, &too_early), Verdict::Keep);
     assert_eq!(record.0, None);
 
-    let mut record = Record::without_registry();
+    let mut record = RecordedImage::without_registry();
     assert_eq!(record.next_request(), local(NAME));
     assert_eq!(record.observe(&local(NAME), Pull::Failing), Verdict::Keep);
     assert_eq!(record.observe(&local(NAME), A), Verdict::Keep);
@@ -136,7 +136,7 @@ fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
 
 #[test]
 fn an_image_that_is_pulled_after_an_outage_of_the_registry_is_pinned() {
-    let mut record = Record::after_outage();
+    let mut record = RecordedImage::after_outage();
     assert_eq!(record.next_request(), local(NAME));
     assert_eq!(record.observe(&local(NAME), Pull::Failing), Verdict::Keep);
     // This may also be a stale copy.
@@ -160,7 +160,7 @@ fn imported_images_keep_their_name_and_are_compared_within_an_architecture() {
         ],
         ["docker.io/library/import-1@sha256:a", "import-2@sha256:b"],
     ] {
-        let mut record = Record::without_registry();
+        let mut record = RecordedImage::without_registry();
         let request = local(NAME);
         assert_eq!(record.observe(&request, Pull::Done(first)), Verdict::Keep);
         assert_eq!(record.next_request(), request);
@@ -215,14 +215,14 @@ fn a_record_counts_only_for_the_image_that_the_spec_names() {
         (json!("b"), false),
     ] {
         let mut node_op = node_op(&json!({"command": ["true"], "image": image}));
-        node_op.status.get_or_insert_default().image = Record::without_registry().0;
+        node_op.status.get_or_insert_default().image = RecordedImage::without_registry().0;
         assert_eq!(recorded(&node_op).is_some(), counts, "{image}");
     }
 }
 
 #[test]
 fn a_request_survives_its_annotation() {
-    for request in [local(PINNED), Record::default().next_request()] {
+    for request in [local(PINNED), RecordedImage::default().next_request()] {
         let value = request.to_annotation();
         assert_eq!(Request::from_annotation(&value), Some(request));
     }

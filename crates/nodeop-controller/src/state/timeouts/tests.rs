@@ -8,7 +8,7 @@ use crate::testing::{at, node_op, parse};
 /// The spec of an operation, and the time that its controller has observed.
 struct Case {
     spec: NodeOpSpec,
-    observed: Observed,
+    observed: ObservedTime,
     position: Position,
 }
 
@@ -16,7 +16,7 @@ impl Case {
     fn new(spec: &Value) -> Self {
         Self {
             spec: node_op(spec).spec,
-            observed: Observed {
+            observed: ObservedTime {
                 leads_for: SignedDuration::from_hours(1000),
                 outages: Vec::new(),
             },
@@ -56,7 +56,7 @@ fn cell<T: DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 fn wait_cell(text: &str) -> Option<WaitReason> {
-    cell(text).map(|reason| WaitReason::of(reason).unwrap())
+    cell(text).map(|reason| WaitReason::from_node_reason(reason).unwrap())
 }
 
 fn wait(reason: WaitReason) -> StepOutcome {
@@ -225,7 +225,7 @@ fn time_that_nobody_watched_does_not_count() {
         (70, vec![at(0)..at(100), at(200)..at(4940)], true),
     ] {
         let leads_for = SignedDuration::from_secs(leads_for);
-        case.observed = Observed { leads_for, outages };
+        case.observed = ObservedTime { leads_for, outages };
         let outcome = case
             .timeouts()
             .apply(&entry, StepOutcome::InProgress, at(5000));

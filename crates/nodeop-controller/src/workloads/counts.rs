@@ -6,18 +6,18 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 
 use super::pods::{Runs, is_available, is_steady, restarts};
-use super::record::Record;
+use super::record::RecordedWorkloads;
 use super::unready::UnreadyPod;
 use super::workload::Workload;
 
 /// Maximum number of upgraded nodes that fail at once because of another node's workloads. An
 /// application's own outage shows on many nodes.
-pub(super) const MAX_BLAMED_NODES: usize = 3;
+pub(super) const MAX_FAILED_UPGRADED_NODES: usize = 3;
 
 /// What one count of the workloads of a node has found.
 #[derive(Debug, Default)]
-pub(super) struct Census {
-    pub shortfalls: Vec<Shortfall>,
+pub(super) struct WorkloadCounts {
+    pub missing_replicas: Vec<MissingReplicas>,
     /// A workload that has fewer Pods than before, and whose owner cannot be read. Its operator may
     /// be about to create a Pod, or may have scaled down.
     pub may_grow: Option<Workload>,
@@ -44,7 +44,7 @@ pub(super) enum Location {
 
 /// What the Pods of one workload show.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct PodCounts {
     pub ready: u32,
     /// How many of the Ready Pods are on this node.
     pub ready_here: u32,
@@ -58,13 +58,13 @@ pub(super) struct Tally {
     pub unready: BTreeMap<Location, UnreadyPod>,
 }
 
-impl Tally {
+impl PodCounts {
     /// Counts a Pod. `runs` are those of the previous census.
     pub(super) fn add(
         &mut self,
         pod: &Pod,
         location: Location,
-        record: &Record,
+        record: &RecordedWorkloads,
         runs: &Runs,
         now: Timestamp,
     ) {
@@ -91,11 +91,11 @@ impl Tally {
             self.starting += 1;
         }
         let is_upgraded = matches!(location, Location::UpgradedNode(_));
-        if !is_upgraded || self.on_upgraded_nodes().count() < MAX_BLAMED_NODES {
+        if !is_upgraded || self.on_upgraded_nodes().count() < MAX_FAILED_UPGRADED_NODES {
             let describe = if is_available(pod) && (has_restarted || restarts(pod) > 0) {
                 UnreadyPod::flapping
             } else {
-                UnreadyPod::of
+                UnreadyPod::from_pod
             };
             self.unready
                 .entry(location)
@@ -116,13 +116,13 @@ impl Tally {
 
 /// A workload that has fewer Ready Pods than it had, and than it still asks for.
 #[derive(Debug)]
-pub(super) struct Shortfall {
+pub(super) struct MissingReplicas {
     pub workload: Workload,
     pub expected: u32,
-    pub pods: Tally,
+    pub pods: PodCounts,
 }
 
-impl Shortfall {
+impl MissingReplicas {
     pub(super) fn is_unready_on_upgraded_node(&self) -> bool {
         self.pods.on_upgraded_nodes().next().is_some()
     }

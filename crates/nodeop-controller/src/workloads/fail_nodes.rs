@@ -9,9 +9,9 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::census::{MAX_BLAMED_NODES, Shortfall};
-use super::judge::Evidence;
-use super::record::Record;
+use super::counts::{MAX_FAILED_UPGRADED_NODES, MissingReplicas};
+use super::evaluate::Evidence;
+use super::record::RecordedWorkloads;
 use crate::annotations::claims::{self, claimed_by};
 use crate::annotations::marks;
 use crate::objects::role_of;
@@ -33,7 +33,7 @@ pub(super) fn failure(
 ) -> StepOutcome {
     let reason = if evidence
         .iter()
-        .any(|(shortfall, _)| shortfall.workload.is_daemon_set())
+        .any(|(missing, _)| missing.workload.is_daemon_set())
     {
         FailureReason::DaemonSetNotReady
     } else {
@@ -48,26 +48,23 @@ pub(super) fn failure(
 /// Their entries get into the status at the end of the pass.
 pub(super) async fn fail_upgraded_nodes(
     pass: &ReconcileContext<'_>,
-    record: &Record,
-    shortfalls: &[&Shortfall],
+    record: &RecordedWorkloads,
+    missing_replicas: &[&MissingReplicas],
 ) -> Result<()> {
     let mut by_node: BTreeMap<&String, Vec<Evidence<'_>>> = BTreeMap::new();
-    for shortfall in shortfalls {
-        for (node, pod) in shortfall.pods.on_upgraded_nodes() {
-            by_node
-                .entry(node)
-                .or_default()
-                .push((shortfall, Some(pod)));
+    for missing in missing_replicas {
+        for (node, pod) in missing.pods.on_upgraded_nodes() {
+            by_node.entry(node).or_default().push((missing, Some(pod)));
         }
     }
-    let mut failed = pass.blamed.lock().await;
+    let mut failed = pass.failed_upgraded_nodes.lock().await;
     for (name, evidence) in by_node {
-        if failed.len() >= MAX_BLAMED_NODES {
+        if failed.len() >= MAX_FAILED_UPGRADED_NODES {
             break;
         }
         let mut entry = completed_entry(pass, name).await?;
         // Write the Node first: once the status says `Failed`, no reconcile would retry this.
-        let workloads = evidence.iter().map(|(shortfall, _)| &shortfall.workload);
+        let workloads = evidence.iter().map(|(missing, _)| &missing.workload);
         let Some(node) = add_to_record(pass, name, record.only(workloads)).await? else {
             continue;
         };
@@ -99,13 +96,13 @@ pub(super) async fn fail_upgraded_nodes(
 pub(super) async fn add_to_record(
     pass: &ReconcileContext<'_>,
     name: &str,
-    mut record: Record,
+    mut record: RecordedWorkloads,
 ) -> Result<Option<Node>> {
     let node = claims::read(pass.context, name).await?;
     let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
         return Ok(None);
     };
-    record.inherit(Record::of(&node));
+    record.inherit(RecordedWorkloads::from_node(&node));
     marks::set_record(pass.context, &node, record.bounded().to_annotation()).await?;
     Ok(Some(node))
 }
@@ -130,9 +127,7 @@ async fn completed_entry(pass: &ReconcileContext<'_>, name: &str) -> Result<Node
 
 fn cause(node_op: &NodeOp, evidence: &[Evidence<'_>]) -> String {
     let timeout = node_op.spec.rollout.workload_timeout();
-    let workloads = first_few(evidence, ", ", |(shortfall, pod)| {
-        shortfall.describe_with(*pod)
-    });
+    let workloads = first_few(evidence, ", ", |(missing, pod)| missing.describe_with(*pod));
     format!("Not Ready within {timeout} s: {workloads}")
 }
 

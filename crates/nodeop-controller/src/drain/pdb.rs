@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use operator_runtime::untrusted;
 
-use super::pod::claims;
+use super::pod::pvc_names;
 use crate::state::observed::phase;
 use crate::workloads::pods::runs_to_completion;
 
@@ -20,22 +20,19 @@ const BUILT_IN: [&str; 3] = ["apps/", "batch/", "policy/"];
 
 /// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
 pub(crate) fn covering<'a>(
-    budgets: &'a [PodDisruptionBudget],
+    pdbs: &'a [PodDisruptionBudget],
     pod: &Pod,
 ) -> Vec<&'a PodDisruptionBudget> {
     if phase(pod) != Some("Running") {
         return Vec::new();
     }
-    budgets
-        .iter()
-        .filter(|budget| selects(budget, pod))
-        .collect()
+    pdbs.iter().filter(|pdb| selects(pdb, pod)).collect()
 }
 
 /// Reports whether the Pod matches the PDB's namespace and selector.
-pub(crate) fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    budget.metadata.namespace == pod.metadata.namespace
+pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+    pdb.metadata.namespace == pod.metadata.namespace
         && selector.is_some_and(|selector| matches(selector, pod.labels()))
 }
 
@@ -60,15 +57,15 @@ fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool 
 }
 
 /// Returns why these PDBs currently block the Pod's eviction.
-pub(crate) fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
-    let [budget] = of_pod else {
-        return several(of_pod);
+pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
+    let [pdb] = pod_pdbs else {
+        return several(pod_pdbs);
     };
-    let why = if let Some(resource) = custom_resource(budget, pod) {
+    let why = if let Some(resource) = custom_resource(pdb, pod) {
         format!("is closed until the operator of {resource} can spare this Pod")
-    } else if is_for_ever(budget) && runs_to_completion(pod) {
+    } else if never_allows_eviction(pdb) && runs_to_completion(pod) {
         "keeps it until it has finished".to_owned()
-    } else if is_for_ever(budget) {
+    } else if never_allows_eviction(pdb) {
         "can never allow an eviction, because it requires all its Pods to stay Ready".to_owned()
     } else if !is_ready(pod) {
         "allows no eviction of this Pod, which is not Ready, until you repair the Pod or \
@@ -77,23 +74,23 @@ pub(crate) fn explain(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<Stri
     } else {
         "allows no eviction until more of its Pods are Ready".to_owned()
     };
-    Some(format!("{} {why}", display(budget)))
+    Some(format!("{} {why}", display(pdb)))
 }
 
 /// Returns why these PDBs will block the Pod's eviction permanently, unless an administrator acts.
 /// A storage or database operator may lift its PDB after the cordon, so its PDBs do not count.
 /// Nor does the PDB of a Job, which makes a drain wait for its end.
-pub(crate) fn permanent_blocker(of_pod: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
-    match of_pod {
-        [budget] if !is_for_ever(budget) || custom_resource(budget, pod).is_some() => None,
+pub(crate) fn permanent_blocker(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
+    match pod_pdbs {
+        [pdb] if !never_allows_eviction(pdb) || custom_resource(pdb, pod).is_some() => None,
         [_] if runs_to_completion(pod) => None,
-        [budget] if !is_ready(pod) && spares_unhealthy(budget) => None,
-        _ => explain(of_pod, pod),
+        [pdb] if !is_ready(pod) && spares_unhealthy(pdb) => None,
+        _ => explain(pod_pdbs, pod),
     }
 }
 
-fn several(budgets: &[&PodDisruptionBudget]) -> Option<String> {
-    let names: Vec<String> = budgets.iter().map(|budget| display(budget)).collect();
+fn several(pdbs: &[&PodDisruptionBudget]) -> Option<String> {
+    let names: Vec<String> = pdbs.iter().map(|pdb| display(pdb)).collect();
     (!names.is_empty()).then(|| {
         format!(
             "{} select it, and Kubernetes rejects every eviction until you delete all but one",
@@ -103,60 +100,56 @@ fn several(budgets: &[&PodDisruptionBudget]) -> Option<String> {
 }
 
 /// Returns `PodDisruptionBudget namespace/name`.
-pub(crate) fn display(budget: &PodDisruptionBudget) -> String {
-    format!("PodDisruptionBudget {}", full_name(budget))
+pub(crate) fn display(pdb: &PodDisruptionBudget) -> String {
+    format!("PodDisruptionBudget {}", full_name(pdb))
 }
 
 /// Returns `namespace/name`.
-pub(crate) fn full_name(budget: &PodDisruptionBudget) -> String {
-    let namespace = budget.namespace().unwrap_or_default();
-    format!("{namespace}/{}", budget.name_any())
+pub(crate) fn full_name(pdb: &PodDisruptionBudget) -> String {
+    let namespace = pdb.namespace().unwrap_or_default();
+    format!("{namespace}/{}", pdb.name_any())
 }
 
 /// Returns a number in the status of the PDB, or 0.
-fn counter(budget: &PodDisruptionBudget, field: fn(&Status) -> Option<i32>) -> usize {
-    let value = budget.status.as_ref().and_then(field);
+fn counter(pdb: &PodDisruptionBudget, field: fn(&Status) -> Option<i32>) -> usize {
+    let value = pdb.status.as_ref().and_then(field);
     usize::try_from(value.unwrap_or_default()).unwrap_or_default()
 }
 
 /// Returns how many Pods the PDB allows to be disrupted now.
-pub(crate) fn allowed_now(budget: &PodDisruptionBudget) -> usize {
-    counter(budget, |status| status.disruptions_allowed)
+pub(crate) fn allowed_now(pdb: &PodDisruptionBudget) -> usize {
+    counter(pdb, |status| status.disruptions_allowed)
 }
 
 /// Returns how many Pods the PDB allows to be disrupted when all are healthy.
-pub(crate) fn tolerance(budget: &PodDisruptionBudget) -> usize {
-    let desired = counter(budget, |status| status.desired_healthy);
-    counter(budget, |status| status.expected_pods).saturating_sub(desired)
+pub(crate) fn tolerance(pdb: &PodDisruptionBudget) -> usize {
+    let desired = counter(pdb, |status| status.desired_healthy);
+    counter(pdb, |status| status.expected_pods).saturating_sub(desired)
 }
 
 /// Returns how many of the Pods that the PDB expects are missing or not Ready.
-pub(crate) fn unhealthy(budget: &PodDisruptionBudget) -> usize {
-    let healthy = counter(budget, |status| status.current_healthy);
-    counter(budget, |status| status.expected_pods).saturating_sub(healthy)
+pub(crate) fn unhealthy(pdb: &PodDisruptionBudget) -> usize {
+    let healthy = counter(pdb, |status| status.current_healthy);
+    counter(pdb, |status| status.expected_pods).saturating_sub(healthy)
 }
 
 /// Reports whether finished Pods may have inflated the PDB's `status.expectedPods`. Kubernetes
 /// expects every Pod that it selects if `minAvailable` is a number.
-pub(crate) fn may_expect_finished_pods(budget: &PodDisruptionBudget) -> bool {
-    let minimum = budget
-        .spec
-        .as_ref()
-        .and_then(|it| it.min_available.as_ref());
-    matches!(minimum, Some(IntOrString::Int(_))) && unhealthy(budget) > 0
+pub(crate) fn may_expect_finished_pods(pdb: &PodDisruptionBudget) -> bool {
+    let minimum = pdb.spec.as_ref().and_then(|it| it.min_available.as_ref());
+    matches!(minimum, Some(IntOrString::Int(_))) && unhealthy(pdb) > 0
 }
 
 /// Reports whether the PDB requires any Pod to be healthy. What cannot be read is assumed to.
-pub(crate) fn requires_pods(budget: &PodDisruptionBudget) -> bool {
-    counter(budget, |status| status.desired_healthy) > 0
-        || untrusted::unreadable_reason(budget).is_some()
+pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
+    counter(pdb, |status| status.desired_healthy) > 0 || untrusted::unreadable_reason(pdb).is_some()
 }
 
 /// Reports whether the PDB requires as many healthy Pods as there can be.
-fn is_for_ever(budget: &PodDisruptionBudget) -> bool {
-    let status = budget.status.as_ref();
+fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
+    let status = pdb.status.as_ref();
     status.is_some_and(|status| {
-        let is_current = status.observed_generation >= budget.metadata.generation;
+        let is_current = status.observed_generation >= pdb.metadata.generation;
         let expected = status.expected_pods.unwrap_or_default();
         is_current
             && expected > 0
@@ -167,26 +160,26 @@ fn is_for_ever(budget: &PodDisruptionBudget) -> bool {
 
 /// Reports whether the PDB denies the eviction of its Pod now.
 /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/#unhealthy-pod-eviction-policy>
-pub(crate) fn denies(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
-    let desired = counter(budget, |status| status.desired_healthy);
-    let is_healthy = desired > 0 && counter(budget, |status| status.current_healthy) >= desired;
-    let is_exempt = !is_ready(pod) && (spares_unhealthy(budget) || is_healthy);
-    allowed_now(budget) == 0 && !is_exempt
+pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
+    let desired = counter(pdb, |status| status.desired_healthy);
+    let is_healthy = desired > 0 && counter(pdb, |status| status.current_healthy) >= desired;
+    let is_exempt = !is_ready(pod) && (spares_unhealthy(pdb) || is_healthy);
+    allowed_now(pdb) == 0 && !is_exempt
 }
 
 /// Reports whether the Pod is not Ready, and its PDBs deny its eviction all the same. Only a
 /// repair of the workload would end that, unless an operator manages the PDB.
-pub(crate) fn hold_broken_pod(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    let of_pod = covering(budgets, pod);
-    let is_plain = |budget: &&PodDisruptionBudget| {
-        custom_resource(budget, pod).is_none() && untrusted::unreadable_reason(*budget).is_none()
+pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    let pod_pdbs = covering(pdbs, pod);
+    let is_plain = |pdb: &&PodDisruptionBudget| {
+        custom_resource(pdb, pod).is_none() && untrusted::unreadable_reason(*pdb).is_none()
     };
-    !is_ready(pod) && of_pod.iter().all(is_plain) && of_pod.iter().any(|budget| denies(budget, pod))
+    !is_ready(pod) && pod_pdbs.iter().all(is_plain) && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
 }
 
 /// Reports whether the PDB always allows the eviction of Pods that are not Ready.
-fn spares_unhealthy(budget: &PodDisruptionBudget) -> bool {
-    let policy = budget
+fn spares_unhealthy(pdb: &PodDisruptionBudget) -> bool {
+    let policy = pdb
         .spec
         .as_ref()
         .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
@@ -201,29 +194,29 @@ fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Reports whether a PDB that requires Pods covers the Pod.
-pub(crate) fn is_protected(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    covering(budgets, pod).into_iter().any(requires_pods)
+pub(crate) fn is_protected(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    covering(pdbs, pod).into_iter().any(requires_pods)
 }
 
 /// Reports whether a PDB of a custom resource covers the Pod. Its operator decides when it may go.
-pub(crate) fn is_managed(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    covering(budgets, pod)
+pub(crate) fn is_managed(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    covering(pdbs, pod)
         .iter()
-        .any(|budget| custom_resource(budget, pod).is_some())
+        .any(|pdb| custom_resource(pdb, pod).is_some())
 }
 
 /// Reports whether an operator may keep this Pod's PDB closed until the node's volumes are
 /// detached, as Longhorn does for its instance managers. A Pod with a claim, such as a database or
 /// a Kafka broker, only uses storage. Rook runs Deployments, and does not wait for a detach.
-pub(super) fn may_await_detach(budgets: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    is_managed(budgets, pod)
+pub(super) fn may_await_detach(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    is_managed(pdbs, pod)
         && custom_owner(&pod.metadata).is_some()
-        && claims(pod).next().is_none()
+        && pvc_names(pod).next().is_none()
 }
 
 /// Returns the custom resource that the PDB or the Pod belongs to.
-pub(crate) fn custom_resource(budget: &PodDisruptionBudget, pod: &Pod) -> Option<String> {
-    custom_owner(&budget.metadata).or_else(|| custom_owner(&pod.metadata))
+pub(crate) fn custom_resource(pdb: &PodDisruptionBudget, pod: &Pod) -> Option<String> {
+    custom_owner(&pdb.metadata).or_else(|| custom_owner(&pod.metadata))
 }
 
 /// Returns the custom resource that owns an object, as `Kind name`.
@@ -246,14 +239,14 @@ mod tests {
     use super::*;
     use crate::testing::{as_read, parse};
 
-    fn budget(changes: &Value) -> PodDisruptionBudget {
-        let mut budget = json!({"metadata": {"name": "web", "namespace": "shop", "generation": 2},
+    fn pdb(changes: &Value) -> PodDisruptionBudget {
+        let mut pdb = json!({"metadata": {"name": "web", "namespace": "shop", "generation": 2},
             "spec": {"selector": {"matchLabels": {"app": "web"}}},
             "status": {"observedGeneration": 2, "expectedPods": 3, "desiredHealthy": 3,
             "currentHealthy": 3,
                 "disruptionsAllowed": 0}});
-        fake_apiserver::merge(&mut budget, changes);
-        as_read(&budget)
+        fake_apiserver::merge(&mut pdb, changes);
+        as_read(&pdb)
     }
 
     fn pod(is_ready: bool) -> Pod {
@@ -266,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_pdb_covers_the_running_pods_that_it_selects_in_its_namespace() {
-        let covers = |changes: &Value, pod: &Pod| !covering(&[budget(changes)], pod).is_empty();
+        let covers = |changes: &Value, pod: &Pod| !covering(&[pdb(changes)], pod).is_empty();
         assert!(covers(&json!({}), &pod(true)));
         assert!(!covers(
             &json!({"metadata": {"namespace": "other"}}),
@@ -326,11 +319,11 @@ mod tests {
             (always.clone(), true, true),
             (always, false, false),
         ] {
-            let found = permanent_blocker(&[&budget(&changes)], &pod(is_ready));
+            let found = permanent_blocker(&[&pdb(&changes)], &pod(is_ready));
             assert_eq!(found.is_some(), expected, "{changes} {is_ready}");
         }
-        let one = budget(&json!({"status": null}));
-        let two = budget(&json!({"metadata": {"name": "all"}}));
+        let one = pdb(&json!({"status": null}));
+        let two = pdb(&json!({"metadata": {"name": "all"}}));
         let message = "PodDisruptionBudget shop/web and PodDisruptionBudget shop/all select it, \
             and Kubernetes rejects every eviction until you delete all but one";
         assert_eq!(
@@ -355,7 +348,7 @@ mod tests {
                 "the operator of CephCluster main",
             ),
         ] {
-            let message = explain(&[&budget(&changes)], &pod(is_ready)).unwrap();
+            let message = explain(&[&pdb(&changes)], &pod(is_ready)).unwrap();
             assert!(
                 message.starts_with("PodDisruptionBudget shop/web "),
                 "{message}"

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use api_types::nodeop::WorkloadPhase;
 
-use super::census::{Census, Location, Shortfall};
+use super::counts::{Location, MissingReplicas, WorkloadCounts};
 use super::unready::UnreadyPod;
 use super::workload::Workload;
 
@@ -47,28 +47,32 @@ pub(super) enum DrainVerdict<'a> {
     /// It is not known yet where a replacement for this workload will run.
     AwaitScheduling(&'a Workload),
     /// A replacement has to become Ready on an upgraded node.
-    AwaitReady(&'a Shortfall),
+    AwaitReady(&'a MissingReplicas),
     /// The replacements may need something that is broken on this other node, so it goes first.
     RepairFirst(&'a str),
     /// The upgraded nodes on which these workloads do not start fail. This node is released.
-    FailUpgradedNodes(Vec<&'a Shortfall>),
+    FailUpgradedNodes(Vec<&'a MissingReplicas>),
 }
 
 impl<'a> BeforeCommand<'a> {
     /// Reports whether the shortfall can change the verdict, so that its owner is worth a request.
-    pub(super) fn matters(self, shortfall: &Shortfall) -> bool {
-        shortfall.is_unready_on_upgraded_node()
-            || shortfall.is_down_without_node()
-            || (self.phase == WorkloadPhase::Scheduling && shortfall.lacks_scheduled_pod())
+    pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
+        missing.is_unready_on_upgraded_node()
+            || missing.is_down_without_node()
+            || (self.phase == WorkloadPhase::Scheduling && missing.lacks_scheduled_pod())
     }
 
-    pub(super) fn judge(self, census: &'a Census, deadline: Deadline) -> DrainVerdict<'a> {
-        let shortfalls = &census.shortfalls;
-        let unscheduled = shortfalls
+    pub(super) fn evaluate(
+        self,
+        counts: &'a WorkloadCounts,
+        deadline: Deadline,
+    ) -> DrainVerdict<'a> {
+        let missing_replicas = &counts.missing_replicas;
+        let unscheduled = missing_replicas
             .iter()
-            .find(|shortfall| shortfall.lacks_scheduled_pod())
-            .map(|shortfall| &shortfall.workload)
-            .or(census.may_grow.as_ref());
+            .find(|missing| missing.lacks_scheduled_pod())
+            .map(|missing| &missing.workload)
+            .or(counts.may_grow.as_ref());
         if self.phase == WorkloadPhase::Scheduling
             && let Some(workload) = unscheduled
         {
@@ -78,13 +82,13 @@ impl<'a> BeforeCommand<'a> {
         // A pinned database that was evicted is down until this node is back. Its clients cannot
         // start either, and waiting for them only prolongs the outage. A Ceph monitor looks the
         // same, but its PDB has confirmed that the others serve.
-        let has_outage = shortfalls
+        let has_outage = missing_replicas
             .iter()
             .any(|it| it.is_down_without_node() && !self.protected.contains(&it.workload));
         // Even then, a drain does not take the Pods that keep a workload alive.
         let still_serves_here =
-            |it: &Shortfall| self.phase == WorkloadPhase::Evicting && it.pods.ready_here > 0;
-        let failing: Vec<&Shortfall> = shortfalls
+            |it: &MissingReplicas| self.phase == WorkloadPhase::Evicting && it.pods.ready_here > 0;
+        let failing: Vec<&MissingReplicas> = missing_replicas
             .iter()
             .filter(|it| it.is_unready_on_upgraded_node() && (!has_outage || still_serves_here(it)))
             .collect();
@@ -115,7 +119,7 @@ pub(super) struct AfterReboot<'a> {
     pub phase: WorkloadPhase,
     pub capacity: Capacity,
     /// True for a control-plane node in an upgrade, because a new server rolls out the addons.
-    pub answers_for_addons: bool,
+    pub waits_for_addons: bool,
     /// If this reboot was a repair: the node whose repair comes next.
     pub next_repair: Option<&'a str>,
 }
@@ -125,10 +129,10 @@ pub(super) struct AfterReboot<'a> {
 pub(super) enum SoakVerdict<'a> {
     /// No workload that matters is short.
     Back,
-    Wait(&'a Shortfall),
+    Wait(&'a MissingReplicas),
     /// The timeout starts again. Only the return of the other node shows whether the Pod needs that
     /// node, or a device that the image has lost.
-    WaitForOtherNode(&'a Shortfall),
+    WaitForOtherNode(&'a MissingReplicas),
     /// The workloads may need something that is broken on this other node. They are judged after
     /// its repair.
     RepairFirst(&'a str),
@@ -141,61 +145,65 @@ pub(super) enum SoakVerdict<'a> {
 }
 
 /// A shortfall for which a node is to blame, with the Pod that shows it. A DaemonSet may have none.
-pub(super) type Evidence<'a> = (&'a Shortfall, Option<&'a UnreadyPod>);
+pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl<'a> AfterReboot<'a> {
     /// Reports whether the node waits for this shortfall. While its workloads return, it waits for
     /// each. Later, the drains of other nodes cause shortfalls too, so it waits only for one that
     /// would fail a node.
-    pub(super) fn matters(self, shortfall: &Shortfall) -> bool {
+    pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
         self.phase == WorkloadPhase::Returning
-            || self.against_this_node(shortfall).is_some()
-            || (self.phase == WorkloadPhase::Watching && shortfall.is_unready_on_upgraded_node())
+            || self.against_this_node(missing).is_some()
+            || (self.phase == WorkloadPhase::Watching && missing.is_unready_on_upgraded_node())
     }
 
-    fn against_this_node(self, shortfall: &Shortfall) -> Option<Evidence<'_>> {
-        let pod = shortfall
+    fn against_this_node(self, missing: &MissingReplicas) -> Option<Evidence<'_>> {
+        let pod = missing
             .pods
             .unready
             .iter()
             .find(|(location, _)| match location {
                 Location::ThisNode => true,
                 Location::UpgradedNode(_) | Location::OtherNode => {
-                    self.answers_for_addons && shortfall.workload.is_addon()
+                    self.waits_for_addons && missing.workload.is_addon()
                 }
                 Location::NoNode => self.capacity == Capacity::Complete,
                 Location::UnavailableNode => false,
             })
             .map(|(_, pod)| pod);
-        (pod.is_some() || shortfall.workload.is_daemon_set()).then_some((shortfall, pod))
+        (pod.is_some() || missing.workload.is_daemon_set()).then_some((missing, pod))
     }
 
-    pub(super) fn judge(self, shortfalls: &'a [Shortfall], deadline: Deadline) -> SoakVerdict<'a> {
-        let Some(first) = shortfalls.first() else {
+    pub(super) fn evaluate(
+        self,
+        missing_replicas: &'a [MissingReplicas],
+        deadline: Deadline,
+    ) -> SoakVerdict<'a> {
+        let Some(first) = missing_replicas.first() else {
             return SoakVerdict::Back;
         };
         if deadline == Deadline::Ahead {
             return SoakVerdict::Wait(first);
         }
-        let (daemon_sets, others): (Vec<_>, Vec<_>) = shortfalls
+        let (daemon_sets, others): (Vec<_>, Vec<_>) = missing_replicas
             .iter()
-            .filter_map(|shortfall| self.against_this_node(shortfall))
-            .partition(|(shortfall, _)| shortfall.workload.is_daemon_set());
+            .filter_map(|missing| self.against_this_node(missing))
+            .partition(|(missing, _)| missing.workload.is_daemon_set());
         if !daemon_sets.is_empty() {
             SoakVerdict::FailThisNode(daemon_sets)
         } else if let Some(node) = self.next_repair {
             SoakVerdict::RepairFirst(node)
         } else if !others.is_empty() {
             SoakVerdict::FailThisNode(others)
-        } else if shortfalls
+        } else if missing_replicas
             .iter()
-            .any(Shortfall::is_unready_on_upgraded_node)
+            .any(MissingReplicas::is_unready_on_upgraded_node)
         {
             SoakVerdict::FailUpgradedNodes
         } else if self.capacity == Capacity::NodeInProgress
-            && let Some(shortfall) = shortfalls.iter().find(|it| it.pods.unscheduled > 0)
+            && let Some(missing) = missing_replicas.iter().find(|it| it.pods.unscheduled > 0)
         {
-            SoakVerdict::WaitForOtherNode(shortfall)
+            SoakVerdict::WaitForOtherNode(missing)
         } else {
             SoakVerdict::Warn
         }

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 
-use super::record::Record;
+use super::record::RecordedWorkloads;
 use crate::annotations::claims::claimed_by;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
@@ -16,25 +16,25 @@ use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 
 /// Returns the wait for a node in the cache that has made one of these PDBs busy.
-pub(crate) fn cached_budget_wait(
+pub(crate) fn cached_pdb_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
-    budgets: &BTreeSet<String>,
+    pdbs: &BTreeSet<String>,
 ) -> Option<StepOutcome> {
     pass.nodes
         .values()
-        .find_map(|other| budget_wait(node, other, budgets))
+        .find_map(|other| pdb_wait(node, other, pdbs))
 }
 
 /// Does the same with the Nodes as the API server has them.
-pub(crate) async fn live_budget_wait(
+pub(crate) async fn live_pdb_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
-    budgets: &BTreeSet<String>,
+    pdbs: &BTreeSet<String>,
 ) -> Result<Option<StepOutcome>> {
     let mut wait = None;
     let keep_none = |other: Node| {
-        wait = wait.take().or_else(|| budget_wait(node, &other, budgets));
+        wait = wait.take().or_else(|| pdb_wait(node, &other, pdbs));
         Ok(None)
     };
     let claimed = ListParams::default().labels(LABEL_OPERATION);
@@ -44,16 +44,16 @@ pub(crate) async fn live_budget_wait(
 
 /// Two nodes could otherwise each evict a replica of another database, and then wait for each
 /// other's uncordon. And the API server does not account for Pods that restart in place.
-fn budget_wait(node: &Node, other: &Node, budgets: &BTreeSet<String>) -> Option<StepOutcome> {
-    if budgets.is_empty() || name(other) == name(node) {
+fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOutcome> {
+    if pdbs.is_empty() || name(other) == name(node) {
         return None;
     }
     let owner = claimed_by(other)?.display();
-    let busy = Record::of(other).budgets;
-    let budget = busy.intersection(budgets).next()?;
+    let busy = RecordedWorkloads::from_node(other).pdbs;
+    let pdb = busy.intersection(pdbs).next()?;
     let message = format!(
         "Waiting until NodeOp {owner} is done with node {}, which also has Pods of \
-         PodDisruptionBudget {budget} that cannot move.",
+         PodDisruptionBudget {pdb} that cannot move.",
         name(other)
     );
     Some(StepOutcome::Wait(WaitReason::BudgetBusy, message))
@@ -74,8 +74,8 @@ mod tests {
             ANNOTATION_WORKLOADS: r#"{"budgets":["shop/db"]}"#});
         let [a, b] = ["a", "b"]
             .map(|name| parse(&json!({"metadata": {"name": name, "annotations": annotations}})));
-        let budgets = BTreeSet::from(["shop/db".to_owned()]);
-        assert!(budget_wait(&a, &b, &budgets).is_some());
-        assert!(budget_wait(&a, &a, &budgets).is_none());
+        let pdbs = BTreeSet::from(["shop/db".to_owned()]);
+        assert!(pdb_wait(&a, &b, &pdbs).is_some());
+        assert!(pdb_wait(&a, &a, &pdbs).is_none());
     }
 }

@@ -2,9 +2,9 @@ use serde_json::json;
 
 use super::*;
 use crate::testing::{as_read, at};
-use crate::workloads::census::Tally;
+use crate::workloads::counts::PodCounts;
 use crate::workloads::pods::Runs;
-use crate::workloads::record::Record;
+use crate::workloads::record::RecordedWorkloads;
 
 const WEB: &str = "Deployment shop/web";
 const DATABASE: &str = "StatefulSet shop/db";
@@ -21,34 +21,38 @@ fn upgraded() -> Location {
 }
 
 /// Returns a workload of one replica, which has no Pod.
-fn absent(name: &str) -> Shortfall {
-    Shortfall {
+fn absent(name: &str) -> MissingReplicas {
+    MissingReplicas {
         workload: workload(name),
         expected: 1,
-        pods: Tally::default(),
+        pods: PodCounts::default(),
     }
 }
 
 /// Returns a workload of one replica, whose Pod is not Ready at this location.
-fn unready(name: &str, location: Location) -> Shortfall {
-    let mut shortfall = absent(name);
+fn unready(name: &str, location: Location) -> MissingReplicas {
+    let mut missing = absent(name);
     let pod = as_read(&json!({"metadata": {"name": "pod"}}));
-    shortfall
-        .pods
-        .add(&pod, location, &Record::default(), &Runs::default(), at(0));
-    shortfall
+    missing.pods.add(
+        &pod,
+        location,
+        &RecordedWorkloads::default(),
+        &Runs::default(),
+        at(0),
+    );
+    missing
 }
 
-fn with_ready_pod_here(mut shortfall: Shortfall) -> Shortfall {
-    shortfall.expected += 1;
-    shortfall.pods.ready += 1;
-    shortfall.pods.ready_here += 1;
-    shortfall
+fn with_ready_pod_here(mut missing: MissingReplicas) -> MissingReplicas {
+    missing.expected += 1;
+    missing.pods.ready += 1;
+    missing.pods.ready_here += 1;
+    missing
 }
 
 fn before_command(
     phase: WorkloadPhase,
-    mut shortfalls: Vec<Shortfall>,
+    mut missing_replicas: Vec<MissingReplicas>,
     deadline: Deadline,
 ) -> &'static str {
     let situation = BeforeCommand {
@@ -56,12 +60,12 @@ fn before_command(
         protected: &[workload(MONITOR)].into(),
         next_repair: None,
     };
-    shortfalls.retain(|shortfall| situation.matters(shortfall));
-    let census = Census {
-        shortfalls,
-        ..Census::default()
+    missing_replicas.retain(|missing| situation.matters(missing));
+    let counts = WorkloadCounts {
+        missing_replicas,
+        ..WorkloadCounts::default()
     };
-    match situation.judge(&census, deadline) {
+    match situation.evaluate(&counts, deadline) {
         DrainVerdict::Proceed => "proceed",
         DrainVerdict::AwaitScheduling(_) => "schedule",
         DrainVerdict::AwaitReady(_) => "wait",
@@ -100,9 +104,9 @@ fn a_drained_node_waits_only_for_replacements_on_upgraded_nodes() {
             (Evicting, vec![failing(), outage()], "proceed"),
             (Evicting, vec![last_ready(), outage()], if_awaited),
         ];
-        for (row, (phase, shortfalls, expected)) in cases.into_iter().enumerate() {
+        for (row, (phase, missing_replicas, expected)) in cases.into_iter().enumerate() {
             assert_eq!(
-                before_command(phase, shortfalls, deadline),
+                before_command(phase, missing_replicas, deadline),
                 expected,
                 "{row}"
             );
@@ -113,18 +117,18 @@ fn a_drained_node_waits_only_for_replacements_on_upgraded_nodes() {
 const WORKER: AfterReboot<'static> = AfterReboot {
     phase: WorkloadPhase::Returning,
     capacity: Capacity::Complete,
-    answers_for_addons: false,
+    waits_for_addons: false,
     next_repair: None,
 };
 
 fn after_reboot(
     situation: AfterReboot<'_>,
-    shortfall: Shortfall,
+    missing: MissingReplicas,
     deadline: Deadline,
 ) -> &'static str {
-    let mut shortfalls = vec![shortfall];
-    shortfalls.retain(|shortfall| situation.matters(shortfall));
-    match situation.judge(&shortfalls, deadline) {
+    let mut missing_replicas = vec![missing];
+    missing_replicas.retain(|missing| situation.matters(missing));
+    match situation.evaluate(&missing_replicas, deadline) {
         SoakVerdict::Back => "back",
         SoakVerdict::Wait(_) => "wait",
         SoakVerdict::WaitForOtherNode(_) => "wait again",
@@ -138,7 +142,7 @@ fn after_reboot(
 #[test]
 fn at_the_timeout_the_node_with_the_broken_pod_fails() {
     let server = AfterReboot {
-        answers_for_addons: true,
+        waits_for_addons: true,
         ..WORKER
     };
     let repair = AfterReboot {
@@ -163,9 +167,9 @@ fn at_the_timeout_the_node_with_the_broken_pod_fails() {
         (repair, unready(WEB, Location::ThisNode), "repair"),
         (repair, absent(NETWORK), "fail"),
     ];
-    for (row, (situation, shortfall, expected)) in cases.into_iter().enumerate() {
+    for (row, (situation, missing, expected)) in cases.into_iter().enumerate() {
         assert_eq!(
-            after_reboot(situation, shortfall, Deadline::Passed),
+            after_reboot(situation, missing, Deadline::Passed),
             expected,
             "{row}"
         );
