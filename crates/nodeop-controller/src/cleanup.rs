@@ -86,7 +86,7 @@ async fn write_finalizers(
     names: &[String],
     spec: Option<Value>,
 ) -> Result<bool> {
-    let owner = Owner::of(node_op);
+    let owner = Owner::from_node_op(node_op);
     let action = format!("change the finalizers of nodeop {}", owner.display());
     let mut patch = json!({"metadata": {
         "finalizers": names, "resourceVersion": node_op.resource_version(), "uid": owner.uid,
@@ -137,7 +137,7 @@ pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool
     let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
     // The cache may not show the last reboot Pod yet. Without a finalizer, this was done before.
     let pods = if has_finalizer(node_op) {
-        let pods = list::<Pod>(context, &Owner::of(node_op)).await?;
+        let pods = list::<Pod>(context, &Owner::from_node_op(node_op)).await?;
         pods.into_iter().map(Arc::new).collect()
     } else {
         context.pods_of(node_op)

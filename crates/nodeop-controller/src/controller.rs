@@ -81,11 +81,11 @@ async fn watch_and_reconcile(runtime: Runtime, mut args: Args) -> anyhow::Result
     // so `in_namespaces_of` never drops one of them.
     let node_op_watch = args.namespaces.watch::<WatchedNodeOp>(&client, &all);
     let mut node_op_events = cached(node_op_watch, node_op_writer);
-    let of_node_ops = watcher::Config::default().labels(LABEL_NODEOP);
-    let job_watch = args.namespaces.watch::<Job>(&client, &of_node_ops);
+    let labeled = watcher::Config::default().labels(LABEL_NODEOP);
+    let job_watch = args.namespaces.watch::<Job>(&client, &labeled);
     let job_watch = in_namespaces_of(node_ops.clone(), job_watch);
     let mut job_changes = changes(job_watch, job_writer, facts_of_job);
-    let pod_watch = args.namespaces.watch::<Pod>(&client, &of_node_ops);
+    let pod_watch = args.namespaces.watch::<Pod>(&client, &labeled);
     let pod_watch = in_namespaces_of(node_ops.clone(), pod_watch).modify(trim_pod);
     let mut pod_changes = changes(pod_watch, pod_writer, facts_of_pod);
     tokio::select! {

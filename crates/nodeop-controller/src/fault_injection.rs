@@ -212,7 +212,9 @@ impl Cluster {
             let Some(by) = claimed_by(&node).filter(|_| is_control_plane(&node)) else {
                 continue;
             };
-            let owner = node_ops.iter().find(|node_op| Owner::of(*node_op) == by);
+            let owner = node_ops
+                .iter()
+                .find(|node_op| Owner::from_node_op(*node_op) == by);
             let status = owner.and_then(|owner| owner.status.as_ref());
             let entry = status.and_then(|status| status.node_statuses.get(&node.name_any()));
             if entry.is_some_and(is_in_progress) {
@@ -408,7 +410,7 @@ impl Cluster {
                 let status = node_op.status.as_ref();
                 let entry = status.and_then(|status| status.node_statuses.get(name));
                 let has_failed = entry.is_some_and(|entry| entry.phase == NodePhase::Failed);
-                has_failed && *by == Owner::of(node_op).to_string()
+                has_failed && *by == Owner::from_node_op(node_op).to_string()
             })
         };
         let objects = std::mem::take(&mut self.objects);

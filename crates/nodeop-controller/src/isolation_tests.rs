@@ -171,10 +171,10 @@ async fn a_flood_of_pdbs_that_select_no_pod_of_the_node_is_harmless() {
 async fn only_a_node_with_very_many_pods_waits_for_another_such_node() {
     for (pods, is_claimed) in [(110, true), (500, false)] {
         let mut world = drain_with_pods(pods, 5).await;
-        let of_other_node = world.context().drain_memory.reserve(Size::Large).await;
+        let other_reservation = world.context().drain_memory.reserve(Size::Large).await;
         world.reconcile().await.unwrap();
         assert_eq!(world.claim_and_cordon("a").0, is_claimed, "{pods} Pods");
-        drop(of_other_node);
+        drop(other_reservation);
         world.reach("a", NodeStep::Running).await;
     }
 }

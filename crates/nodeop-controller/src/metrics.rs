@@ -80,8 +80,10 @@ impl Metrics {
     /// Counts the results and step transitions of nodes between two statuses.
     pub(crate) fn changed(&self, before: &NodeOpStatus, after: &NodeOpStatus, now: Timestamp) {
         for (name, entry) in &after.node_statuses {
-            let then = before.node_statuses.get(name);
-            if then.is_some_and(|then| then.phase == entry.phase && then.step == entry.step) {
+            let previous = before.node_statuses.get(name);
+            if previous.is_some_and(|previous| {
+                previous.phase == entry.phase && previous.step == entry.step
+            }) {
                 continue;
             }
             let result = match entry.phase {
@@ -94,7 +96,7 @@ impl Metrics {
                 self.node_results.get_or_create(&[("result", result)]).inc();
             }
             // A node without a step fails after its success, or before it has started.
-            let step = match then.and_then(|then| then.step) {
+            let step = match previous.and_then(|previous| previous.step) {
                 Some(step) => step,
                 None if entry.has_failed_after_command() => NodeStep::Soaking,
                 None => NodeStep::Preflight,
@@ -104,7 +106,7 @@ impl Metrics {
                     .get_or_create(&[("step", step.into())])
                     .inc();
             }
-            if let Some(since) = then.and_then(|then| then.since.as_ref()) {
+            if let Some(since) = previous.and_then(|previous| previous.since.as_ref()) {
                 let seconds = now.duration_since(since.0).as_secs_f64();
                 self.step_seconds
                     .get_or_create(&[("step", step.into())])

@@ -88,7 +88,7 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     }
     let now = context.requests.now();
     let restored = restore::earlier_end(node_op, now).map(|end| {
-        let owner = Owner::of(node_op);
+        let owner = Owner::from_node_op(node_op);
         let mut cordoned = context.nodes();
         cordoned.retain(|_, node| selection::has_inherited_cordon(node, &owner));
         status::restored(node_op, end, &cordoned.into_keys().collect::<Vec<_>>(), now)
@@ -277,7 +277,7 @@ async fn observe<'a>(
     rollout: &mut RolloutStatus,
 ) -> Result<ReconcileContext<'a>> {
     let now = context.requests.now();
-    let owner = Owner::of(node_op);
+    let owner = Owner::from_node_op(node_op);
     let nodes = context.nodes();
     Ok(ReconcileContext {
         context,
@@ -385,8 +385,8 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
     for name in candidates {
         // A cache proves no absence, and without its entry a Node would get the command again.
         let entry = before.node_statuses.get(&name)?;
-        match claims::read(context, &name).await {
-            Ok(Some(node)) if claims::is_same(&node, entry) => {}
+        match claims::read_node(context, &name).await {
+            Ok(Some(node)) if claims::is_same_node(&node, entry) => {}
             Ok(_) => new_nodes::prune(after.get_or_insert_with(|| before.clone()), &name),
             Err(error) => tracing::warn!(node = name, %error, "failed to read a node; retrying"),
         }
@@ -488,7 +488,7 @@ async fn delete_pods_of_completed_nodes(
         let was_unfinished = before
             .node_statuses
             .get(name)
-            .is_some_and(|then| !is_finished(then));
+            .is_some_and(|previous| !is_finished(previous));
         if was_unfinished && entry.phase == NodePhase::Completed {
             cleanup::delete_node_pods(context, written, name, FailedPods::Delete).await?;
         }

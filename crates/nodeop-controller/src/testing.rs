@@ -80,7 +80,7 @@ pub(crate) struct Pdb {
 
 impl Pdb {
     /// Returns a PDB of this many healthy Pods, which requires none of them.
-    pub(crate) fn of(expected: u32) -> Self {
+    pub(crate) fn with_pods(expected: u32) -> Self {
         Self {
             desired: 0,
             healthy: expected,
@@ -174,8 +174,9 @@ impl Watches {
 
     /// Returns empty caches, and their watches.
     pub(crate) fn new() -> (Caches, Self) {
-        let ((nodes, of_nodes), (jobs, of_jobs)) = (reflector::store(), reflector::store());
-        let ((pods, of_pods), (node_ops, of_node_ops)) = (reflector::store(), reflector::store());
+        let ((nodes, node_writer), (jobs, job_writer)) = (reflector::store(), reflector::store());
+        let ((pods, pod_writer), (node_ops, node_op_writer)) =
+            (reflector::store(), reflector::store());
         let caches = Caches {
             nodes,
             jobs,
@@ -183,10 +184,10 @@ impl Watches {
             node_ops,
         };
         let watches = Self {
-            nodes: of_nodes,
-            jobs: of_jobs,
-            pods: of_pods,
-            node_ops: of_node_ops,
+            nodes: node_writer,
+            jobs: job_writer,
+            pods: pod_writer,
+            node_ops: node_op_writer,
         };
         (caches, watches)
     }

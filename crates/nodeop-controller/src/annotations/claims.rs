@@ -46,7 +46,7 @@ pub(crate) struct Owner {
 
 impl Owner {
     /// Returns this NodeOp as an owner.
-    pub(crate) fn of(node_op: &impl Resource) -> Self {
+    pub(crate) fn from_node_op(node_op: &impl Resource) -> Self {
         Self {
             namespace: node_op.namespace().unwrap_or_default(),
             name: node_op.name_any(),
@@ -184,7 +184,7 @@ pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
 }
 
 /// Reports whether this is the Node with which the entry started, and not one that took its name.
-pub(crate) fn is_same(node: &Node, entry: &NodeStatus) -> bool {
+pub(crate) fn is_same_node(node: &Node, entry: &NodeStatus) -> bool {
     entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
 }
 
@@ -285,13 +285,13 @@ fn versioned(node: &Node) -> Value {
 }
 
 /// Reads a Node from the API server.
-pub(crate) async fn read(context: &Context, name: &str) -> Result<Option<Node>> {
+pub(crate) async fn read_node(context: &Context, name: &str) -> Result<Option<Node>> {
     context.requests.get(name).await
 }
 
 /// Reads the node's current boot ID from the API server.
 pub(crate) async fn read_boot_id(context: &Context, name: &str) -> Result<Option<String>> {
-    let node = read(context, name).await?;
+    let node = read_node(context, name).await?;
     Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
 }
 
@@ -311,7 +311,7 @@ pub(crate) async fn claim(
     // A kubelet may post its status every few seconds. If the checks before a claim take longer,
     // repeating them would end in the same conflict every time.
     if !is_written
-        && let Some(current) = read(context, &node.name_any()).await?
+        && let Some(current) = read_node(context, &node.name_any()).await?
         && is_same_for_claim(node, &current)
     {
         require_readable(&current)?;
@@ -376,7 +376,7 @@ async fn update(
 ) -> Result<Option<CordonOwner>> {
     let mut attempts = 1..MAX_ATTEMPTS;
     loop {
-        let Some(node) = read(context, name).await? else {
+        let Some(node) = read_node(context, name).await? else {
             return Ok(None);
         };
         require_readable(&node)?;

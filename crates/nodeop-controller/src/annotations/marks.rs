@@ -47,11 +47,12 @@ pub(crate) async fn set(
     let Some(upgrade) = upgrade(node_op) else {
         return Ok(());
     };
-    let node = claims::read(context, name).await?;
+    let node = claims::read_node(context, name).await?;
     // Once the node is released, another upgrade may have verified it.
-    let is_ours =
-        |node: &Node| entry.recheck.is_some() || claimed_by(node) == Some(Owner::of(node_op));
-    let Some(node) = node.filter(|node| claims::is_same(node, entry) && is_ours(node)) else {
+    let is_ours = |node: &Node| {
+        entry.recheck.is_some() || claimed_by(node) == Some(Owner::from_node_op(node_op))
+    };
+    let Some(node) = node.filter(|node| claims::is_same_node(node, entry) && is_ours(node)) else {
         return Ok(());
     };
     let next_boot = installation(&node, entry).map(|installation| NextBoot {
@@ -150,7 +151,7 @@ pub(crate) async fn needs_verification(
     if !node_op.spec.disrupts() {
         return Ok(false);
     }
-    let node = claims::read(context, name).await?;
+    let node = claims::read_node(context, name).await?;
     // Only an upgrade removes the mark, so it means nothing to other operations.
     Ok(node.is_some_and(|node| {
         claims::cordoned_by(&node).is_some() || (is_unverified(&node) && upgrade(node_op).is_some())

@@ -87,7 +87,7 @@ pub(crate) fn has_replacement(
 ) -> bool {
     nodes.iter().any(|(candidate, node)| {
         let is_new = if candidate == name {
-            !claims::is_same(node, entry)
+            !claims::is_same_node(node, entry)
         } else {
             entry.since.is_some() && node.metadata.creation_timestamp >= entry.since
         };
@@ -98,7 +98,7 @@ pub(crate) fn has_replacement(
 /// Returns how long no control-plane node may be disrupted yet, because another one may be down
 /// without being reported. Only operations that this process has taken over wait: it became the
 /// leader after an outage of the API server, or of another process.
-fn until_reported(
+fn remaining_report_delay(
     node_op: &NodeOp,
     nodes: &BTreeMap<String, Arc<Node>>,
     leads_for: SignedDuration,
@@ -119,7 +119,7 @@ pub(crate) async fn blocker(
 ) -> Result<Option<(WaitReason, String)>> {
     let mut down = None;
     for (other, _) in others(&pass.nodes, name) {
-        let Some(node) = claims::read(pass.context, other).await? else {
+        let Some(node) = claims::read_node(pass.context, other).await? else {
             continue;
         };
         if let Some(claimant) = claimed_by(&node)
@@ -144,7 +144,8 @@ pub(crate) async fn blocker(
     if down.is_some() {
         return Ok(down);
     }
-    let remaining = until_reported(pass.node_op, &pass.nodes, pass.observed.leads_for, pass.now);
+    let remaining =
+        remaining_report_delay(pass.node_op, &pass.nodes, pass.observed.leads_for, pass.now);
     Ok(remaining.map(|_| {
         let message = "Waiting for up to 90 s after a change of the leader, until Kubernetes has \
              reported which control-plane nodes are down.";
@@ -220,14 +221,16 @@ pub(crate) async fn other_lock_holder(
     node_op: &NodeOp,
 ) -> Result<Option<String>> {
     let lock = read_lock(context).await?;
-    other_holder(context, lock.as_ref(), &Owner::of(node_op)).await
+    other_holder(context, lock.as_ref(), &Owner::from_node_op(node_op)).await
 }
 
 /// Makes sure that `node_op` holds the lock. Returns false if another operation does.
 pub(crate) async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let lock = read_lock(context).await?;
-    Ok(owner_of(lock.as_ref()) == Some(Owner::of(node_op))
-        || acquire_lock(context, node_op).await?)
+    Ok(
+        owner_of(lock.as_ref()) == Some(Owner::from_node_op(node_op))
+            || acquire_lock(context, node_op).await?,
+    )
 }
 
 /// Acquires the lock for `node_op`, whose status already has a control-plane node in progress.
@@ -238,7 +241,7 @@ pub(crate) async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<boo
 pub(crate) async fn acquire_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let requests = &context.requests;
     let namespace = &requests.lease_namespace;
-    let owner = Owner::of(node_op);
+    let owner = Owner::from_node_op(node_op);
     let lock = read_lock(context).await?;
     if other_holder(context, lock.as_ref(), &owner)
         .await?
@@ -331,10 +334,12 @@ enum NamedOperation {
 async fn read_holder(context: &Context, owner: &Owner) -> Result<NamedOperation> {
     let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
     Ok(match found {
-        Some(Stored::Readable(node_op)) if Owner::of(&node_op) == *owner => {
+        Some(Stored::Readable(node_op)) if Owner::from_node_op(&node_op) == *owner => {
             NamedOperation::Found(Box::new(node_op))
         }
-        Some(Stored::Unreadable(unreadable)) if Owner::of(&unreadable.object) == *owner => {
+        Some(Stored::Unreadable(unreadable))
+            if Owner::from_node_op(&unreadable.object) == *owner =>
+        {
             NamedOperation::Unreadable
         }
         _ => NamedOperation::Gone,
@@ -370,7 +375,7 @@ mod tests {
         let mut left = |created, seconds, nodes: &_| {
             node_op.metadata.creation_timestamp = Some(Time(at(created)));
             let leads_for = SignedDuration::from_secs(seconds);
-            let left = until_reported(&node_op, nodes, leads_for, at(1000));
+            let left = remaining_report_delay(&node_op, nodes, leads_for, at(1000));
             left.map(|left| left.as_secs())
         };
         assert_eq!(left(0, 30, &nodes), Some(60));

@@ -125,7 +125,7 @@ async fn check_cluster(
     let spec = &pass.node_op.spec;
     let failed = |unmet| Ok(Check::Failed(unmet));
 
-    let node = claims::read(pass.context, name).await?;
+    let node = claims::read_node(pass.context, name).await?;
     let Some(node) = node.filter(|node| entry.node_uid.is_none() || node.uid() == entry.node_uid)
     else {
         return failed(Unmet::NodeGone);

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::annotations::claims::{Owner, claimed_by, is_same};
+use crate::annotations::claims::{Owner, claimed_by, is_same_node};
 use crate::state::entry::{self, StepOutcome, is_in_progress};
 use crate::state::observed::{boot_id, readiness};
 
@@ -67,9 +67,9 @@ pub(crate) fn reopen(
         let (NodePhase::Completed, Some(until)) = (entry.phase, &entry.watched_until) else {
             continue;
         };
-        let node = nodes
-            .get(name)
-            .filter(|node| is_same(node, entry) && !is_taken_over(node, owner) && now < until.0);
+        let node = nodes.get(name).filter(|node| {
+            is_same_node(node, entry) && !is_taken_over(node, owner) && now < until.0
+        });
         match node {
             Some(node) if readiness(node).is_err() || has_left_verified_boot(node, entry) => {
                 entry.recheck = Some(Recheck::AfterOutage);
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_down_is_not_rechecked_if_it_is_another_one_or_has_another_claim() {
-        let owner = Owner::of(&node_op(&plain()));
+        let owner = Owner::from_node_op(&node_op(&plain()));
         let claim = json!({api_types::names::ANNOTATION_CLAIMED_BY: "shop/other@9"});
         for (metadata, expected) in [
             (json!({"uid": "1"}), NodePhase::Running),

@@ -53,7 +53,7 @@ pub(crate) async fn reconcile_node(
         Some(node) if is_down_while_none_may_start(pass, node, &entry) => return Ok(None),
         Some(node) => {
             let outcome = run_step(pass, node, &mut entry).await;
-            outcome.or_else(|error| rejected(entry.step, error))?
+            outcome.or_else(|error| wait_if_rejected(entry.step, error))?
         }
         None if is_in_progress(&entry) => node_is_gone(pass, name, &entry).await?,
         None => return Ok(None),
@@ -155,7 +155,7 @@ async fn run_step(
 /// Turns a request that was rejected, timed out or met something unreadable into a wait with a
 /// deadline. Otherwise a policy or a slow list could keep a node cordoned forever. An outage of the
 /// whole API server does not count against the deadline.
-fn rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
+fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
     // A node gets no result while its command may be running.
     if step.is_some_and(NodeStep::may_run_command) {
         return Err(error);
@@ -185,13 +185,13 @@ async fn find_node(
     entry: &NodeStatus,
 ) -> Result<Option<Arc<Node>>> {
     if let Some(node) = pass.nodes.get(name)
-        && claims::is_same(node, entry)
+        && claims::is_same_node(node, entry)
     {
         return Ok(Some(Arc::clone(node)));
     }
-    let node = claims::read(pass.context, name).await?;
+    let node = claims::read_node(pass.context, name).await?;
     Ok(node
-        .filter(|node| claims::is_same(node, entry))
+        .filter(|node| claims::is_same_node(node, entry))
         .map(Arc::new))
 }
 

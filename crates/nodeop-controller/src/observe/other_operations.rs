@@ -116,8 +116,8 @@ pub(crate) async fn read_jobs(context: &Context, owner: &Owner, node: &str) -> R
     let mut jobs = NodeJobs::default();
     for namespace in namespaces {
         for job in requests.list_in::<Job>(namespace, &params).await? {
-            if let Some((of_job, other)) = node_and_owner(&job, &operations)
-                && of_job == node
+            if let Some((job_node, other)) = node_and_owner(&job, &operations)
+                && job_node == node
             {
                 jobs.add(&job, &other);
             }
@@ -130,7 +130,7 @@ fn other_operations(context: &Context, owner: &Owner) -> HashSet<Owner> {
     let node_ops = context.caches.node_ops.state();
     node_ops
         .iter()
-        .map(|node_op| Owner::of(&**node_op))
+        .map(|node_op| Owner::from_node_op(&**node_op))
         .filter(|other| other != owner)
         .collect()
 }

@@ -64,16 +64,16 @@ impl PodEvents {
 
     /// Returns the last Event about a Pod if it is a warning, with its reason.
     pub(crate) fn last_warning(&self, pod: &Pod) -> Option<&str> {
-        self.of(pod)?.last_warning.as_deref()
+        self.summary(pod)?.last_warning.as_deref()
     }
 
     /// Returns the names of the pull Secrets that the kubelet could not read for a Pod. Its status
     /// shows only the registry's answer to a pull without credentials.
     pub(crate) fn missing_pull_secrets(&self, pod: &Pod) -> Option<&str> {
-        self.of(pod)?.missing_pull_secrets.as_deref()
+        self.summary(pod)?.missing_pull_secrets.as_deref()
     }
 
-    fn of(&self, pod: &Pod) -> Option<&Summary> {
+    fn summary(&self, pod: &Pod) -> Option<&Summary> {
         self.0.get(pod.metadata.uid.as_ref()?)
     }
 }

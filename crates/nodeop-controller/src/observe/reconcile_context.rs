@@ -13,7 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
 
-use crate::annotations::claims::{Owner, claimed_by, is_same};
+use crate::annotations::claims::{Owner, claimed_by, is_same_node};
 use crate::context::Context;
 use crate::context::drain_memory_limit::PdbCache;
 use crate::observe::capacity;
@@ -105,7 +105,7 @@ impl ReconcileContext<'_> {
             Some(entry) => {
                 entry.phase == NodePhase::Completed
                     && (entry.reason != Some(NodeReason::Skipped) || entry.is_up_to_date())
-                    && is_same(node, entry)
+                    && is_same_node(node, entry)
             }
             // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
             None => upgrade_name(self.node_op).is_some() && lists_node(&spec.exclude_nodes, node),

@@ -71,11 +71,11 @@ fn assert_failed(world: &World, node: &str, reason: NodeReason, text: &str) {
 /// Adds a Pod of the workload to a node, and a PDB that allows no eviction. The PDB belongs
 /// to `owner`, if there is one.
 fn add_workload(world: &World, node: &str, owner: &Value) {
-    let of_set = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "r",
+    let references = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "r",
         "controller": true}]);
     let pod = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "web",
         "labels": {"app": "web"},
-            "ownerReferences": of_set},
+            "ownerReferences": references},
         "spec": {"nodeName": node, "containers": []},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
     world.put("/api/v1/namespaces/shop/pods/web", pod);

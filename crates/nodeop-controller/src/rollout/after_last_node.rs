@@ -132,8 +132,8 @@ fn rollout_of_upgrade(upgrade: &NodeOpUpgrade, node_op: &NodeOp, state: Option<S
         return Rollout::Continues;
     };
     // An earlier NodeOp, or that of the recovery system, may have started the nodes.
-    let of_upgrade = RolloutStatus::after_last_node_of(status.rollout.as_ref());
-    if state.or(of_upgrade) != Some(State::Pending) {
+    let upgrade_state = RolloutStatus::after_last_node_of(status.rollout.as_ref());
+    if state.or(upgrade_state) != Some(State::Pending) {
         return Rollout::NeedsNoJob;
     }
     let recovery = status.recovery.iter().flat_map(|recovery| &recovery.nodes);

@@ -12,12 +12,16 @@ use crate::state::entry::{has_preflight, is_finished};
 /// Logs one line for each node that has entered a step or finished, and one for a new phase.
 pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
     for (name, entry) in &after.node_statuses {
-        let then = before.node_statuses.get(name);
-        if then.is_some_and(|then| then.step == entry.step && then.phase == entry.phase) {
+        let previous = before.node_statuses.get(name);
+        if previous
+            .is_some_and(|previous| previous.step == entry.step && previous.phase == entry.phase)
+        {
             continue;
         }
         let _node = tracing::info_span!("node", node = name).entered();
-        let from = then.and_then(|then| then.step).map(<&str>::from);
+        let from = previous
+            .and_then(|previous| previous.step)
+            .map(<&str>::from);
         // The message is left out, because it may quote the output of the command.
         let reason = entry.reason.map(<&str>::from);
         match entry.step {
@@ -43,20 +47,20 @@ pub(crate) fn events(
     let none = NodeStatus::default();
     let mut events = Vec::new();
     for (name, entry) in &after.node_statuses {
-        let then = before.node_statuses.get(name).unwrap_or(&none);
-        if is_finished(then) && then.phase == entry.phase {
+        let previous = before.node_statuses.get(name).unwrap_or(&none);
+        if is_finished(previous) && previous.phase == entry.phase {
             continue;
         }
-        events.extend(new_warnings(name, then, entry));
-        let event = transition(name, then, entry);
+        events.extend(new_warnings(name, previous, entry));
+        let event = transition(name, previous, entry);
         events.extend(event.filter(|event| has_all_events || event.warning));
-        events.extend(new_wait(name, then, entry));
+        events.extend(new_wait(name, previous, entry));
     }
-    events.extend(of_operation(before, after));
+    events.extend(operation_event(before, after));
     events
 }
 
-fn transition(name: &str, then: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
+fn transition(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
     let message = entry.message.as_deref().unwrap_or_default();
     let normal = |reason: &str, note| Some(Report::normal(reason, note).on_node(name));
     match (entry.phase, entry.step) {
@@ -68,7 +72,7 @@ fn transition(name: &str, then: &NodeStatus, entry: &NodeStatus) -> Option<Repor
             normal("NodeSkipped", format!("{name}: {message}"))
         }
         (NodePhase::Completed, _) => normal("NodeCompleted", format!("{name} completed")),
-        (_, Some(step)) if then.step != entry.step => {
+        (_, Some(step)) if previous.step != entry.step => {
             let step = step.name();
             normal(
                 &format!("Node{step}"),
@@ -81,13 +85,13 @@ fn transition(name: &str, then: &NodeStatus, entry: &NodeStatus) -> Option<Repor
 
 fn new_warnings<'a>(
     name: &'a str,
-    then: &'a NodeStatus,
+    previous: &'a NodeStatus,
     entry: &'a NodeStatus,
 ) -> impl Iterator<Item = Report> {
     entry
         .warnings
         .iter()
-        .filter(|warning| !then.warnings.contains(warning))
+        .filter(|warning| !previous.warnings.contains(warning))
         .map(move |warning| {
             let is_problem = warning.needs_attention();
             let note = format!("{name}: {}", warning.message);
@@ -100,9 +104,10 @@ fn new_warnings<'a>(
 }
 
 /// Returns the Event about a wait that may need an administrator. A new cause is a new Event.
-fn new_wait(name: &str, then: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
+fn new_wait(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
     let reason = entry.reason.filter(|reason| reason.needs_attention())?;
-    if is_finished(entry) || (then.reason == entry.reason && then.message == entry.message) {
+    if is_finished(entry) || (previous.reason == entry.reason && previous.message == entry.message)
+    {
         return None;
     }
     let message = entry.message.as_deref().unwrap_or_default();
@@ -117,27 +122,28 @@ fn new_wait(name: &str, then: &NodeStatus, entry: &NodeStatus) -> Option<Report>
     })
 }
 
-fn of_operation(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<Report> {
-    let now = conditions::find(&after.conditions, types::PROGRESSING)?;
-    let then = conditions::find(&before.conditions, types::PROGRESSING);
+fn operation_event(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<Report> {
+    let current = conditions::find(&after.conditions, types::PROGRESSING)?;
+    let previous = conditions::find(&before.conditions, types::PROGRESSING);
     // While nodes are in progress, the message counts them.
-    let is_new = then.is_none_or(|then| {
-        then.reason != now.reason || (now.status == "False" && then.message != now.message)
+    let is_new = previous.is_none_or(|previous| {
+        previous.reason != current.reason
+            || (current.status == "False" && previous.message != current.message)
     });
     // A failed operation gets its own reason, to distinguish it from a failed node.
     let reason = match after.phase {
         Some(Phase::Failed) => "OperationFailed",
-        _ => now.reason.as_str(),
+        _ => current.reason.as_str(),
     };
-    let key = if now.status == "False" {
-        short_hash(&[&now.message])
+    let key = if current.status == "False" {
+        short_hash(&[&current.message])
     } else {
         String::new()
     };
     is_new.then(|| Report {
         key,
         warning: after.phase == Some(Phase::Failed)
-            || Reason::from_condition(now).is_none_or(Reason::needs_attention),
-        ..Report::normal(reason, now.message.clone())
+            || Reason::from_condition(current).is_none_or(Reason::needs_attention),
+        ..Report::normal(reason, current.message.clone())
     })
 }

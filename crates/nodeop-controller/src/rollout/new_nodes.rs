@@ -6,7 +6,7 @@ use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus};
 use operator_runtime::conditions;
 
-use crate::annotations::claims::is_same;
+use crate::annotations::claims::is_same_node;
 use crate::rollout::selection::{Selection, View};
 use crate::state::entry::{is_failed_worker, is_finished, is_lost};
 
@@ -60,7 +60,7 @@ pub(crate) fn deleted_nodes<'a>(view: &View<'a>) -> Vec<(&'a String, &'a NodeSta
         let node = view.nodes.get(*name);
         is_finished(entry)
             && !is_failed_control_plane
-            && !node.is_some_and(|node| is_same(node, entry))
+            && !node.is_some_and(|node| is_same_node(node, entry))
     };
     view.entries.iter().filter(is_deleted).collect()
 }

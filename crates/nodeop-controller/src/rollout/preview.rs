@@ -71,8 +71,9 @@ pub(crate) async fn refresh(
 
 async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
-    let mut blockers = of_operation(pass, selected.first().map(|(name, _)| name.as_str())).await?;
-    let mut warnings = warnings_of_cluster(pass);
+    let mut blockers =
+        operation_blockers(pass, selected.first().map(|(name, _)| name.as_str())).await?;
+    let mut warnings = cluster_warnings(pass);
     let unexamined = unexamined::names(&view.node_op.spec, view.selector, view.nodes);
     if let Some(message) = unexamined::explanation(&unexamined) {
         warnings.push(blocker(Reason::NodesNotExamined.as_str(), message));
@@ -87,7 +88,7 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
                 ..blocker(Reason::NextBoot.as_str(), format!("The node {next_boot}."))
             });
         }
-        if let Some((reason, message)) = of_node(view, name, node) {
+        if let Some((reason, message)) = node_blocker(view, name, node) {
             blocked.insert(*name);
             let list = match reason {
                 NodeReason::Skipped => &mut warnings,
@@ -96,7 +97,7 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
             list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    let pods = of_pods(pass, &selected).await?;
+    let pods = pod_findings(pass, &selected).await?;
     blockers.extend(pods.blockers);
     warnings.extend(cordoned_by_administrator(pass, &selected));
     warnings.extend(without_ready_pod(pass, pods.interrupted, pods.evicted).await?);
@@ -142,7 +143,7 @@ fn blocker(reason: &str, message: String) -> PreviewBlocker {
 }
 
 /// Returns what would keep all nodes from starting.
-async fn of_operation(
+async fn operation_blockers(
     pass: &ReconcileContext<'_>,
     first_node: Option<&str>,
 ) -> Result<Vec<PreviewBlocker>> {
@@ -184,7 +185,7 @@ async fn of_operation(
 }
 
 /// Returns what is worth knowing about the whole cluster.
-fn warnings_of_cluster(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
+fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
     let spec = &pass.node_op.spec;
     let mut found = Vec::new();
     if spec.disrupts()
@@ -241,7 +242,7 @@ fn cordoned_by_administrator(
 }
 
 /// Returns what keeps this node from starting now.
-fn of_node(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, String)> {
+fn node_blocker(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReason, String)> {
     let spec = &view.node_op.spec;
     if let Some(why) = unsuitable(node) {
         return Some((NodeReason::Skipped, why));
@@ -304,7 +305,7 @@ fn add_workloads<'a>(all: &mut BTreeMap<Workload, OnNode<'a>>, node: &'a str, co
     }
 }
 
-async fn of_pods<'a>(
+async fn pod_findings<'a>(
     pass: &ReconcileContext<'_>,
     selected: &[(&'a String, &Node)],
 ) -> Result<PodFindings<'a>> {
@@ -406,7 +407,7 @@ async fn without_ready_pod<'a>(
         );
         PreviewBlocker::on_node(node, NodeReason::WorkloadsNotReady, message)
     };
-    let of_nodes = by_node
+    let node_warnings = by_node
         .iter()
         .flat_map(|(node, down)| {
             down.chunks(WORKLOADS_PER_WARNING)
@@ -415,7 +416,7 @@ async fn without_ready_pod<'a>(
         .map(|(node, down)| warning(node, down));
     Ok(single_replicas(&moving)
         .into_iter()
-        .chain(of_nodes)
+        .chain(node_warnings)
         .collect())
 }
 

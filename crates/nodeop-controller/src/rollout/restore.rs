@@ -26,7 +26,7 @@ const REQUEST_FIELDS: [&str; 10] = [
     "volumes",
 ];
 
-fn request(node_op: &NodeOp) -> String {
+fn request_hash(node_op: &NodeOp) -> String {
     let spec = json!(node_op.spec);
     let mut values = json!(REQUEST_FIELDS.map(|name| &spec[name]));
     values.sort_all_objects();
@@ -38,7 +38,7 @@ pub(crate) fn earlier_end(node_op: &NodeOp, now: Timestamp) -> Option<Finished> 
     if node_op.status.as_ref().is_some_and(|it| it.phase.is_some()) {
         return None;
     }
-    Finished::from_annotation(node_op, &request(node_op), now)
+    Finished::from_annotation(node_op, &request_hash(node_op), now)
 }
 
 /// Reports whether a finished operation lacks its record. The NodeOp of an upgrade needs none,
@@ -57,7 +57,7 @@ pub(crate) async fn record_end(context: &Context, node_op: &NodeOp) -> Result<()
     }
     let record = Finished {
         name: node_op.name_any(),
-        request: request(node_op),
+        request: request_hash(node_op),
         result: match status.phase {
             Some(Phase::Completed) => OperationResult::Completed,
             _ => OperationResult::Failed,
@@ -81,6 +81,6 @@ mod tests {
     fn the_hash_of_a_request_never_changes() {
         let spec = json!({"command": ["true"], "image": "tool:1", "rebootOnSuccess": true,
             "nodeSelector": {"matchLabels": {"b": "1", "a": "2"}}, "paused": true});
-        assert_eq!(request(&node_op(&spec)), "b50bd803a7");
+        assert_eq!(request_hash(&node_op(&spec)), "b50bd803a7");
     }
 }

@@ -171,7 +171,9 @@ pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
         .map(|(name, node)| (name, node.as_ref()))
         .filter(|(_, node)| is_selected(node))
         .collect();
-    nodes.sort_by_cached_key(|(name, node)| (Group::of(node), Priority::of(view, name, node)));
+    nodes.sort_by_cached_key(|(name, node)| {
+        (Group::for_node(node), Priority::for_node(view, name, node))
+    });
     nodes
 }
 
@@ -183,7 +185,7 @@ enum Group {
 }
 
 impl Group {
-    fn of(node: &Node) -> Self {
+    fn for_node(node: &Node) -> Self {
         if is_control_plane(node) {
             Self::ControlPlane
         } else {
@@ -205,7 +207,7 @@ enum Priority {
 }
 
 impl Priority {
-    fn of(view: &View<'_>, name: &str, node: &Node) -> Self {
+    fn for_node(view: &View<'_>, name: &str, node: &Node) -> Self {
         let is_repair = needs_repair(&view.node_op.spec, node);
         if is_repair && has_cordon_of_failure(node) {
             Self::CordonedRepair
@@ -669,7 +671,7 @@ fn fallen_back(view: &View<'_>, selected: &[(&String, &Node)]) -> Vec<String> {
 }
 
 fn inherited_cordons(view: &View<'_>) -> Vec<String> {
-    let owner = Owner::of(view.node_op);
+    let owner = Owner::from_node_op(view.node_op);
     view.nodes
         .iter()
         .filter(|(name, node)| {

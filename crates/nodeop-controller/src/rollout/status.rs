@@ -158,10 +158,10 @@ pub(crate) fn next(
         .iter_mut()
         .filter(|(_, entry)| !(is_large && is_finished(entry)))
     {
-        let then = before.node_statuses.get(name);
-        let is_same = then.is_some_and(|then| timeless(then) == timeless(entry));
+        let previous = before.node_statuses.get(name);
+        let is_same = previous.is_some_and(|previous| timeless(previous) == timeless(entry));
         entry.last_updated = if is_same {
-            then.and_then(|then| then.last_updated.clone())
+            previous.and_then(|previous| previous.last_updated.clone())
         } else {
             Some(Time(now))
         };
@@ -327,7 +327,7 @@ fn summary(
     if is_idle && none_is_left && has_results {
         return final_summary(node_op, entries, selection, counts);
     }
-    let done = of_nodes(counts.completed, counts.total);
+    let done = format_node_count(counts.completed, counts.total);
     let waiting = |reason, message| Summary {
         phase: if entries.is_empty() {
             Phase::Pending
@@ -406,7 +406,7 @@ fn final_summary(
     let is_replaced = selection.stop == Some(Stop::Replaced);
     if counts.failed == 0 && selection.pending.is_empty() && !(is_replaced && entries.is_empty()) {
         let nodes = match counts.total {
-            total if !selection.protected.is_empty() => of_nodes(counts.completed, total),
+            total if !selection.protected.is_empty() => format_node_count(counts.completed, total),
             0 => "0 nodes".to_owned(),
             1 => "1 node".to_owned(),
             total => format!("All {total} nodes"),
@@ -523,7 +523,7 @@ fn results_of_failed_operation(
     counts: &NodeCounts,
 ) -> (String, String) {
     let Some((name, entry)) = main_failure(entries) else {
-        let completed = of_nodes(counts.completed, counts.total);
+        let completed = format_node_count(counts.completed, counts.total);
         return (
             format!("{completed} completed{}", skips(counts)),
             String::new(),
@@ -547,7 +547,7 @@ fn results_of_failed_operation(
         .as_deref()
         .or(entry.cause())
         .unwrap_or_default();
-    let failed = of_nodes(counts.failed, counts.total);
+    let failed = format_node_count(counts.failed, counts.total);
     (
         format!("{failed} failed{others}"),
         format!("{name}: {cause}"),
@@ -625,7 +625,7 @@ fn retry_command(node_op: &NodeOp) -> String {
 }
 
 /// Returns `2 of 3 nodes`, or `0 of 1 node` if there is only one.
-fn of_nodes(count: i64, total: i64) -> String {
+fn format_node_count(count: i64, total: i64) -> String {
     let nodes = if total == 1 { "node" } else { "nodes" };
     format!("{count} of {total} {nodes}")
 }

@@ -84,7 +84,8 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
     }
-    if let Some(error) = release_nodes(context, &Owner::of(watched), &waits, &changed).await?
+    if let Some(error) =
+        release_nodes(context, &Owner::from_node_op(watched), &waits, &changed).await?
         && is_in_time
     {
         return Err(error);
@@ -112,7 +113,7 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
 /// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
 /// run.
 async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -> Result<Waits> {
-    let owner = Owner::of(node_op);
+    let owner = Owner::from_node_op(node_op);
     let mut waits = Waits::new();
     let mut jobs = cleanup::list::<Job>(context, &owner).await?;
     jobs.retain(|job| is_controlled_by(job, node_op));
@@ -199,8 +200,8 @@ async fn control_plane_waits(
         if !control_plane::is_serialized(&node_op.spec, role) || now >= deadline {
             continue;
         }
-        let node = claims::read(context, name).await?;
-        let what = match node.filter(|node| claims::is_same(node, entry)) {
+        let node = claims::read_node(context, name).await?;
+        let what = match node.filter(|node| claims::is_same_node(node, entry)) {
             None if control_plane::has_replacement(&nodes, name, entry) => continue,
             None => "a replacement of this control-plane node",
             Some(node) if may_be_rebooting(&node, entry, now) => {

@@ -80,12 +80,12 @@ fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
     let is_active = |owner: &Owner| {
         node_ops
             .iter()
-            .any(|known| Owner::of(&**known) == *owner && has_finalizer(&**known))
+            .any(|known| Owner::from_node_op(&**known) == *owner && has_finalizer(&**known))
     };
     let exists_by_name = |owner: &Owner| {
         node_ops
             .iter()
-            .any(|known| Owner::of(&**known).has_same_name(owner))
+            .any(|known| Owner::from_node_op(&**known).has_same_name(owner))
     };
     let mut found = BTreeSet::new();
     for node in context.caches.nodes.state() {
@@ -109,7 +109,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     let cordon = match found {
         None if awaits_successor(context, owner).await? => Cordon::Keep,
         None => Cordon::RemoveOwn,
-        Some(Stored::Readable(node_op)) if Owner::of(&node_op) == *owner => {
+        Some(Stored::Readable(node_op)) if Owner::from_node_op(&node_op) == *owner => {
             let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
             let entry = entries.and_then(|entries| entries.get(node));
             // `kubectl replace` drops the finalizer of a running operation.

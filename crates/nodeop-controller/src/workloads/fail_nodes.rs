@@ -98,7 +98,7 @@ pub(super) async fn add_to_record(
     name: &str,
     mut record: RecordedWorkloads,
 ) -> Result<Option<Node>> {
-    let node = claims::read(pass.context, name).await?;
+    let node = claims::read_node(pass.context, name).await?;
     let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
         return Ok(None);
     };

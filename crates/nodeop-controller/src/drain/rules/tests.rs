@@ -86,11 +86,11 @@ fn deleted_at(second: i64) -> Given {
 }
 
 fn strict_pdb() -> Given {
-    Given::Pdb(Pdb::of(1).requiring(1))
+    Given::Pdb(Pdb::with_pods(1).requiring(1))
 }
 
 fn open_pdb() -> Given {
-    Given::Pdb(Pdb::of(3).requiring(2))
+    Given::Pdb(Pdb::with_pods(3).requiring(2))
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn a_pod_returns_if_it_has_passed_the_cordon_or_its_template_names_the_node() {
 
 #[test]
 fn a_broken_pod_stays_only_if_a_plain_pdb_denies_its_eviction() {
-    let closed = || Given::Pdb(Pdb::of(3).requiring(2).healthy(1));
+    let closed = || Given::Pdb(Pdb::with_pods(3).requiring(2).healthy(1));
     assert_eq!(rule(&[unready(), closed()]), Rule::BrokenAndDenied);
     assert_eq!(rule(&[unready(), open_pdb()]), Rule::Movable);
     assert_eq!(rule(&[unready(), closed(), postgres()]), Rule::Movable);
@@ -284,7 +284,7 @@ fn a_ready_replica_is_spare_if_it_can_return_after_the_reboot() {
 
 #[test]
 fn any_other_pinned_pod_restarts_in_place() {
-    let requires_nothing = Given::Pdb(Pdb::of(1));
+    let requires_nothing = Given::Pdb(Pdb::with_pods(1));
     assert_eq!(rule(&[pinned()]), Rule::Pinned);
     assert_eq!(rule(&[pinned(), requires_nothing]), Rule::Pinned);
     assert_eq!(rule(&[Given::OnlyNode]), Rule::Pinned);

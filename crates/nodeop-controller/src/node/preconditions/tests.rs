@@ -28,7 +28,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
     let pass = ReconcileContext {
         context: world.context(),
         node_op: &node_op,
-        owner: Owner::of(&node_op),
+        owner: Owner::from_node_op(&node_op),
         nodes: world.context().nodes(),
         others: OtherOperations::default(),
         closed_gates: Vec::new(),

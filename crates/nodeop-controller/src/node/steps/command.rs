@@ -149,7 +149,7 @@ pub(super) async fn running(
         }
     };
     if preconditions::has_rebooted(node, entry)
-        && let Some(live) = claims::read(pass.context, &name).await?
+        && let Some(live) = claims::read_node(pass.context, &name).await?
         && preconditions::has_rebooted(&live, entry)
     {
         let message = "The node rebooted while the command was running.";
@@ -224,10 +224,10 @@ fn failed(
     if let Some((cause, message)) = cause {
         return StepOutcome::Failed(FailureReason::Unresolved(cause), message);
     }
-    let of_pod = pods
+    let pod_failure = pods
         .iter()
         .find_map(|pod| Some((pod, describe_failure("command", pod)?)));
-    let cause = if let Some((pod, cause)) = of_pod {
+    let cause = if let Some((pod, cause)) = pod_failure {
         entry.report = pods::report(pod);
         Some(cause)
     } else {

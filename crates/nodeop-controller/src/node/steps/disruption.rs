@@ -52,7 +52,7 @@ pub(super) async fn draining(
         return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
     }
 
-    let (of_replacements, otherwise) =
+    let (replacements_outcome, otherwise) =
         match satisfy_preconditions(pass, &name, entry, Action::Command).await? {
             Preparation::Done(live) => (
                 replacements::after_drain(pass, &live, entry).await?,
@@ -63,7 +63,7 @@ pub(super) async fn draining(
             }
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
         };
-    match of_replacements {
+    match replacements_outcome {
         replacements::Outcome::Proceed => {}
         replacements::Outcome::Wait(message) => {
             return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
@@ -406,7 +406,7 @@ pub(super) async fn restore_cordon(
     if !needs_cordon || !pass.node_op.spec.cordons() || is_cordoned(cached) {
         return Ok(());
     }
-    if let Some(node) = claims::read(pass.context, &cached.name_any()).await?
+    if let Some(node) = claims::read_node(pass.context, &cached.name_any()).await?
         && claimed_by(&node).as_ref() == Some(&pass.owner)
         && !is_cordoned(&node)
     {

@@ -64,7 +64,7 @@ pub(super) async fn rebooting(
     let name = node.name_any();
     if has_rebooted(node, entry) {
         // A cache may show an earlier boot than the recorded one.
-        let live = claims::read(pass.context, &name).await?;
+        let live = claims::read_node(pass.context, &name).await?;
         return Ok(match live {
             Some(live) if has_rebooted(&live, entry) => rebooted(entry),
             _ => StepOutcome::InProgress,

@@ -135,7 +135,7 @@ pub(super) async fn has_expired(
     if !has_left_verified_boot(cached, entry) {
         return Ok(false);
     }
-    let live = claims::read(pass.context, &cached.name_any()).await?;
+    let live = claims::read_node(pass.context, &cached.name_any()).await?;
     Ok(live.is_some_and(|live| has_left_verified_boot(&live, entry)))
 }
 
@@ -149,7 +149,7 @@ pub(super) async fn confirm(
     if entry.verified_boot_id.is_none() {
         return Ok(success);
     }
-    let live = claims::read(pass.context, &cached.name_any()).await?;
+    let live = claims::read_node(pass.context, &cached.name_any()).await?;
     Ok(
         match live.filter(|live| !has_left_verified_boot(live, entry)) {
             Some(live) => {

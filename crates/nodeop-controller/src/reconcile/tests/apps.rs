@@ -107,7 +107,7 @@ pub(super) async fn broken(kind: &str, app: &str, nodes: &[&str]) -> World {
 /// instance manager, and CloudNativePG with a primary.
 pub(super) fn deploy_managed(world: &World, app: &str, node: &str) {
     deploy(world, "InstanceManager", app, &[node], &pinned());
-    set_pdb(world, app, Pdb::of(1).requiring(1).healthy(1));
+    set_pdb(world, app, Pdb::with_pods(1).requiring(1).healthy(1));
     let owner = json!({"apiVersion": "longhorn.io/v1beta2", "kind": "InstanceManager",
         "name": app, "uid": app, "controller": true});
     world.patch(

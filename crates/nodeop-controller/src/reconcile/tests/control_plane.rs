@@ -234,14 +234,14 @@ async fn a_check_that_had_to_wait_reads_the_control_plane_again() {
         world.allow_all();
         world.fill_caches();
         sleep(Duration::from_secs(1)).await;
-        let mut of_other_drains = Vec::new();
+        let mut other_reservations = Vec::new();
         for _ in 0..SMALL_RESERVATIONS {
-            of_other_drains.push(world.context().drain_memory.reserve(Size::Small).await);
+            other_reservations.push(world.context().drain_memory.reserve(Size::Small).await);
         }
         let meanwhile = async {
             sleep(Duration::from_secs(seconds)).await;
             world.set_ready("cp-2", false);
-            drop(of_other_drains);
+            drop(other_reservations);
         };
         let watched = parse(&world.get(NODE_OP));
         let (result, ()) = tokio::join!(reconcile(&watched, world.context()), meanwhile);

@@ -122,12 +122,12 @@ async fn the_start_of_a_drain_is_an_event_on_the_node() {
 async fn a_pod_on_a_local_volume_is_evicted_when_its_pdb_allows_it() {
     let mut world = rolling(&["a", "b", "c"], &json!({}));
     deploy(&world, "StatefulSet", "db", &["a", "b", "c"], &pinned());
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(2));
     settle(&mut world).await;
     assert_eq!(reason(&world, "a"), "DrainBlocked");
     assert_eq!(count(&world, "/jobs/"), 0);
 
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(3));
     world.reach("a", NodeStep::Running).await;
     assert!(!exists(&world, "db-0"));
 }
@@ -136,16 +136,16 @@ async fn a_pod_on_a_local_volume_is_evicted_when_its_pdb_allows_it() {
 async fn a_pod_with_an_empty_dir_restarts_in_place_only_when_its_pdb_allows_it() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     world.reach("a", NodeStep::Running).await;
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(1));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(1));
     world.end_jobs("Complete");
     settle(&mut world).await;
     assert_eq!(reason(&world, "a"), "DrainBlocked");
     assert!(message(&world, "a").contains("PodDisruptionBudget shop/web"));
     assert_eq!(count(&world, "-reboot"), 0);
 
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     world.reach("a", NodeStep::Rebooting).await;
     assert!(exists(&world, "web-0"));
 }
@@ -154,7 +154,7 @@ async fn a_pod_with_an_empty_dir_restarts_in_place_only_when_its_pdb_allows_it()
 async fn a_node_fails_before_its_cordon_if_an_option_keeps_more_pods_than_their_pdb_can_spare() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "web", &["a", "a"], &empty_dir());
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     settle(&mut world).await;
     let option = "deleteEmptyDirData";
     assert_failed(&world, "a", NodeReason::DrainForbidden, option);
@@ -165,7 +165,7 @@ async fn a_node_fails_before_its_cordon_if_an_option_keeps_more_pods_than_their_
 async fn nodes_whose_pinned_pods_share_a_pdb_go_one_at_a_time() {
     let mut world = rolling(&["a", "b", "c"], &json!({"concurrency": 0}));
     deploy(&world, "StatefulSet", "db", &["a", "b", "x"], &pinned());
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(3));
     settle(&mut world).await;
     let mut claimed = ["a", "b"].map(|node| (world.claim_and_cordon(node), node));
     claimed.sort_unstable();
@@ -181,7 +181,7 @@ async fn nodes_whose_pinned_pods_share_a_pdb_go_one_at_a_time() {
 async fn a_node_waits_for_another_operation_whose_node_shares_a_pdb() {
     let mut world = rolling(&["a", "b"], &json!({"excludeNodes": ["b"]}));
     deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     world.reach("a", NodeStep::Running).await;
     let other = with(drain_and_reboot(), &json!({"excludeNodes": ["a"]}));
     add_other_operation(&world, &other);
@@ -193,11 +193,11 @@ async fn a_node_waits_for_another_operation_whose_node_shares_a_pdb() {
 async fn a_pinned_pod_is_not_evicted_from_a_node_that_an_administrator_keeps_cordoned() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
-    set_pdb(&world, "db", Pdb::of(2).requiring(1).healthy(1));
+    set_pdb(&world, "db", Pdb::with_pods(2).requiring(1).healthy(1));
     cordon_by_hand(&world, "a");
     settle(&mut world).await;
     assert_eq!(reason(&world, "a"), "DrainBlocked");
-    set_pdb(&world, "db", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "db", Pdb::with_pods(2).requiring(1).healthy(2));
     world.reach("a", NodeStep::Rebooting).await;
     assert!(exists(&world, "db-0"));
 }
@@ -207,11 +207,19 @@ async fn small_clusters_and_broken_workloads_reboot_without_waiting() {
     let taint = json!({"spec": {"taints": [{"key": "control-plane", "effect": "NoSchedule"}]}});
     for (nodes, is_tainted, pdb) in [
         // A single replica with a strict PDB, and one with a PDB that requires nothing.
-        (&["a", "b"][..], false, Pdb::of(1).requiring(1).healthy(1)),
-        (&["a", "b"], false, Pdb::of(1).requiring(0).healthy(1)),
+        (
+            &["a", "b"][..],
+            false,
+            Pdb::with_pods(1).requiring(1).healthy(1),
+        ),
+        (
+            &["a", "b"],
+            false,
+            Pdb::with_pods(1).requiring(0).healthy(1),
+        ),
         // The second replica has no node to run on.
-        (&["a"], false, Pdb::of(2).requiring(1).healthy(1)),
-        (&["a", "b"], true, Pdb::of(2).requiring(1).healthy(1)),
+        (&["a"], false, Pdb::with_pods(2).requiring(1).healthy(1)),
+        (&["a", "b"], true, Pdb::with_pods(2).requiring(1).healthy(1)),
     ] {
         let mut world = rolling(nodes, &json!({}));
         if is_tainted {
@@ -237,9 +245,9 @@ async fn small_clusters_and_broken_workloads_reboot_without_waiting() {
 #[tokio::test(start_paused = true)]
 async fn a_broken_pod_that_its_pdb_does_not_let_go_restarts_in_place() {
     for (pdb, stays) in [
-        (Pdb::of(1).requiring(0).healthy(0), true),
-        (Pdb::of(3).requiring(2).healthy(0), true),
-        (Pdb::of(2).requiring(1).healthy(1), false),
+        (Pdb::with_pods(1).requiring(0).healthy(0), true),
+        (Pdb::with_pods(3).requiring(2).healthy(0), true),
+        (Pdb::with_pods(2).requiring(1).healthy(1), false),
     ] {
         let mut world = rolling(&["a", "b"], &json!({}));
         deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
@@ -261,7 +269,7 @@ async fn a_finished_pod_is_no_replica_that_a_strict_pdb_could_wait_for() {
         let mut world = rolling(&["a", "b"], &json!({}));
         deploy(&world, "ReplicaSet", "db", &["a", "b"], &pinned());
         world.patch(&pod_path("db-1"), json!({"status": {"phase": phase}}));
-        set_pdb(&world, "db", Pdb::of(2).requiring(1).healthy(1));
+        set_pdb(&world, "db", Pdb::with_pods(2).requiring(1).healthy(1));
         world.patch(&pdb_path("db"), json!({"spec": {"minAvailable": 1}}));
         settle(&mut world).await;
         world.reconcile_after(600).await;
@@ -275,7 +283,7 @@ async fn a_pdb_counts_only_its_own_running_pods() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "web", &["a", "b"], &empty_dir());
     deploy(&world, "ReplicaSet", "other", &["a"], &empty_dir());
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     world.reach("a", NodeStep::Rebooting).await;
 }
 
@@ -285,7 +293,7 @@ async fn the_pdb_of_a_custom_resource_holds_a_pod_with_an_empty_dir_unless_there
     for (nodes, waits) in [(&["a", "b"][..], true), (&["a"], false)] {
         let mut world = rolling(nodes, &json!({}));
         deploy(&world, "ReplicaSet", "engine", &["a"], &empty_dir());
-        set_pdb(&world, "engine", Pdb::of(1).requiring(1).healthy(1));
+        set_pdb(&world, "engine", Pdb::with_pods(1).requiring(1).healthy(1));
         world.patch(&pdb_path("engine"), owned_by_custom_resource());
         world.allow_all();
         settle(&mut world).await;
@@ -299,7 +307,7 @@ async fn the_pdb_of_a_custom_resource_holds_a_pod_with_an_empty_dir_unless_there
 async fn a_node_whose_pod_could_move_waits_for_one_whose_pod_of_the_same_pdb_cannot() {
     let mut world = rolling(&["a", "b", "c"], &json!({"excludeNodes": ["b", "c"]}));
     deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
-    set_pdb(&world, "web", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(2));
     let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
         RECORD: r#"{"budgets":["shop/web"]}"#});
     world.patch(
@@ -314,7 +322,7 @@ async fn a_node_whose_pod_could_move_waits_for_one_whose_pod_of_the_same_pdb_can
 async fn a_claim_that_the_node_already_has_does_not_make_its_own_pdb_busy() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "StatefulSet", "db", &["a", "b"], &pinned());
-    set_pdb(&world, "db", Pdb::of(2).requiring(1).healthy(2));
+    set_pdb(&world, "db", Pdb::with_pods(2).requiring(1).healthy(2));
     let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@uid-1",
         RECORD: r#"{"budgets":["shop/db"]}"#});
     world.patch(
@@ -388,7 +396,7 @@ async fn a_single_replica_that_names_its_node_restarts_in_place_despite_a_strict
     deploy(&world, "ReplicaSet", "camera", &["a"], &json!({}));
     let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
     world.patch(&owner_path("ReplicaSet", "camera"), bound);
-    set_pdb(&world, "camera", Pdb::of(1).requiring(1).healthy(1));
+    set_pdb(&world, "camera", Pdb::with_pods(1).requiring(1).healthy(1));
     world.reach("a", NodeStep::Rebooting).await;
     assert!(warning(&world, "a", "PodsKept").unwrap().contains("camera"));
 }
@@ -444,7 +452,7 @@ async fn critical_pods_are_evicted_when_the_others_have_gone_or_may_not_go() {
         deploy(&world, "ReplicaSet", "storage", &["a"], &critical);
         deploy(&world, "ReplicaSet", "client", &["a"], &json!({}));
         if is_denied {
-            set_pdb(&world, "client", Pdb::of(2).requiring(1).healthy(1));
+            set_pdb(&world, "client", Pdb::with_pods(2).requiring(1).healthy(1));
         }
         world.reach("a", NodeStep::Draining).await;
         assert_eq!(exists(&world, "client-0"), is_denied);
@@ -505,7 +513,7 @@ async fn a_pinned_pod_with_a_strict_pdb_restarts_in_place_beside_a_database_prim
     deploy_managed(&world, "primary", "a");
     for app in ["nfs", "block"] {
         deploy_with_volume(&world, app);
-        set_pdb(&world, app, Pdb::of(1).requiring(1).healthy(1));
+        set_pdb(&world, app, Pdb::with_pods(1).requiring(1).healthy(1));
     }
     attach(&world, "block");
     world.reach("a", NodeStep::Rebooting).await;
@@ -569,7 +577,9 @@ async fn pods_that_their_pdb_can_never_spare_restart_in_place_once_its_other_pod
         set_pdb(
             &world,
             "mon",
-            Pdb::of(expected).requiring(desired).healthy(expected - 1),
+            Pdb::with_pods(expected)
+                .requiring(desired)
+                .healthy(expected - 1),
         );
         settle(&mut world).await;
         world.reconcile_after(600).await;
@@ -579,7 +589,9 @@ async fn pods_that_their_pdb_can_never_spare_restart_in_place_once_its_other_pod
         set_pdb(
             &world,
             "mon",
-            Pdb::of(expected).requiring(desired).healthy(expected),
+            Pdb::with_pods(expected)
+                .requiring(desired)
+                .healthy(expected),
         );
         world.reach("a", NodeStep::Rebooting).await;
         assert_eq!(count(&world, "/pods/mon-"), nodes.len());
@@ -591,7 +603,7 @@ async fn a_strict_pdb_does_not_wait_for_a_broken_pod_on_the_same_node() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "StatefulSet", "db", &["a", "a", "b"], &pinned());
     set_pod_ready(&world, "db-0", false);
-    set_pdb(&world, "db", Pdb::of(3).requiring(3).healthy(2));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(3).healthy(2));
     world.reach("a", NodeStep::Rebooting).await;
 }
 
@@ -611,7 +623,7 @@ async fn a_leader_with_an_unready_standby_is_evicted_at_once() {
 async fn a_node_that_has_only_queued_for_a_pdb_is_not_cordoned_after_a_failure() {
     let mut world = rolling(&["a", "b", "c"], &json!({"concurrency": 2}));
     deploy(&world, "StatefulSet", "db", &["a", "b", "c"], &pinned());
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(3));
     run_for(&mut world, 40).await;
     world.end_jobs("Failed");
     run_for(&mut world, 40).await;
@@ -662,7 +674,7 @@ async fn replicas_leave_together_if_only_one_node_can_mount_the_volume_that_they
 async fn second_replica_waits() -> World {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
-    set_pdb(&world, "web", Pdb::of(2).requiring(1));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1));
     world.reject("/web-1/eviction", 500);
     settle(&mut world).await;
     add_unready_pod(&world, "ReplicaSet", "web-2", "b");

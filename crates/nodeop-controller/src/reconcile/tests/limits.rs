@@ -96,8 +96,8 @@ async fn a_plain_command_with_a_failure_limit_waits_for_the_control_plane() {
 async fn no_worker_follows_a_failed_control_plane_node_in_an_upgrade_without_a_reboot() {
     let spec = with(plain(), &json!({"concurrency": 1}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
-    let of_upgrade = json!({"spec": {"advanced": {"requireControlPlane": true}}});
-    world.patch(NODE_OP, of_upgrade);
+    let upgrade_spec = json!({"spec": {"advanced": {"requireControlPlane": true}}});
+    world.patch(NODE_OP, upgrade_spec);
     world.reconcile().await.unwrap();
     world.end_jobs("Failed");
     world.reconcile().await.unwrap();
@@ -166,8 +166,12 @@ async fn the_jobs_of_other_operations_are_known_by_node() {
     advance_other_operation(&mut world).await;
     let own: NodeOp = parse(&world.get(NODE_OP));
     let context = world.context();
-    let others =
-        OtherOperations::from_cache(context, &Owner::of(&own), &own.spec, &context.nodes());
+    let others = OtherOperations::from_cache(
+        context,
+        &Owner::from_node_op(&own),
+        &own.spec,
+        &context.nodes(),
+    );
     assert_eq!(others.jobs("a").running.as_deref(), Some("shop/other"));
     assert_eq!(others.jobs("b").running, None);
 }

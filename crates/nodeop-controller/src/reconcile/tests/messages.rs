@@ -185,7 +185,7 @@ async fn in_the_drain(log: &mut Log) {
 async fn with_workloads(log: &mut Log) {
     let mut world = rolling(TWO_NODES, &json!({"concurrency": 0}));
     deploy(&world, "StatefulSet", "db", &["a", "b", "x"], &pinned());
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(3));
     settle(&mut world).await;
     log.record(&mut world, "two nodes share a PDB").await;
     let mut world = at_step(NodeStep::Preflight, TWO_NODES).await;

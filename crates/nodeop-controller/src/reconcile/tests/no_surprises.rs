@@ -74,9 +74,11 @@ async fn the_record_of_the_end_is_written_again_and_does_not_stop_a_copy() {
     world.reconcile().await.unwrap();
     assert_eq!(record(&world), written);
 
-    let of_original = written.to_string().replace("rollout", "original");
-    let of_original: Value = serde_json::from_str(&of_original).unwrap();
-    create_again(&mut world, |it| it["metadata"]["annotations"] = of_original);
+    let original_annotations = written.to_string().replace("rollout", "original");
+    let original_annotations: Value = serde_json::from_str(&original_annotations).unwrap();
+    create_again(&mut world, |it| {
+        it["metadata"]["annotations"] = original_annotations
+    });
     world.reconcile().await.unwrap();
     assert_eq!(world.paths("/jobs/").len(), 1);
 }

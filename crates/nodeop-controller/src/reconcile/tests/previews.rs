@@ -76,7 +76,7 @@ async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
     ] {
         let mut world = rolling(&["a", "b"], &json!({"paused": true}));
         deploy(&world, "StatefulSet", "db", &["a", "x", "y"], &pinned());
-        set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+        set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(2));
         world.patch(&pdb_path("db"), changes);
         world.reconcile().await.unwrap();
         assert_previewed(&world, list, &[expected]);

@@ -81,13 +81,13 @@ async fn a_control_plane_drain_that_waits_for_the_replica_of_a_failed_worker_let
     let mut world = draining_upgrade(&["cp-1", "a", "b"], &json!({}));
     world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
     deploy(&world, "StatefulSet", "db", &["cp-1", "a"], &pinned());
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(2));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(2));
     run_for(&mut world, 180).await;
     assert_eq!(world.entry("b").step, Some(NodeStep::Running));
     assert_eq!(world.claim_and_cordon("cp-1"), (false, false));
 
     world.reach("b", NodeStep::Verifying).await;
-    set_pdb(&world, "db", Pdb::of(3).requiring(2).healthy(3));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(2).healthy(3));
     world.reach("cp-1", NodeStep::Running).await;
     assert_eq!(world.entry("a").step, None);
 }

@@ -162,7 +162,7 @@ async fn a_replacement_without_a_readiness_probe_has_to_survive_its_start() {
 async fn a_long_drain_outlasts_a_missed_probe_on_a_completed_node() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["a", "b", "b"], &json!({}));
-    set_pdb(&world, "web", Pdb::of(3).requiring(2).healthy(2));
+    set_pdb(&world, "web", Pdb::with_pods(3).requiring(2).healthy(2));
     run_for(&mut world, 800).await;
     set_pod_ready(&world, "web-0", false);
     run_for(&mut world, 20).await;
@@ -174,7 +174,7 @@ async fn a_long_drain_that_advances_ignores_a_pod_that_was_broken_before() {
     let mut world = second_node_is_next();
     deploy(&world, "StatefulSet", "db", &["a", "b", "b"], &json!({}));
     set_pod_ready(&world, "db-0", false);
-    set_pdb(&world, "db", Pdb::of(3).requiring(1).healthy(1));
+    set_pdb(&world, "db", Pdb::with_pods(3).requiring(1).healthy(1));
     run_for(&mut world, 800).await;
     let evicted = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["a/b"]}});
     world.patch(&pod_path("db-1"), evicted);
@@ -279,7 +279,7 @@ async fn each_replica_that_a_pdb_lets_go_has_the_whole_timeout() {
     let fields = json!({"excludeNodes": ["a"], "drainOptions": {"timeoutSeconds": 300}});
     let mut world = draining_upgrade(&["a", "b"], &fields);
     deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
-    set_pdb(&world, "web", Pdb::of(2).requiring(1));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1));
     world.reject("/web-1/eviction", 500);
     for replacement in ["web-2", "web-3"] {
         settle(&mut world).await;
@@ -309,10 +309,10 @@ async fn no_node_waits_for_the_clients_of_a_database_that_is_down_until_its_unco
 async fn a_single_replica_that_its_pdb_has_let_go_is_no_outage() {
     let mut world = failing_replacement(&json!({}), |world| {
         deploy(world, "ReplicaSet", "mon", &["b"], &pinned());
-        set_pdb(world, "mon", Pdb::of(3).requiring(2).healthy(2));
+        set_pdb(world, "mon", Pdb::with_pods(3).requiring(2).healthy(2));
     })
     .await;
-    set_pdb(&world, "mon", Pdb::of(3).requiring(2));
+    set_pdb(&world, "mon", Pdb::with_pods(3).requiring(2));
     settle(&mut world).await;
     add_unschedulable_pod(&world, "mon-1");
     world.remove(&pdb_path("mon"));

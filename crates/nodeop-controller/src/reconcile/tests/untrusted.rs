@@ -109,25 +109,25 @@ async fn text_in_nodes_pods_and_budgets_becomes_one_bounded_line() {
 #[tokio::test(start_paused = true)]
 async fn what_a_kubelet_reports_about_our_pods_becomes_one_bounded_line() {
     let text = hostile();
-    let of_container = |phase: &str, state: Value| {
+    let container_status = |phase: &str, state: Value| {
         let reported = json!({"image": text, "imageID": text});
         json!({"phase": phase, "containerStatuses": [with(container("nodeop", &state), &reported)]})
     };
     let statuses = [
-        of_container("Pending", json!({"waiting": {"reason": text}})),
-        of_container(
+        container_status("Pending", json!({"waiting": {"reason": text}})),
+        container_status(
             "Pending",
             json!({"waiting": {"reason": "ErrImagePull", "message": text}}),
         ),
-        of_container(
+        container_status(
             "Succeeded",
             json!({"terminated": {"exitCode": 0, "message": text}}),
         ),
-        of_container(
+        container_status(
             "Failed",
             json!({"terminated": {"exitCode": 1, "message": text}}),
         ),
-        of_container(
+        container_status(
             "Failed",
             json!({"terminated": {"exitCode": 1, "reason": text}}),
         ),

@@ -59,7 +59,11 @@ fn protected(names: &[&str]) -> Selection {
     }
 }
 
-fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
+fn next_status(
+    node_op: &NodeOp,
+    entries: &[(&str, NodeStatus)],
+    choice: &Selection,
+) -> NodeOpStatus {
     next(
         node_op,
         entries
@@ -75,7 +79,7 @@ fn of(node_op: &NodeOp, entries: &[(&str, NodeStatus)], choice: &Selection) -> N
 
 fn status(entries: &[(&str, NodeStatus)], choice: &Selection) -> NodeOpStatus {
     let node_op = node_op(&json!({"command": ["true"], "cordon": true}));
-    of(&node_op, entries, choice)
+    next_status(&node_op, entries, choice)
 }
 
 /// Returns phase, reason and message.
@@ -198,7 +202,7 @@ fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
             stop: Some(Stop::Replaced),
             ..left(names)
         };
-        let message = said(&of(&node_op, &entries, &choice));
+        let message = said(&next_status(&node_op, &entries, &choice));
         assert!(message.starts_with(beginning), "{message}");
         assert!(!message.contains("retry"), "{message}");
     }
@@ -215,7 +219,7 @@ fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_t
     let mut started_at = node_op(&json!({"command": ["true"]}));
     started_at.status.get_or_insert_default().start_time = Some(Time(at(0)));
     for node_op in [named, started_at] {
-        let done = said(&of(&node_op, &[], &none));
+        let done = said(&next_status(&node_op, &[], &none));
         assert_eq!(done, "Completed, Completed: 0 nodes completed.");
     }
 }
@@ -256,14 +260,17 @@ fn the_start_is_recorded_once_and_only_when_a_node_has_started() {
         ..skipped()
     };
     let choice = left(&["b"]);
-    assert_eq!(of(&node_op, &[("a", skipped)], &choice).start_time, None);
-    let mut started_at = of(&node_op, &[("a", running())], &choice);
+    assert_eq!(
+        next_status(&node_op, &[("a", skipped)], &choice).start_time,
+        None
+    );
+    let mut started_at = next_status(&node_op, &[("a", running())], &choice);
     assert_eq!(started_at.start_time, Some(Time(at(9))));
     started_at.start_time = Some(Time(at(1)));
     node_op.status = Some(started_at.clone());
     assert!(is_same(
         &started_at,
-        &of(&node_op, &[("a", running())], &choice)
+        &next_status(&node_op, &[("a", running())], &choice)
     ));
 }
 
