@@ -139,12 +139,12 @@ impl Run {
         self.outcome.borrow().clone()
     }
 
-    /// Reports whether the task still has to send its outcome.
+    /// Returns `true` if the task still has to send its outcome.
     fn is_running(&self) -> bool {
         self.outcome.has_changed().is_ok() && self.outcome().is_none()
     }
 
-    /// Reports whether the run is in progress, or its result is still valid.
+    /// Returns `true` if the run is in progress, or its result is still valid.
     fn is_current(&self, now: Instant) -> bool {
         self.is_running()
             || self.outcome().is_some_and(|outcome| match self.first_read {

@@ -107,7 +107,9 @@ pub fn role_of(node: &Node) -> NodeRole {
 pub fn job_name(node_op: &NodeOp, node: &str) -> String {
     let status = node_op.status.as_ref();
     let entry = status.and_then(|status| status.node_statuses.get(node));
-    let uid = entry.and_then(|entry| entry.node_uid.as_ref().filter(|_| entry.joined_later));
+    let uid = entry
+        .filter(|entry| entry.joined_later)
+        .and_then(|entry| entry.node_uid.as_ref());
     match uid {
         Some(uid) => name_of(node_op, node, &format!("{node}/{uid}")),
         None => name_of(node_op, node, node),
@@ -234,9 +236,11 @@ pub fn job(
     current: Option<&Node>,
 ) -> Job {
     let spec = &node_op.spec;
-    let boot = current
-        .and_then(boot_id)
-        .filter(|_| !spec.idempotent && agent_image(spec, settings).is_some());
+    let boot = if !spec.idempotent && agent_image(spec, settings).is_some() {
+        current.and_then(boot_id)
+    } else {
+        None
+    };
     let boot_id_check = boot.map(|boot| Container {
         security_context: Some(root_with_host_files()),
         volume_mounts: Some(vec![read_only(host_mount(spec))]),
@@ -487,7 +491,6 @@ fn cluster_variables(
     let role = nodes
         .get(node)
         .map_or(NodeRole::Worker, |node| role_of(node));
-    let ready = workers.into_iter().filter(|node| readiness(node).is_ok());
     let is_drained = node_op.spec.drains() && nodes.len() > 1;
     let api_servers = minor_versions(
         control_plane
@@ -495,7 +498,12 @@ fn cluster_variables(
             .map(kubelet_version)
             .chain(api_server_version),
     );
-    let workers = minor_versions(ready.map(kubelet_version));
+    let workers = minor_versions(
+        workers
+            .into_iter()
+            .filter(|node| readiness(node).is_ok())
+            .map(kubelet_version),
+    );
     [
         variable(ENV_NODE_ROLE, role.as_ref()),
         variable(ENV_API_SERVER_VERSIONS, &api_servers),

@@ -26,7 +26,7 @@ const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);
 const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 impl DrainPlan {
-    /// Reports whether a drain in which no Pod may leave now is likely to go on by itself.
+    /// Returns `true` if a drain in which no Pod may leave now is likely to go on by itself.
     pub(super) async fn is_about_to_advance(
         &self,
         pass: &ReconcileContext<'_>,
@@ -72,7 +72,7 @@ impl DrainPlan {
         Ok(is_any_coming)
     }
 
-    /// Reports whether a Pod with a volume is evicted only when some replacement is Ready.
+    /// Returns `true` if a Pod with a volume is evicted only when some replacement is Ready.
     fn delays_pod_with_volume(&self) -> bool {
         let choice = &self.choice;
         let has_pvc = |(pod, _): &(Pod, _)| pvc_names(pod).next().is_some();
@@ -82,7 +82,8 @@ impl DrainPlan {
     }
 }
 
-/// Reports whether the Pod or its replacement will soon count for its PDB, as far as one can tell.
+/// Returns `true` if the Pod or its replacement will soon count for its PDB, as far as one can
+/// tell.
 fn may_become_ready_soon(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
     if pod.metadata.deletion_timestamp.is_some() {
         return !is_late(pod, pass.now);

@@ -191,10 +191,13 @@ pub(super) fn permanent_blocker(
         let message = format!("the drain may not evict {pods}");
         return Some((NodeReason::DrainForbidden, message));
     }
-    let blocked = choice.evict.iter().filter_map(|(pod, _)| {
-        let why = pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod)?;
-        Some(RemainingPod::blocked(pod, why))
-    });
-    let blocked: Vec<RemainingPod> = blocked.collect();
+    let blocked: Vec<RemainingPod> = choice
+        .evict
+        .iter()
+        .filter_map(|(pod, _)| {
+            let why = pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod)?;
+            Some(RemainingPod::blocked(pod, why))
+        })
+        .collect();
     (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, describe_pods(&blocked)))
 }

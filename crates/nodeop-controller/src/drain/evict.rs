@@ -141,9 +141,8 @@ impl DrainPlan {
             tracing::info!(pod_namespace, pod = name(pod), rule, why, "evicted a pod");
             return RemainingPod::new(pod, "terminating");
         };
-        if let Some(delay) = error
-            .retry_after()
-            .filter(|_| !may_be_denied_by_pdb(&error))
+        if let Some(delay) = error.retry_after()
+            && !may_be_denied_by_pdb(&error)
         {
             context.eviction_throttles.throttle(node, delay);
         }
@@ -209,18 +208,18 @@ pub(super) fn not_evicted(
     }
 }
 
-/// Reports whether a PodDisruptionBudget may be the cause: either the error names it, or several
+/// Returns `true` if a PodDisruptionBudget may be the cause: either the error names it, or several
 /// PDBs select the Pod, which results in a 500 without a cause.
 fn may_be_denied_by_pdb(error: &ApiError) -> bool {
     let Some(status) = error.status() else {
         return false;
     };
-    let mut reasons = status
-        .details
-        .iter()
-        .flat_map(|details| &details.causes)
-        .map(|cause| cause.reason.as_str());
-    error.is(ErrorKind::Internal) || reasons.any(|reason| reason == CAUSE_PDB)
+    error.is(ErrorKind::Internal)
+        || status
+            .details
+            .iter()
+            .flat_map(|details| &details.causes)
+            .any(|cause| cause.reason == CAUSE_PDB)
 }
 
 /// Returns the eviction of a Pod. It names the UID, so that a later Pod of the same name is safe.

@@ -102,7 +102,7 @@ impl Target<'_> {
             .map(|(_, node)| node.as_ref())
     }
 
-    /// Reports whether the Pod was created after the drain had started.
+    /// Returns `true` if the Pod was created after the drain had started.
     pub(super) fn is_new(&self, pod: &Pod) -> bool {
         let created = pod.metadata.creation_timestamp.as_ref();
         self.since
@@ -110,14 +110,14 @@ impl Target<'_> {
             .is_some_and(|(since, created)| created.0 > since)
     }
 
-    /// Reports whether `kubectl drain` would ignore the Pod.
+    /// Returns `true` if `kubectl drain` would ignore the Pod.
     pub(super) fn is_exempt(&self, pod: &Pod) -> bool {
         pod.annotations().contains_key(ANNOTATION_MIRROR)
             || is_terminal(pod)
             || (is_daemon(pod) && self.options.ignore_daemon_sets)
     }
 
-    /// Reports whether the Pod belongs to a NodeOp, or runs this controller.
+    /// Returns `true` if the Pod belongs to a NodeOp, or runs this controller.
     pub(super) fn is_own(&self, pod: &Pod) -> bool {
         let owner = OwnerId::named_by(&pod.metadata);
         let belongs_to_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
@@ -133,7 +133,7 @@ impl Target<'_> {
             .find(|own| is_in_own_namespace && own == app)
     }
 
-    /// Reports whether the drain has to choose between evicting and keeping the Pod.
+    /// Returns `true` if the drain has to choose between evicting and keeping the Pod.
     pub(super) fn is_candidate(&self, pod: &Pod) -> bool {
         untrusted::unreadable_reason(pod).is_none()
             && !self.is_exempt(pod)
@@ -141,7 +141,7 @@ impl Target<'_> {
             && pod.metadata.deletion_timestamp.is_none()
     }
 
-    /// Reports whether the scheduler has put the Pod on the node in spite of the cordon.
+    /// Returns `true` if the scheduler has put the Pod on the node in spite of the cordon.
     pub(super) fn has_passed_cordon(&self, pod: &Pod) -> bool {
         self.is_new(pod) && controller(&pod.metadata).is_some() && placement::tolerates_cordon(pod)
     }
@@ -160,8 +160,8 @@ impl Target<'_> {
         }
     }
 
-    /// Reports whether another node admits the Pod, now or soon. `affinities` has the node affinity
-    /// of each volume.
+    /// Returns `true` if another node admits the Pod, now or soon. `affinities` has the node
+    /// affinity of each volume.
     pub(super) fn fits_elsewhere(
         &self,
         pod: &Pod,
@@ -214,7 +214,7 @@ impl Constraints {
         }
     }
 
-    /// Reports whether the Pod's PDBs lose it until the node is back from its reboot. They have
+    /// Returns `true` if the Pod's PDBs lose it until the node is back from its reboot. They have
     /// already lost a broken Pod.
     pub(super) fn goes_down_with_node(&self, pod: &Pod, target: &Target<'_>) -> bool {
         if !target.reboots || !target.is_candidate(pod) {

@@ -62,8 +62,9 @@ pub(super) async fn find(
     replicated: BTreeSet<Workload>,
 ) -> Result<BTreeMap<Workload, String>> {
     let mut candidates = &replicated & &unprotected(pods, constraints, target);
-    let is_candidate =
-        |pod: &Pod| Workload::for_long_running_pod(pod).is_some_and(|it| candidates.contains(&it));
+    let is_candidate = |pod: &Pod| {
+        Workload::for_long_running_pod(pod).is_some_and(|workload| candidates.contains(&workload))
+    };
     if pods
         .iter()
         .any(|pod| is_candidate(pod) && pvc_names(pod).next().is_some())

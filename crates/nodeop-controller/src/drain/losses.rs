@@ -38,16 +38,16 @@ impl<'a> Loss<'a> {
         }
     }
 
-    /// Reports whether waiting can help: the PDB allows the loss when all its Pods are healthy, or
-    /// an operator may lift the PDB. An unreadable PDB is waited for too.
+    /// Returns `true` if waiting can help: the PDB allows the loss when all its Pods are healthy,
+    /// or an operator may lift the PDB. An unreadable PDB is waited for too.
     pub(super) fn may_become_allowed(&self, pod: &Pod) -> bool {
         pdb::custom_resource(self.pdb, pod).is_some()
             || untrusted::unreadable_reason(self.pdb).is_some()
             || pdb::tolerance(self.pdb) >= self.running
     }
 
-    /// Reports whether the Pod has to wait before it restarts in place. If the PDB can never allow
-    /// the loss, the Pod waits only until the PDB's Pods on other nodes are Ready.
+    /// Returns `true` if the Pod has to wait before it restarts in place. If the PDB can never
+    /// allow the loss, the Pod waits only until the PDB's Pods on other nodes are Ready.
     pub(super) fn delays_restart(&self, pod: &Pod) -> bool {
         if self.may_become_allowed(pod) {
             pdb::allowed_now(self.pdb) < self.ready

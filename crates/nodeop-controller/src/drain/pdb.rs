@@ -29,7 +29,7 @@ pub(crate) fn covering<'a>(
     pdbs.iter().filter(|pdb| selects(pdb, pod)).collect()
 }
 
-/// Reports whether the Pod matches the PDB's namespace and selector.
+/// Returns `true` if the Pod matches the PDB's namespace and selector.
 pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     pdb.metadata.namespace == pod.metadata.namespace
@@ -39,21 +39,27 @@ pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
 /// Unlike kube's `Selector`, this copies nothing. It runs for every pair of Pod and PDB, whose
 /// number and size a tenant chooses.
 fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
-    let mut wanted = selector.match_labels.iter().flatten();
-    let mut expressions = selector.match_expressions.iter().flatten();
-    wanted.all(|(key, value)| labels.get(key) == Some(value))
-        && expressions.all(|expression| {
-            let found = labels.get(&expression.key);
-            let values = expression.values.as_deref().unwrap_or_default();
-            let is_listed = found.is_some_and(|found| values.contains(found));
-            match expression.operator.as_str() {
-                "In" => is_listed,
-                "NotIn" => !is_listed,
-                "Exists" => found.is_some(),
-                "DoesNotExist" => found.is_none(),
-                _ => false,
-            }
-        })
+    selector
+        .match_labels
+        .iter()
+        .flatten()
+        .all(|(key, value)| labels.get(key) == Some(value))
+        && selector
+            .match_expressions
+            .iter()
+            .flatten()
+            .all(|expression| {
+                let found = labels.get(&expression.key);
+                let values = expression.values.as_deref().unwrap_or_default();
+                let is_listed = found.is_some_and(|found| values.contains(found));
+                match expression.operator.as_str() {
+                    "In" => is_listed,
+                    "NotIn" => !is_listed,
+                    "Exists" => found.is_some(),
+                    "DoesNotExist" => found.is_none(),
+                    _ => false,
+                }
+            })
 }
 
 /// Returns why these PDBs currently block the Pod's eviction.
@@ -133,19 +139,22 @@ pub(crate) fn unhealthy(pdb: &PodDisruptionBudget) -> usize {
     counter(pdb, |status| status.expected_pods).saturating_sub(healthy)
 }
 
-/// Reports whether finished Pods may have inflated the PDB's `status.expectedPods`. Kubernetes
+/// Returns `true` if finished Pods may have inflated the PDB's `status.expectedPods`. Kubernetes
 /// expects every Pod that it selects if `minAvailable` is a number.
 pub(crate) fn may_expect_finished_pods(pdb: &PodDisruptionBudget) -> bool {
-    let minimum = pdb.spec.as_ref().and_then(|it| it.min_available.as_ref());
+    let minimum = pdb
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.min_available.as_ref());
     matches!(minimum, Some(IntOrString::Int(_))) && unhealthy(pdb) > 0
 }
 
-/// Reports whether the PDB requires any Pod to be healthy. What cannot be read is assumed to.
+/// Returns `true` if the PDB requires any Pod to be healthy. What cannot be read is assumed to.
 pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
     counter(pdb, |status| status.desired_healthy) > 0 || untrusted::unreadable_reason(pdb).is_some()
 }
 
-/// Reports whether the PDB requires as many healthy Pods as there can be.
+/// Returns `true` if the PDB requires as many healthy Pods as there can be.
 fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     let status = pdb.status.as_ref();
     status.is_some_and(|status| {
@@ -158,7 +167,7 @@ fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     })
 }
 
-/// Reports whether the PDB denies the eviction of its Pod now.
+/// Returns `true` if the PDB denies the eviction of its Pod now.
 /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/#unhealthy-pod-eviction-policy>
 pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let desired = counter(pdb, |status| status.desired_healthy);
@@ -167,7 +176,7 @@ pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     allowed_now(pdb) == 0 && !is_exempt
 }
 
-/// Reports whether the Pod is not Ready, and its PDBs deny its eviction all the same. Only a
+/// Returns `true` if the Pod is not Ready, and its PDBs deny its eviction all the same. Only a
 /// repair of the workload would end that, unless an operator manages the PDB.
 pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     let pod_pdbs = covering(pdbs, pod);
@@ -177,7 +186,7 @@ pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> boo
     !is_ready(pod) && pod_pdbs.iter().all(is_plain) && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
 }
 
-/// Reports whether the PDB always allows the eviction of Pods that are not Ready.
+/// Returns `true` if the PDB always allows the eviction of Pods that are not Ready.
 fn spares_unhealthy(pdb: &PodDisruptionBudget) -> bool {
     let policy = pdb
         .spec
@@ -193,19 +202,20 @@ fn is_ready(pod: &Pod) -> bool {
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Reports whether a PDB that requires Pods covers the Pod.
+/// Returns `true` if a PDB that requires Pods covers the Pod.
 pub(crate) fn is_protected(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     covering(pdbs, pod).into_iter().any(requires_pods)
 }
 
-/// Reports whether a PDB of a custom resource covers the Pod. Its operator decides when it may go.
+/// Returns `true` if a PDB of a custom resource covers the Pod. Its operator decides when it may
+/// go.
 pub(crate) fn is_managed(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     covering(pdbs, pod)
         .iter()
         .any(|pdb| custom_resource(pdb, pod).is_some())
 }
 
-/// Reports whether an operator may keep this Pod's PDB closed until the node's volumes are
+/// Returns `true` if an operator may keep this Pod's PDB closed until the node's volumes are
 /// detached, as Longhorn does for its instance managers. A Pod with a claim, such as a database or
 /// a Kafka broker, only uses storage. Rook runs Deployments, and does not wait for a detach.
 pub(super) fn may_await_detach(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {

@@ -64,7 +64,7 @@ pub(crate) async fn plan(
 }
 
 impl DrainPlan {
-    /// Reports whether no Pod has to leave the node any more.
+    /// Returns `true` if no Pod has to leave the node any more.
     pub(crate) fn is_done(&self) -> bool {
         let choice = &self.choice;
         let waiting = [&choice.ending, &choice.held, &choice.forbidden];
@@ -103,7 +103,7 @@ impl DrainPlan {
         self.choice.protected.clone()
     }
 
-    /// Reports whether Pods are evicted that stay Pending until the node is uncordoned.
+    /// Returns `true` if Pods are evicted that stay Pending until the node is uncordoned.
     pub(crate) fn evicts_pinned(&self) -> bool {
         self.choice.evicts_pinned
     }

@@ -72,19 +72,19 @@ pub(super) fn pvc_names(pod: &Pod) -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// Reports whether the Pod is in a terminal phase. None of its containers runs, so it may stay.
+/// Returns `true` if the Pod is in a terminal phase. None of its containers runs, so it may stay.
 pub(super) fn is_terminal(pod: &Pod) -> bool {
     matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
 }
 
-/// Reports whether the Pod was deleted minutes ago, and still exists although nothing of it runs.
+/// Returns `true` if the Pod was deleted minutes ago, and still exists although nothing of it runs.
 pub(super) fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
     let grace = SignedDuration::from_secs(grace_seconds(pod));
     all_containers_exited(pod)
         && overdue(pod, now).is_some_and(|overdue| overdue.saturating_add(grace) >= MAX_AFTER_END)
 }
 
-/// Reports whether a terminating Pod should be gone by now.
+/// Returns `true` if a terminating Pod should be gone by now.
 pub(super) fn is_late(pod: &Pod, now: Timestamp) -> bool {
     overdue(pod, now).is_some_and(|overdue| overdue > MAX_TERMINATION_DELAY)
 }
@@ -100,7 +100,7 @@ fn grace_seconds(pod: &Pod) -> i64 {
         .unwrap_or_default()
 }
 
-/// Reports whether all containers of the Pod have terminated.
+/// Returns `true` if all containers of the Pod have terminated.
 fn all_containers_exited(pod: &Pod) -> bool {
     let containers = pod
         .status

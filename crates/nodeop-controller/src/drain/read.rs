@@ -108,7 +108,8 @@ pub(super) async fn constraints(
             has_pdb || target.forbidding_option(pod).is_none()
         } else {
             !has_pdb
-                && Workload::for_long_running_pod(pod).is_some_and(|it| replicated.contains(&it))
+                && Workload::for_long_running_pod(pod)
+                    .is_some_and(|workload| replicated.contains(&workload))
         }
     };
     let mut volumes = HashMap::new();
@@ -227,7 +228,10 @@ async fn served_elsewhere(
         .filter_map(Workload::for_long_running_pod)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
-    let namespaces: BTreeSet<String> = healthy.iter().map(|it| it.namespace.clone()).collect();
+    let namespaces: BTreeSet<String> = healthy
+        .iter()
+        .map(|workload| workload.namespace.clone())
+        .collect();
     let mut elsewhere = BTreeSet::new();
     for namespace in &namespaces {
         let examine = |workload: Workload, pod: &Pod| {
@@ -278,7 +282,7 @@ async fn discount_finished_pods(
         .filter(|pdb| pdb::may_expect_finished_pods(pdb))
         .filter(|pdb| staying.iter().any(|pod| pdb::selects(pdb, pod)))
         .collect();
-    let namespaces: BTreeSet<String> = doubtful.iter().filter_map(|it| it.namespace()).collect();
+    let namespaces: BTreeSet<String> = doubtful.iter().filter_map(|pdb| pdb.namespace()).collect();
     for namespace in namespaces {
         let subtract = |pod: Pod| {
             for pdb in &mut doubtful {
@@ -482,8 +486,10 @@ pub(super) async fn remove_pods_with_sibling_outside(
         let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
         let mut others = pin!(context.requests.stream::<Pod>(&params));
         while let Some(other) = others.try_next().await? {
+            if phase(&other) != Some("Running") {
+                continue;
+            }
             let controller = OwnerId::named_by(&other.metadata);
-            let controller = controller.filter(|_| phase(&other) == Some("Running"));
             let siblings = candidates.extract_if(.., |(_, owner, pdb)| {
                 controller.as_ref() == Some(owner) && !pdb::selects(pdb, &other)
             });
@@ -516,8 +522,8 @@ async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeS
         .collect())
 }
 
-/// Reports whether a volume is still attached to the node that no Pod there uses. While the node is
-/// down, a Pod with this volume could not start elsewhere for minutes.
+/// Returns `true` if a volume is still attached to the node that no Pod there uses. While the node
+/// is down, a Pod with this volume could not start elsewhere for minutes.
 pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
     let context = pass.context;
     let mut unused = attached_pvcs(pass, node).await?;

@@ -95,7 +95,7 @@ impl Rule {
             .unwrap_or(Self::Pinned)
     }
 
-    /// Reports whether this rule applies to a Pod that no earlier rule has matched.
+    /// Returns `true` if this rule applies to a Pod that no earlier rule has matched.
     fn matches(self, pod: &Pod, mobility: Mobility, facts: &Facts<'_>) -> bool {
         let target = facts.target;
         let pdbs = &facts.constraints.pdbs;
@@ -245,7 +245,7 @@ fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
         && !is_disrupted_elsewhere(pod, facts)
 }
 
-/// Reports whether an operation has claimed another node on which the Pod's workload was Ready.
+/// Returns `true` if an operation has claimed another node on which the Pod's workload was Ready.
 fn is_disrupted_elsewhere(pod: &Pod, facts: &Facts<'_>) -> bool {
     Workload::for_long_running_pod(pod).is_some_and(|workload| {
         facts

@@ -97,7 +97,7 @@ impl Evaluation {
         }
     }
 
-    /// Reports whether further objects can change the verdict.
+    /// Returns `true` if further objects can change the verdict.
     pub(super) fn needs_objects(&self) -> bool {
         match self {
             Self::InProcess { .. } => true,

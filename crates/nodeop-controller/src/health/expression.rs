@@ -84,7 +84,7 @@ impl Expression {
         }
     }
 
-    /// Reports whether the expression has this key as an identifier or a string literal.
+    /// Returns `true` if the expression has this key as an identifier or a string literal.
     fn names_key(&self, key: &str) -> bool {
         let is_separator = |symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_';
         let identifiers = self.text.split(is_separator);
@@ -93,9 +93,9 @@ impl Expression {
     }
 }
 
-/// Reports whether any index in the expression is not a literal. The error does not say which index
-/// failed, so its key could then be a value of the object, even if the expression has the same
-/// word.
+/// Returns `true` if any index in the expression is not a literal. The error does not say which
+/// index failed, so its key could then be a value of the object, even if the expression has the
+/// same word.
 fn has_computed_index(tree: &IdedExpr) -> bool {
     let in_entry = |entry: &IdedEntryExpr| match &entry.expr {
         EntryExpr::StructField(field) => has_computed_index(&field.value),

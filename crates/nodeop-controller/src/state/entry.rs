@@ -34,7 +34,7 @@ pub(crate) enum StepOutcome {
 }
 
 impl StepOutcome {
-    /// Reports whether this outcome finishes the node.
+    /// Returns `true` if this outcome finishes the node.
     pub(crate) fn is_final(&self) -> bool {
         matches!(
             self,
@@ -43,17 +43,17 @@ impl StepOutcome {
     }
 }
 
-/// Reports whether the node has a result.
+/// Returns `true` if the node has a result.
 pub(crate) fn is_finished(entry: &NodeStatus) -> bool {
     entry.phase.is_terminal()
 }
 
-/// Reports whether the node holds a slot. Before it does, nothing has changed there.
+/// Returns `true` if the node holds a slot. Before it does, nothing has changed there.
 pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
     !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
 }
 
-/// Reports whether the node holds a slot and is no longer waiting for its claim. A node that is
+/// Returns `true` if the node holds a slot and is no longer waiting for its claim. A node that is
 /// only verified again gets none.
 pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
     is_in_progress(entry)
@@ -61,8 +61,8 @@ pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
         && (entry.claim_time.is_some() || entry.step.is_some_and(NodeStep::has_drained))
 }
 
-/// Reports whether the node holds a slot, or has held one until its result. Reads only fields that
-/// survive status compaction.
+/// Returns `true` if the node holds a slot, or has held one until its result. Reads only fields
+/// that survive status compaction.
 pub(crate) fn has_started(entry: &NodeStatus) -> bool {
     match entry.phase {
         NodePhase::Completed => entry.reason != Some(NodeReason::Skipped),
@@ -71,14 +71,14 @@ pub(crate) fn has_started(entry: &NodeStatus) -> bool {
     }
 }
 
-/// Reports whether a worker counts against `stopOnFailure` and `maxFailures`. A worker that was
+/// Returns `true` if a worker counts against `stopOnFailure` and `maxFailures`. A worker that was
 /// never Ready says nothing about the operation.
 pub(crate) fn is_failed_worker(entry: &NodeStatus) -> bool {
     let was_never_ready = entry.reason == Some(NodeReason::NodeNotReady) && !has_started(entry);
     entry.phase == NodePhase::Failed && !was_never_ready
 }
 
-/// Reports whether the Node has disappeared, or has not come back from its reboot, while the
+/// Returns `true` if the Node has disappeared, or has not come back from its reboot, while the
 /// operation was working on it. A command that resets machines does that, and they then join as new
 /// nodes.
 pub(crate) fn is_lost(entry: &NodeStatus) -> bool {
@@ -89,7 +89,7 @@ pub(crate) fn is_lost(entry: &NodeStatus) -> bool {
     is_deleted || entry.state == Some(NodeState::Down)
 }
 
-/// Reports whether a Pod pulls the images and checks each node before it gets a slot.
+/// Returns `true` if a Pod pulls the images and checks each node before it gets a slot.
 pub(crate) fn has_preflight(spec: &NodeOpSpec) -> bool {
     spec.disrupts() || spec.preflight.is_some()
 }

@@ -85,7 +85,7 @@ pub(crate) fn request(
     name: &str,
     agent_image: Option<&str>,
 ) -> Request {
-    let is_resolved = recorded.is_some_and(|it| it.pending != Some(PendingLookup::Registry));
+    let is_resolved = recorded.is_some_and(|image| image.pending != Some(PendingLookup::Registry));
     let is_local = is_resolved || digest_in(name).is_some() || Some(name) == agent_image;
     Request {
         reference: recorded.map_or_else(|| name.to_owned(), ResolvedImage::reference),
@@ -163,8 +163,9 @@ pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>)
             if record.digest.is_none() && record.local_ids.is_empty() {
                 record.source = source;
                 // The digest of a copy may be one that only this node knows, as after an import.
-                let digest = digest_in(id).filter(|_| source == ImageSource::Registry);
-                record.digest = digest.map(str::to_owned);
+                if source == ImageSource::Registry {
+                    record.digest = digest_in(id).map(str::to_owned);
+                }
             }
             compare(record, pod, id)
         }
@@ -221,8 +222,8 @@ fn compare(record: &mut ResolvedImage, pod: &Observation<'_>, id: &str) -> Verdi
     ))
 }
 
-/// Reports whether an `imageID` names the repository of an image. Runtimes expand short names, such
-/// as `busybox` to `docker.io/library/busybox`, and cri-dockerd adds `docker-pullable://`.
+/// Returns `true` if an `imageID` names the repository of an image. Runtimes expand short names,
+/// such as `busybox` to `docker.io/library/busybox`, and cri-dockerd adds `docker-pullable://`.
 fn is_of_repository(id: &str, image: &str) -> bool {
     let untagged = match image.rsplit_once(':') {
         Some((repository, tag)) if !tag.contains('/') => repository,

@@ -132,7 +132,7 @@ pub(crate) fn readiness_since(node: &Node) -> Option<Timestamp> {
     Some(since.0)
 }
 
-/// Reports whether the node's kubelet is short of disk space. It then admits only critical Pods.
+/// Returns `true` if the node's kubelet is short of disk space. It then admits only critical Pods.
 pub(crate) fn has_disk_pressure(node: &Node) -> bool {
     condition(node, "DiskPressure").is_some_and(|pressure| pressure.status == "True")
 }
@@ -149,12 +149,12 @@ pub(crate) fn serves_control_plane(node: &Node) -> Result<(), String> {
     }
 }
 
-/// Reports whether Pods can start on the node.
+/// Returns `true` if Pods can start on the node.
 pub(crate) fn is_schedulable(node: &Node) -> bool {
     !is_cordoned(node) && readiness(node).is_ok()
 }
 
-/// Reports whether the node is unschedulable.
+/// Returns `true` if the node is unschedulable.
 pub(crate) fn is_cordoned(node: &Node) -> bool {
     let spec = node.spec.as_ref();
     spec.is_some_and(|spec| spec.unschedulable == Some(true))
@@ -209,12 +209,12 @@ pub(crate) fn label<'a>(object: &'a impl Resource, key: &str) -> Option<&'a str>
     annotation(object, key).or_else(|| labels.get(key).map(String::as_str))
 }
 
-/// Reports whether the annotation `operator.kairos.io/do-not-disrupt` protects the node.
+/// Returns `true` if the annotation `operator.kairos.io/do-not-disrupt` protects the node.
 pub(crate) fn is_protected(node: &Node) -> bool {
     annotation(node, ANNOTATION_DO_NOT_DISRUPT) == Some(VALUE_TRUE)
 }
 
-/// Reports whether the node has a role label of the control plane.
+/// Returns `true` if the node has a role label of the control plane.
 pub(crate) fn is_control_plane(node: &Node) -> bool {
     node.metadata
         .labels
@@ -272,7 +272,7 @@ pub(crate) fn job_result(job: &Job) -> Option<JobResult<'_>> {
     })
 }
 
-/// Reports whether the controller has ended the Job. Its result follows when no Pod is left.
+/// Returns `true` if the controller has ended the Job. Its result follows when no Pod is left.
 pub(crate) fn is_ended(job: &Job) -> bool {
     let deadline = job
         .spec
@@ -328,7 +328,7 @@ pub(crate) fn progress(pod: &Pod) -> Progress {
     }
 }
 
-/// Reports whether the Pod failed for a reason that is not its own: the kubelet has given it up,
+/// Returns `true` if the Pod failed for a reason that is not its own: the kubelet has given it up,
 /// for example because the node had no memory left, or another client has deleted it.
 pub(crate) fn is_lost(pod: &Pod) -> bool {
     let restarts = pod
@@ -369,8 +369,9 @@ pub(crate) fn running_sidecar(pod: &Pod) -> Option<&str> {
 }
 
 fn failed_container(pod: &Pod) -> Option<&ContainerStateTerminated> {
-    let mut ended = containers(pod).filter_map(|found| found.state.as_ref()?.terminated.as_ref());
-    ended.find(|ended| ended.exit_code != 0)
+    containers(pod)
+        .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
+        .find(|ended| ended.exit_code != 0)
 }
 
 /// Parses the termination message of a container.
@@ -413,7 +414,12 @@ fn failed_injected_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminat
         .init_container_statuses
         .iter()
         .flatten()
-        .filter_map(|it| Some((it.name.as_str(), it.state.as_ref()?.terminated.as_ref()?)))
+        .filter_map(|container| {
+            Some((
+                container.name.as_str(),
+                container.state.as_ref()?.terminated.as_ref()?,
+            ))
+        })
         .find(|(_, ended)| ended.exit_code != 0)
 }
 
@@ -450,8 +456,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
 
 /// Returns the state of the container with this name.
 pub(crate) fn state<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerState> {
-    let mut containers = containers(pod);
-    let found = containers.find(|found| found.name == container)?;
+    let found = containers(pod).find(|found| found.name == container)?;
     found.state.as_ref()
 }
 
@@ -530,8 +535,8 @@ pub(crate) fn architecture(node: &Node) -> &str {
 /// Returns why the Pod does not start, if a container says so. `PodInitializing` and
 /// `ContainerCreating` do not count, because every Pod begins with them.
 fn waiting_container(pod: &Pod) -> Option<WaitingContainer> {
-    let waiting = containers(pod).filter_map(|found| found.state.as_ref()?.waiting.as_ref());
-    let (reason, waiting) = waiting
+    let (reason, waiting) = containers(pod)
+        .filter_map(|container| container.state.as_ref()?.waiting.as_ref())
         .filter_map(|waiting| Some((waiting.reason.as_deref()?, waiting)))
         .find(|(reason, _)| !matches!(*reason, "PodInitializing" | "ContainerCreating"))?;
     Some(WaitingContainer {
@@ -559,12 +564,14 @@ mod tests {
 
     /// Returns a Pod whose containers have these names and states.
     fn pod(phase: &str, containers: &[(&str, Value)]) -> Pod {
-        let containers = containers.iter().map(|(name, state)| {
-            json!({"name": name, "state": state, "image": "", "imageID": "", "ready": false,
+        let containers: Vec<Value> = containers
+            .iter()
+            .map(|(name, state)| {
+                json!({"name": name, "state": state, "image": "", "imageID": "", "ready": false,
                 "restartCount": 0})
-        });
-        as_read(&json!({"status": {"phase": phase,
-                "containerStatuses": containers.collect::<Vec<_>>()}}))
+            })
+            .collect();
+        as_read(&json!({"status": {"phase": phase, "containerStatuses": containers}}))
     }
 
     fn ended(code: i32, reason: &str, message: &str) -> Value {

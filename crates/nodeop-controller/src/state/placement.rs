@@ -25,7 +25,7 @@ const STARTUP_SUFFIX: &str = "not-ready";
 /// Taint of cordoned nodes.
 const CORDON: &str = "node.kubernetes.io/unschedulable";
 
-/// Reports whether `node` admits the Pod. `volumes` are the node affinities of its volumes.
+/// Returns `true` if `node` admits the Pod. `volumes` are the node affinities of its volumes.
 pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
     let spec = pod.spec.as_ref();
     spec.is_none_or(|spec| admits_spec(node, spec, volumes))
@@ -55,14 +55,14 @@ pub(crate) fn admits_spec(node: &Node, spec: &PodSpec, volumes: &[NodeSelector])
         && tolerates_taints(node, spec)
 }
 
-/// Reports whether a Pod with this spec tolerates the lasting taints of the node.
+/// Returns `true` if a Pod with this spec tolerates the lasting taints of the node.
 pub(crate) fn tolerates_taints(node: &Node, spec: &PodSpec) -> bool {
     let tolerations = spec.tolerations.as_deref().unwrap_or_default();
     persistent_taints(node).all(|taint| tolerations.iter().any(|known| tolerates(known, taint)))
 }
 
-/// Reports whether another node is available and has no taint that this node lacks. The Pods may be
-/// evicted already, so the node's own taints stand for what they tolerate.
+/// Returns `true` if another node is available and has no taint that this node lacks. The Pods may
+/// be evicted already, so the node's own taints stand for what they tolerate.
 pub(crate) fn has_substitute(
     nodes: &BTreeMap<String, Arc<Node>>,
     node: &str,
@@ -75,12 +75,12 @@ pub(crate) fn has_substitute(
     })
 }
 
-/// Reports whether every Pod that tolerates the lasting taints of `origin` tolerates those of
+/// Returns `true` if every Pod that tolerates the lasting taints of `origin` tolerates those of
 /// `node`.
 fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
     persistent_taints(node).all(|taint| {
-        let mut tolerated = persistent_taints(origin);
-        tolerated.any(|other| (&other.key, &other.value) == (&taint.key, &taint.value))
+        persistent_taints(origin)
+            .any(|other| (&other.key, &other.value) == (&taint.key, &taint.value))
     })
 }
 
@@ -99,7 +99,7 @@ fn persistent_taints(node: &Node) -> impl Iterator<Item = &Taint> {
         })
 }
 
-/// Reports whether the Pod tolerates a cordon, so that its controller may put a new one on the
+/// Returns `true` if the Pod tolerates a cordon, so that its controller may put a new one on the
 /// node.
 pub(crate) fn tolerates_cordon(pod: &Pod) -> bool {
     let cordon = Taint {
@@ -135,13 +135,18 @@ fn selects(selector: &NodeSelector, node: &Node) -> bool {
         let labels = node.metadata.labels.as_ref();
         let label_value = |key: &str| labels.and_then(|labels| labels.get(key).cloned());
         let field_value = |key: &str| (key == "metadata.name").then(|| name(node).to_owned());
-        let expressions = term.match_expressions.iter().flatten();
-        let fields = term.match_fields.iter().flatten();
         let is_empty = term.match_expressions.is_none() && term.match_fields.is_none();
-        let mut expressions =
-            expressions.map(|wanted| holds(wanted, label_value(&wanted.key).as_ref()));
-        let mut fields = fields.map(|wanted| holds(wanted, field_value(&wanted.key).as_ref()));
-        !is_empty && expressions.all(|holds| holds) && fields.all(|holds| holds)
+        !is_empty
+            && term
+                .match_expressions
+                .iter()
+                .flatten()
+                .all(|wanted| holds(wanted, label_value(&wanted.key).as_ref()))
+            && term
+                .match_fields
+                .iter()
+                .flatten()
+                .all(|wanted| holds(wanted, field_value(&wanted.key).as_ref()))
     };
     selector.node_selector_terms.iter().any(matches)
 }

@@ -112,8 +112,11 @@ pub(crate) fn after_pass(
     let rollout = after.rollout.as_ref();
     let opening = rollout.and_then(|rollout| rollout.next_opening.as_ref()?.parse::<Zoned>().ok());
     let until_opening = opening.and_then(|opening| until(opening.timestamp(), now));
-    let all = node_delays.chain(blocker_delay).chain(until_opening);
-    Some(Outcome::Waiting(all.fold(RESYNC, Duration::min)))
+    let delay = node_delays
+        .chain(blocker_delay)
+        .chain(until_opening)
+        .fold(RESYNC, Duration::min);
+    Some(Outcome::Waiting(delay))
 }
 
 fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {

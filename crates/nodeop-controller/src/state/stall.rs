@@ -26,8 +26,8 @@ pub(crate) fn observe(
 ) {
     let pods = i64::try_from(pods).unwrap_or(i64::MAX);
     let schedulable_nodes = count_schedulable(nodes);
-    entry.stall.take_if(|it| {
-        it.pods != pods || it.schedulable_nodes != schedulable_nodes || it.since.0 > now
+    entry.stall.take_if(|stall| {
+        stall.pods != pods || stall.schedulable_nodes != schedulable_nodes || stall.since.0 > now
     });
     entry.stall.get_or_insert(Stall {
         since: Time(now),
@@ -43,7 +43,7 @@ pub(crate) fn duration(entry: &NodeStatus, now: Timestamp) -> SignedDuration {
     })
 }
 
-/// Reports whether nothing has changed for the node for a while.
+/// Returns `true` if nothing has changed for the node for a while.
 pub(crate) fn is_stalled(entry: &NodeStatus, now: Timestamp) -> bool {
     duration(entry, now) >= STALL_THRESHOLD
 }

@@ -312,10 +312,13 @@ impl Timeouts<'_> {
         };
         let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
         // An edit may shorten the timeout, but not the time in which the reboot Pod may act.
-        let not_after = entry.reboot_not_after.as_ref();
-        let not_after = not_after.filter(|_| timer == Timer::Reboot);
-        let pod_limit = not_after.map(|time| time.0.as_second() - now.as_second());
-        Some(pod_limit.map_or(remaining, |limit| limit.max(remaining)))
+        if timer == Timer::Reboot
+            && let Some(not_after) = &entry.reboot_not_after
+        {
+            let pod_seconds = not_after.0.as_second() - now.as_second();
+            return Some(remaining.max(pod_seconds));
+        }
+        Some(remaining)
     }
 
     /// Ends a soak in which a Pod has restarted. Its time counts against the timeout for workloads,
@@ -385,7 +388,10 @@ impl Timeouts<'_> {
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
         entry::apply(entry, outcome, now);
-        let Some(step) = entry.step.filter(|_| !is_finished(entry)) else {
+        if is_finished(entry) {
+            return;
+        }
+        let Some(step) = entry.step else {
             return;
         };
         if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
@@ -411,9 +417,12 @@ impl Timeouts<'_> {
 
     /// Returns when the Job controller will end the command.
     fn job_deadline(&self, entry: &NodeStatus) -> Option<Timestamp> {
+        if entry.step != Some(NodeStep::Running) {
+            return None;
+        }
         let since = entry.since.as_ref()?.0;
         let seconds = self.spec.active_deadline_seconds?;
-        after(since, seconds.into()).filter(|_| entry.step == Some(NodeStep::Running))
+        after(since, seconds.into())
     }
 
     /// Returns the timers with `timer` running. They change only if another timer was running or a
@@ -441,7 +450,9 @@ impl Timeouts<'_> {
         if timers.running == running && (running.is_none() || !is_checkpoint) {
             return Some(timers);
         }
-        if let Some(name) = timers.running.filter(|_| seconds > 0) {
+        if seconds > 0
+            && let Some(name) = timers.running
+        {
             let saved = timers.elapsed_seconds.entry(name).or_default();
             *saved = saved.saturating_add(seconds);
         }

@@ -43,7 +43,7 @@ pub(crate) async fn record(
             others
                 .iter()
                 .chain([&earlier])
-                .any(|it| it.ready.contains_key(workload) && !it.was_unready(pod))
+                .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
         record.ready = ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
         record = record.bounded();
@@ -56,7 +56,7 @@ pub(crate) async fn record(
     Ok(record.bounded())
 }
 
-/// Reports whether the node waits for the addons wherever their Pods run. The first server with a
+/// Returns `true` if the node waits for the addons wherever their Pods run. The first server with a
 /// new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
 pub(super) fn waits_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
     upgrade_name(pass.node_op).is_some()

@@ -127,12 +127,12 @@ impl MissingReplicas {
         self.pods.on_upgraded_nodes().next().is_some()
     }
 
-    /// Reports whether a replacement does not exist yet, or has no node.
+    /// Returns `true` if a replacement does not exist yet, or has no node.
     pub(super) fn lacks_scheduled_pod(&self) -> bool {
         self.pods.ready + self.pods.starting < self.expected
     }
 
-    /// Reports whether the workload is completely down, because its Pods have no node.
+    /// Returns `true` if the workload is completely down, because its Pods have no node.
     pub(super) fn is_down_without_node(&self) -> bool {
         self.pods.ready + self.pods.starting == 0 && self.pods.unscheduled > 0
     }

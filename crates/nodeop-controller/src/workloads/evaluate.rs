@@ -55,7 +55,8 @@ pub(super) enum DrainVerdict<'a> {
 }
 
 impl<'a> BeforeCommand<'a> {
-    /// Reports whether the shortfall can change the verdict, so that its owner is worth a request.
+    /// Returns `true` if the shortfall can change the verdict, so that its owner is worth a
+    /// request.
     pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
         missing.is_unready_on_upgraded_node()
             || missing.is_down_without_node()
@@ -82,15 +83,18 @@ impl<'a> BeforeCommand<'a> {
         // A pinned database that was evicted is down until this node is back. Its clients cannot
         // start either, and waiting for them only prolongs the outage. A Ceph monitor looks the
         // same, but its PDB has confirmed that the others serve.
-        let has_outage = missing_replicas
-            .iter()
-            .any(|it| it.is_down_without_node() && !self.protected.contains(&it.workload));
+        let has_outage = missing_replicas.iter().any(|missing| {
+            missing.is_down_without_node() && !self.protected.contains(&missing.workload)
+        });
         // Even then, a drain does not take the Pods that keep a workload alive.
-        let still_serves_here =
-            |it: &MissingReplicas| self.phase == WorkloadPhase::Evicting && it.pods.ready_here > 0;
+        let still_serves_here = |missing: &MissingReplicas| {
+            self.phase == WorkloadPhase::Evicting && missing.pods.ready_here > 0
+        };
         let failing: Vec<&MissingReplicas> = missing_replicas
             .iter()
-            .filter(|it| it.is_unready_on_upgraded_node() && (!has_outage || still_serves_here(it)))
+            .filter(|missing| {
+                missing.is_unready_on_upgraded_node() && (!has_outage || still_serves_here(missing))
+            })
             .collect();
 
         match (failing.first(), deadline, self.next_repair) {
@@ -148,9 +152,9 @@ pub(super) enum SoakVerdict<'a> {
 pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl<'a> AfterReboot<'a> {
-    /// Reports whether the node waits for this shortfall. While its workloads return, it waits for
-    /// each. Later, the drains of other nodes cause shortfalls too, so it waits only for one that
-    /// would fail a node.
+    /// Returns `true` if the node waits for this shortfall. While its workloads return, it waits
+    /// for each. Later, the drains of other nodes cause shortfalls too, so it waits only for one
+    /// that would fail a node.
     pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
         self.phase == WorkloadPhase::Returning
             || self.against_this_node(missing).is_some()
@@ -201,7 +205,9 @@ impl<'a> AfterReboot<'a> {
         {
             SoakVerdict::FailUpgradedNodes
         } else if self.capacity == Capacity::NodeInProgress
-            && let Some(missing) = missing_replicas.iter().find(|it| it.pods.unscheduled > 0)
+            && let Some(missing) = missing_replicas
+                .iter()
+                .find(|missing| missing.pods.unscheduled > 0)
         {
             SoakVerdict::WaitForOtherNode(missing)
         } else {

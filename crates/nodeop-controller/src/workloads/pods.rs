@@ -25,19 +25,19 @@ pub(crate) fn readiness_changed_at(pod: &Pod) -> Option<Timestamp> {
     Some(ready_condition(pod)?.last_transition_time.as_ref()?.0)
 }
 
-/// Reports whether the Pod is Ready and is not being deleted.
+/// Returns `true` if the Pod is Ready and is not being deleted.
 pub(crate) fn is_available(pod: &Pod) -> bool {
     phase(pod) == Some("Running")
         && pod.metadata.deletion_timestamp.is_none()
         && ready_condition(pod).is_some_and(|ready| ready.status == "True")
 }
 
-/// Reports whether the Pod ends when its containers have succeeded.
+/// Returns `true` if the Pod ends when its containers have succeeded.
 pub(crate) fn runs_to_completion(pod: &Pod) -> bool {
     let policy = pod
         .spec
         .as_ref()
-        .and_then(|it| it.restart_policy.as_deref());
+        .and_then(|spec| spec.restart_policy.as_deref());
     policy.is_some_and(|policy| policy != "Always")
 }
 
@@ -74,7 +74,7 @@ impl Runs {
         }
     }
 
-    /// Reports whether this is one of the Pods, and has since restarted or stopped being Ready. A
+    /// Returns `true` if this is one of the Pods, and has since restarted or stopped being Ready. A
     /// Pod that has replaced another one has not.
     pub(crate) fn is_interrupted(&self, pod: &Pod) -> bool {
         let id = pod_id(pod);
@@ -96,7 +96,7 @@ fn run_id(pod: &Pod) -> String {
     format!("{}{run:.4}", pod_id(pod))
 }
 
-/// Reports whether the Pod has not yet been Ready for as long as the `soak` will require, and the
+/// Returns `true` if the Pod has not yet been Ready for as long as the `soak` will require, and the
 /// previous run of a container was short. If the node's clock is wrong, the Pod counts as stable.
 ///
 /// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
@@ -108,14 +108,14 @@ pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Times
             .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
 }
 
-/// Reports whether a container has restarted several times, and neither its previous run nor the
+/// Returns `true` if a container has restarted several times, and neither its previous run nor the
 /// current one has lasted long.
 pub(super) fn is_crash_looping(pod: &Pod, now: Timestamp) -> bool {
     containers(pod).any(|container| container.restart_count > 2)
         && may_be_between_crashes(pod, STABLE_RUN, now)
 }
 
-/// Reports whether the Pod is Ready, and not just for the moment before a crash. A container
+/// Returns `true` if the Pod is Ready, and not just for the moment before a crash. A container
 /// without a readiness probe is Ready as soon as it starts, so it has to run for a while.
 pub(crate) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
     let lacks_probe = pod
@@ -131,7 +131,7 @@ fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp)
     readiness_changed_at(pod).is_some_and(|changed| now.duration_since(changed).abs() < time)
 }
 
-/// Reports whether the Pod has ended, or will never be Ready again because a part of its work is
+/// Returns `true` if the Pod has ended, or will never be Ready again because a part of its work is
 /// done. The steps of a CI or workflow Pod are containers that exit one after the other.
 pub(super) fn is_finishing(pod: &Pod) -> bool {
     let has_succeeded_partly = containers(pod)

@@ -230,7 +230,13 @@ pub(crate) async fn desired(context: &Context, workload: &Workload) -> Result<De
         "Deployment" => requests
             .get_in::<Deployment>(namespace, name)
             .await?
-            .map(|it| desired_by(&it, it.spec.replicas, Some(&it.spec.template))),
+            .map(|deployment| {
+                desired_by(
+                    &deployment,
+                    deployment.spec.replicas,
+                    Some(&deployment.spec.template),
+                )
+            }),
         "ReplicaSet" => requests
             .get_in::<ReplicaSet>(namespace, name)
             .await?

@@ -65,11 +65,13 @@ impl RecordedWorkloads {
 
     /// Returns the value of the annotation. `None` if there is nothing to record.
     pub(crate) fn to_annotation(&self) -> Option<String> {
-        let is_empty = self.ready.is_empty() && self.pdbs.is_empty();
-        serde_json::to_string(self).ok().filter(|_| !is_empty)
+        if self.ready.is_empty() && self.pdbs.is_empty() {
+            return None;
+        }
+        serde_json::to_string(self).ok()
     }
 
-    /// Reports whether the Pod was not Ready before the drain either.
+    /// Returns `true` if the Pod was not Ready before the drain either.
     pub(crate) fn was_unready(&self, pod: &Pod) -> bool {
         self.unready.contains(&pod_id(pod))
     }
@@ -84,7 +86,7 @@ impl RecordedWorkloads {
             protected: self
                 .protected
                 .iter()
-                .filter(|it| ready.contains_key(it))
+                .filter(|workload| ready.contains_key(workload))
                 .cloned()
                 .collect(),
             ready,
@@ -98,13 +100,17 @@ impl RecordedWorkloads {
         self.only(
             self.ready
                 .keys()
-                .filter(|it| Some(it.to_string().as_str()) == name),
+                .filter(|workload| Some(workload.to_string().as_str()) == name),
         )
     }
 
     /// Returns the part about the workloads whose Pods a drain may evict.
     pub(super) fn without_daemon_sets(&self) -> Self {
-        self.only(self.ready.keys().filter(|it| !it.is_daemon_set()))
+        self.only(
+            self.ready
+                .keys()
+                .filter(|workload| !workload.is_daemon_set()),
+        )
     }
 
     /// Returns what the next drain has to know of an interrupted one. The evicted Pods are gone, but
@@ -164,7 +170,7 @@ impl RecordedWorkloads {
             protected: self
                 .protected
                 .into_iter()
-                .filter(|it| ready.contains_key(it))
+                .filter(|workload| ready.contains_key(workload))
                 .collect(),
             unready: first_that_fit(self.unready, String::len)
                 .take(MAX_UNREADY)

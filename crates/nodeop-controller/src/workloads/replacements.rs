@@ -39,8 +39,8 @@ pub(crate) enum Outcome {
     YieldTo(String),
 }
 
-/// Reports whether the node waits for replacements. A node that needs repair does not, because they
-/// may need what is broken there.
+/// Returns `true` if the node waits for replacements. A node that needs repair does not, because
+/// they may need what is broken there.
 pub(crate) fn are_awaited(pass: &ReconcileContext<'_>, node: &Node) -> bool {
     let spec = &pass.node_op.spec;
     spec.drains()
@@ -167,8 +167,8 @@ async fn observe<'a>(
         next_repair: pass.next_repair.as_deref(),
     };
     let runs = Runs::default();
-    let counts = read::count_workloads(pass, node, record, &runs, Extent::All, |it| {
-        situation.matters(it)
+    let counts = read::count_workloads(pass, node, record, &runs, Extent::All, |missing| {
+        situation.matters(missing)
     })
     .await?;
     Ok((situation, counts))

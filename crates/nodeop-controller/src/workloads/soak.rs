@@ -108,8 +108,8 @@ async fn check_workloads(
     let situation = situation(pass, node, entry, &record, wait.phase);
     let runs = Runs::from_status(&wait.runs);
     let read = |record, extent| {
-        read::count_workloads(pass, node, record, &runs, extent, |it| {
-            situation.matters(it)
+        read::count_workloads(pass, node, record, &runs, extent, |missing| {
+            situation.matters(missing)
         })
     };
 
@@ -123,7 +123,7 @@ async fn check_workloads(
     if counts
         .missing_replicas
         .iter()
-        .any(|it| it.pods.has_restarted)
+        .any(|missing| missing.pods.has_restarted)
     {
         timeouts.interrupt_soak(entry, pass.now);
         forget_runs(&mut wait);
@@ -133,7 +133,7 @@ async fn check_workloads(
     let lacks_application = counts
         .missing_replicas
         .iter()
-        .any(|it| !it.workload.is_daemon_set());
+        .any(|missing| !missing.workload.is_daemon_set());
     if lacks_application && is_slower_node_disrupted(pass, entry) {
         restart_workloads(entry, pass.now);
     }
@@ -147,7 +147,7 @@ async fn check_workloads(
     act(pass, node, entry, wait, &record, &counts, verdict).await
 }
 
-/// Reports whether a node that was cordoned before this one came back is still being written or
+/// Returns `true` if a node that was cordoned before this one came back is still being written or
 /// rebooted. One that waits for its reboot counts only if the user holds it back, because otherwise
 /// it may be waiting for this node.
 fn is_slower_node_disrupted(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
@@ -217,7 +217,7 @@ async fn act(
             )
         }
         SoakVerdict::RepairFirst(other) => {
-            let workloads = record.only(missing_replicas.iter().map(|it| &it.workload));
+            let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
             if fail_nodes::add_to_record(pass, other, workloads)
                 .await?
                 .is_none()
@@ -261,8 +261,8 @@ fn wait_for(missing: &MissingReplicas, entry: &mut NodeStatus, wait: WorkloadWai
     StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
 }
 
-/// Reports whether no Pod on the node has restarted for a minute. The timeout then starts again, so
-/// that a slow start and one later crash do not add up. Late in the step it no longer does, or a
+/// Returns `true` if no Pod on the node has restarted for a minute. The timeout then starts again,
+/// so that a slow start and one later crash do not add up. Late in the step it no longer does, or a
 /// Pod that crashes every few minutes would never reach the timeout.
 fn has_settled(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     let spec = &pass.node_op.spec;

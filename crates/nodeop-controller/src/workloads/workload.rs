@@ -81,17 +81,17 @@ impl Workload {
         })
     }
 
-    /// Reports whether all its Pods name the same volume claims.
+    /// Returns `true` if all its Pods name the same volume claims.
     pub(crate) fn shares_pvcs(&self) -> bool {
         matches!(self.kind.as_str(), "Deployment" | "ReplicaSet")
     }
 
-    /// Reports whether a Kubernetes distribution may roll it out, as it does CoreDNS.
+    /// Returns `true` if a Kubernetes distribution may roll it out, as it does CoreDNS.
     pub(crate) fn is_addon(&self) -> bool {
         self.namespace == ADDON_NAMESPACE && self.kind == "Deployment"
     }
 
-    /// Reports whether only its Pod on the disrupted node matters.
+    /// Returns `true` if only its Pod on the disrupted node matters.
     pub(crate) fn is_daemon_set(&self) -> bool {
         self.kind == "DaemonSet"
     }
