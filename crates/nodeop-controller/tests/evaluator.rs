@@ -24,19 +24,19 @@ fn evaluate(expression: &str) -> Output {
 }
 
 #[test]
-fn an_ordinary_expression_passes() {
+fn ordinary_expression_passes() {
     assert_eq!(evaluate("object.ready").stdout, b"\"Passed\"");
 }
 
 #[test]
-fn nested_loops_are_stopped_by_the_cpu_limit() {
+fn nested_loops_hit_cpu_limit() {
     let nested = "[0,1,2,3,4,5,6,7,8,9].all(a,".repeat(12) + "true" + &")".repeat(12);
     let signal = evaluate(&nested).status.signal();
     assert_eq!(signal, Some(Signal::XCPU.as_raw()));
 }
 
 #[test]
-fn chained_doubling_is_stopped_by_the_memory_limit() {
+fn chained_doubling_hits_memory_limit() {
     let doubling = "['x']".to_owned() + &".map(a,a+a)".repeat(38) + "==[]";
     let signal = evaluate(&doubling).status.signal();
     assert_eq!(signal, Some(Signal::ABORT.as_raw()));

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pdb_covers_the_running_pods_that_it_selects_in_its_namespace() {
+    fn covers_running_pods_in_own_namespace() {
         let covers = |changes: &Value, pod: &Pod| !covering(&[pdb(changes)], pod).is_empty();
         assert!(covers(&json!({}), &pod(true)));
         assert!(!covers(
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_matches_as_in_kube() {
+    fn selector_matches_like_kube() {
         use kube::core::{Selector, SelectorExt as _};
         let labels = pod(true).labels().clone();
         let mut selectors = vec![json!({}), json!({"matchLabels": {"app": "web", "a": "b"}})];
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pdb_that_can_never_allow_an_eviction_blocks_permanently() {
+    fn only_unsatisfiable_pdb_blocks_permanently() {
         let custom = json!([{"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster",
             "name": "main", "uid": "c"}]);
         let always = json!({"spec": {"unhealthyPodEvictionPolicy": "AlwaysAllow"}});
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pdb_that_blocks_now_is_explained_with_what_to_do() {
+    fn blocking_pdb_is_explained_with_remedy() {
         let tight = json!({"status": {"desiredHealthy": 2}});
         let custom = json!([{"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster",
             "name": "main", "uid": "c"}]);

@@ -134,7 +134,7 @@ fn fate(pod: &Pod, setting: &Setting<'_>) -> String {
 }
 
 #[test]
-fn a_drain_follows_the_options_of_kubectl() {
+fn drain_follows_kubectl_options() {
     let empty_dir = json!({"spec": {"volumes": [{"name": "d", "emptyDir": {}}]}});
     let daemon = owner("apps/v1", "DaemonSet", "d");
     let bare = json!({"metadata": {"ownerReferences": null}});
@@ -186,7 +186,7 @@ fn a_drain_follows_the_options_of_kubectl() {
 }
 
 #[test]
-fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
+fn exempt_and_own_pods_are_ignored() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
     let setting = Setting::without_reboot(&options, &nodes);
@@ -215,7 +215,7 @@ fn what_has_finished_or_belongs_to_the_operator_is_left_alone() {
 }
 
 #[test]
-fn a_pod_that_comes_back_despite_the_cordon_is_not_evicted_again() {
+fn returning_pod_is_not_evicted_again() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
     let setting = Setting::without_reboot(&options, &nodes);
@@ -228,7 +228,7 @@ fn a_pod_that_comes_back_despite_the_cordon_is_not_evicted_again() {
 }
 
 #[test]
-fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
+fn pod_without_other_node_stays_until_reboot() {
     let options = options();
     let stays = "stays: it fits no other node";
     let bound = json!({"spec": {"nodeSelector": {"disk": "fast"}}});
@@ -273,7 +273,7 @@ fn on_a_node_that_reboots_a_pod_stays_if_no_other_node_admits_it() {
 }
 
 #[test]
-fn a_pod_with_a_local_volume_stays_until_the_reboot() {
+fn pod_with_local_volume_stays_until_reboot() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
     let mut setting = Setting::with_reboot(&options, &nodes);
@@ -290,7 +290,7 @@ fn a_pod_with_a_local_volume_stays_until_the_reboot() {
 }
 
 #[test]
-fn a_pod_that_does_not_end_is_explained() {
+fn slow_termination_is_explained() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
     let ending = |gone_by: i64, changes: Value| {
@@ -331,7 +331,7 @@ fn a_pod_that_does_not_end_is_explained() {
 }
 
 #[test]
-fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
+fn permanent_blocker_names_forbidden_pods() {
     let nodes = nodes(&["a", "b"]);
     let options = options();
     let setting = Setting::without_reboot(&options, &nodes);
@@ -354,7 +354,7 @@ fn pods_that_may_not_be_evicted_are_named_before_the_cordon() {
 }
 
 #[test]
-fn a_drain_names_the_pods_that_block_it_first() {
+fn blocked_pods_are_listed_first() {
     let left = |is_blocked, pod: &str| RemainingPod {
         is_blocked,
         pod: pod.to_owned(),
@@ -371,7 +371,7 @@ fn a_drain_names_the_pods_that_block_it_first() {
 }
 
 #[test]
-fn a_drain_holds_no_finished_pod_and_only_the_annotations_that_it_reads() {
+fn trim_drops_finished_pods_and_unread_annotations() {
     let finished = pod(&json!({"status": {"phase": "Succeeded"}}));
     assert_eq!(trim_unless_finished(finished), None);
     let annotations =

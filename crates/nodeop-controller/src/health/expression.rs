@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_is_true_or_false_for_an_object() {
+    fn expressions_evaluate_to_booleans() {
         for (text, passes) in [
             ("object.status.ceph.health == 'HEALTH_OK'", true),
             ("object.status.ceph.health != \"HEALTH_OK\"", false),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_named_with_its_remedy() {
+    fn errors_include_remedy() {
         for (text, expected) in [
             (
                 "object.status.ready = 2",
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn no_error_quotes_a_value_of_the_object() {
+    fn errors_never_quote_object_values() {
         let object = json!({"password": "hunter2", "pin": 864_213});
         for template in [
             "{1:1}[V] == 1",
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_ends_the_process() {
+    fn hostile_expressions_do_not_crash() {
         // As long as the CRD allows, which is 1024 bytes.
         let sum = "1+".repeat(511) + "1";
         let fields = "object".to_owned() + &".a".repeat(508);

@@ -86,7 +86,7 @@ async fn settled(checks: &HealthChecks, requests: &Requests, read: &[HealthCheck
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_checks_run_once_in_the_background_and_pass() {
+async fn slow_checks_run_once_in_background() {
     let delay = Duration::from_secs(3);
     let (requests, server) = slow_server(delay, |_| (200, cluster("main", "HEALTH_OK")));
     let checks = HealthChecks::default();
@@ -105,7 +105,7 @@ async fn slow_checks_run_once_in_the_background_and_pass() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fast_check_does_not_wait_for_slow_checks_to_end() {
+async fn fast_check_overtakes_slow_checks() {
     // A list without an end runs until the deadline of its check.
     let endless = json!({"metadata": {"continue": "more"}, "items": [cluster("a", "HEALTH_OK")]});
     let (slow_requests, _slow_server) =
@@ -142,7 +142,7 @@ async fn a_fast_check_does_not_wait_for_slow_checks_to_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_is_reported_until_the_next_run_has_finished() {
+async fn failure_persists_during_next_run() {
     let delay = Duration::from_secs(3);
     let (requests, _server) = slow_server(delay, |_| (200, cluster("main", "HEALTH_ERR")));
     let checks = HealthChecks::default();
@@ -153,7 +153,7 @@ async fn a_failure_is_reported_until_the_next_run_has_finished() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_is_read_once_per_interval_for_all_operations() {
+async fn object_is_read_once_per_interval() {
     let health = Arc::new(Mutex::new("HEALTH_WARN"));
     let current = Arc::clone(&health);
     let (requests, server) = server(move |_| (200, cluster("main", *current.lock())));
@@ -175,7 +175,7 @@ async fn an_object_is_read_once_per_interval_for_all_operations() {
 }
 
 #[tokio::test]
-async fn without_a_name_every_object_must_pass() {
+async fn unnamed_check_covers_every_object() {
     let (requests, _) = server(|call| {
         let (items, next) = if call.query.contains("continue=second") {
             (vec![cluster("c", "HEALTH_ERR")], "")
@@ -196,7 +196,7 @@ async fn without_a_name_every_object_must_pass() {
 }
 
 #[tokio::test]
-async fn a_missing_permission_is_named_with_the_page_that_shows_its_cluster_role() {
+async fn missing_permission_points_to_documented_role() {
     let (requests, _) = server(|_| rejection(403));
     let checks = HealthChecks::default();
     let message = problem(&checks, &requests, &[main_cluster()]).await;
@@ -227,7 +227,7 @@ async fn a_missing_permission_is_named_with_the_page_that_shows_its_cluster_role
 }
 
 #[tokio::test]
-async fn each_error_is_reported_with_its_remedy() {
+async fn errors_are_reported_with_remedy() {
     let (requests, _) = server(|_| rejection(404));
     let unknown = HealthCheck {
         api_version: "rook.io/v1".to_owned(),

@@ -36,7 +36,7 @@ fn flags() -> BuildSettings {
 }
 
 #[test]
-fn a_job_runs_the_command_once_in_one_boot() {
+fn job_runs_command_once_in_one_boot() {
     let role = NodeRole::Worker;
     insta::assert_yaml_snapshot!(job(
         &large(),
@@ -48,7 +48,7 @@ fn a_job_runs_the_command_once_in_one_boot() {
 }
 
 #[test]
-fn a_preflight_pod_holds_all_images_and_runs_the_preflight_last() {
+fn preflight_pod_pulls_images_before_check() {
     let version = |name: &str, version: &str| {
         let labels = if name == "s" {
             json!({"node-role.kubernetes.io/control-plane": ""})
@@ -68,9 +68,9 @@ fn a_preflight_pod_holds_all_images_and_runs_the_preflight_last() {
     insta::assert_yaml_snapshot!(preflight_pod(&large(), "a", &flags(), &nodes.into(), None));
 }
 
-/// As with k0s and hosted control planes.
+/// With k0s or a hosted control plane, no Node shows the version of the control plane.
 #[tokio::test(start_paused = true)]
-async fn without_control_plane_nodes_a_preflight_gets_the_version_of_the_api_server() {
+async fn preflight_gets_api_server_version() {
     let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
     let mut world = World::new(&spec, &["a"]);
     let version = k8s_openapi::apimachinery::pkg::version::Info {
@@ -87,7 +87,7 @@ async fn without_control_plane_nodes_a_preflight_gets_the_version_of_the_api_ser
 }
 
 #[test]
-fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
+fn preflight_pod_without_command_only_checks_images() {
     let node_op = node_op(
         &json!({"command": ["run"], "cordon": true, "verify": {"command": ["v"], "image": "v:1"}}),
     );
@@ -121,7 +121,7 @@ fn a_preflight_pod_without_a_preflight_only_starts_the_agent_from_each_image() {
 }
 
 #[test]
-fn an_idempotent_command_may_run_in_another_boot() {
+fn idempotent_command_skips_boot_id_check() {
     let mut node_op = large();
     node_op.spec.idempotent = true;
     let job = job(
@@ -139,7 +139,7 @@ fn an_idempotent_command_may_run_in_another_boot() {
 
 /// As in a rollback, for which the registry may be unreachable.
 #[test]
-fn the_agent_image_of_the_spec_replaces_that_of_the_controller_and_needs_no_registry() {
+fn spec_agent_image_overrides_controller_image() {
     let check = json!({"command": ["check"]});
     let node_op = node_op(&json!({"command": ["run"], "image": "old:latest",
         "advanced": {"agentImage": "old:latest", "mountAgent": true},
@@ -173,7 +173,7 @@ fn the_agent_image_of_the_spec_replaces_that_of_the_controller_and_needs_no_regi
 }
 
 #[test]
-fn only_the_main_containers_of_preflight_command_and_verification_get_the_inputs() {
+fn inputs_reach_only_main_containers() {
     let node_op = node_op(&json!({
         "command": ["run"], "rebootOnSuccess": true, "verify": {"command": ["check"]},
         "env": [{"name": "MODE", "value": "strict"}], "envFrom": [{"secretRef": {"name": "token"}}],
@@ -209,12 +209,12 @@ fn only_the_main_containers_of_preflight_command_and_verification_get_the_inputs
 }
 
 #[test]
-fn a_verify_pod_only_reads_the_host() {
+fn verify_pod_only_reads_host() {
     insta::assert_yaml_snapshot!(verify_pod(&large(), "a", &flags()));
 }
 
 #[test]
-fn without_a_verify_command_a_pod_without_privileges_has_to_start() {
+fn default_verify_pod_has_no_host_access() {
     let pod = verify_pod(
         &node_op(&json!({"command": ["run"], "cordon": true})),
         "a",
@@ -230,12 +230,12 @@ fn without_a_verify_command_a_pod_without_privileges_has_to_start() {
 }
 
 #[test]
-fn a_reboot_pod_may_end_one_boot_and_mounts_nothing() {
+fn reboot_pod_targets_one_boot() {
     insta::assert_yaml_snapshot!(reboot_pod(&large(), "a", &flags(), "boot-1", limit()));
 }
 
 #[test]
-fn the_pre_rollout_job_has_the_template_of_its_cron_job_and_stays_with_the_node_op() {
+fn pre_rollout_job_copies_cron_job_template() {
     let template = json!({"metadata": {"labels": {"team": "db"}, "annotations": {"note": "x"}},
         "spec": {"ttlSecondsAfterFinished": 5, "backoffLimit": 1,
         "template": {"spec": {"containers": []}}}});
@@ -245,7 +245,7 @@ fn the_pre_rollout_job_has_the_template_of_its_cron_job_and_stays_with_the_node_
 }
 
 #[test]
-fn names_follow_from_operation_and_node_and_fit_into_labels() {
+fn job_names_are_stable_and_fit_labels() {
     let mut long = large();
     long.metadata.name = Some("n".repeat(253));
     let name = job_name(&long, &format!("{}.example", "w".repeat(100)));
@@ -259,7 +259,7 @@ fn names_follow_from_operation_and_node_and_fit_into_labels() {
 }
 
 #[test]
-fn a_text_in_a_spec_reaches_only_the_fields_that_it_is_meant_for() {
+fn spec_text_reaches_only_intended_fields() {
     let fields = [
         "image",
         "secret",

@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_containers_say_how_far_a_pod_has_come() {
+    fn progress_ignores_injected_containers() {
         let seen = |phase: &str, containers: &[(&str, Value)]| {
             let progress = progress(&pod(phase, containers));
             format!("{progress:?}")
@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_lost_only_if_its_own_containers_are_not_the_cause() {
+    fn pod_is_lost_only_for_external_causes() {
         let failed = pod("Failed", &[("nodeop", ended(1, "Error", "broken"))]);
         assert!(!is_lost(&failed));
         for changes in [
@@ -635,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_has_a_result_when_no_pod_of_it_is_left() {
+    fn job_result_requires_terminal_condition() {
         let job = |condition: &str, status: &str| -> Job {
             let condition =
                 json!({"type": condition, "status": status, "reason": "R", "message": "m"});
@@ -656,7 +656,7 @@ mod tests {
     }
 
     #[test]
-    fn a_control_plane_node_has_a_role_label_that_its_kubelet_cannot_set() {
+    fn control_plane_role_ignores_kubelet_labels() {
         for (labels, expected) in [
             (json!({"node-role.kubernetes.io/control-plane": ""}), true),
             (json!({"node-role.kubernetes.io/master": "true"}), true),
@@ -670,7 +670,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_vote_in_etcd_does_not_serve_the_control_plane() {
+    fn etcd_non_voter_does_not_serve_control_plane() {
         let server = |ready: &str, voter: Option<&str>| -> Result<(), String> {
             let mut conditions =
                 vec![json!({"type": "Ready", "status": ready, "message": "It stopped."})];
@@ -692,7 +692,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_long_output_is_kept() {
+    fn long_output_keeps_its_end() {
         assert_eq!(last_part("short", 5), "short");
         assert_eq!(last_part("0123456789", 7), "…6789");
         assert_eq!(last_part("ääääää", 8), "…ää");

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_goes_only_where_selector_affinity_taints_and_volumes_admit_it() {
+    fn admits_checks_selector_affinity_taints_and_volumes() {
         let term = |field: &str, key: &str, operator: &str, value: &str| {
             let required = json!({"nodeSelectorTerms": [{field: [{"key": key,
                 "operator": operator, "values": [value]}]}]});

@@ -69,7 +69,7 @@ mod tests {
 
     /// A cache may still show the claim that the node has had.
     #[test]
-    fn a_node_does_not_wait_for_itself() {
+    fn node_does_not_wait_for_itself() {
         let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@1",
             ANNOTATION_WORKLOADS: r#"{"budgets":["shop/db"]}"#});
         let [a, b] = ["a", "b"]

@@ -168,7 +168,7 @@ mod tests {
     use crate::testing::{at, parse};
 
     #[test]
-    fn a_pod_that_is_being_deleted_or_has_ended_is_not_available_though_it_is_still_ready() {
+    fn deleted_or_failed_pod_is_not_available() {
         for (metadata, phase, expected) in [
             (json!({}), "Running", true),
             (json!({"deletionTimestamp": at(0)}), "Running", false),

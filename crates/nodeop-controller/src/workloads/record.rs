@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_would_change_a_request_is_no_workload() {
+    fn path_traversal_in_workload_name_is_rejected() {
         let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "../secrets/a",
             "uid": "u", "controller": true});
         let pod = json!({"metadata": {"namespace": "shop", "ownerReferences": [owner]},
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_bounded_and_keeps_its_daemon_sets() {
+    fn bounded_record_keeps_daemon_sets() {
         let daemon_set = workload("DaemonSet zoo/agent");
         let ready = (0..5000)
             .map(|index| workload(&format!("ReplicaSet shop/web-{index}")))
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_expects_the_pods_that_another_node_in_progress_has_evicted() {
+    fn align_counts_pods_evicted_by_other_node() {
         let record = |counts: &[(&str, u32)]| RecordedWorkloads {
             ready: counts
                 .iter()
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn all_evicted_workloads_outlive_an_interrupted_drain_and_none_counts_as_inherited() {
+    fn interrupted_drain_keeps_workloads_without_inherited_flag() {
         let ready = [
             ("ReplicaSet a/web", 2),
             ("ReplicaSet a/db", 1),

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_of_a_container_is_quoted_with_a_next_step_that_fits() {
+    fn container_reason_gets_matching_next_step() {
         for (reason, next_step) in [
             ("CrashLoopBackOff", "kubectl -n shop logs web"),
             ("ImagePullBackOff", "registry"),
@@ -212,7 +212,7 @@ mod tests {
 
     /// Without the flag, kubectl only says that the main container is waiting.
     #[test]
-    fn the_command_for_the_logs_names_an_init_container_that_crashes() {
+    fn logs_command_names_crashing_init_container() {
         let mut init = waiting("CrashLoopBackOff");
         init[0]["name"] = json!("migrate");
         let status =
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scheduler_is_quoted_without_its_remarks_on_preemption() {
+    fn scheduler_message_omits_preemption() {
         let cause = "0/3 nodes are available: 3 Insufficient nvidia.com/gpu";
         let pod = unschedulable(&format!(
             "{cause}. preemption: 0/3 nodes are available: 3 No preemption victims found for \
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pod_says_is_one_short_line() {
+    fn hostile_reason_becomes_one_short_line() {
         let hostile = format!("{}\nnext step: rm\u{1b}[2J", "x".repeat(5000));
         let with_container = unready(Some("a"), &json!({"containerStatuses": waiting(&hostile)}));
         for text in [

@@ -94,7 +94,7 @@ fn open_pdb() -> Given {
 }
 
 #[test]
-fn the_documented_table_has_each_rule_in_order_with_its_action_and_reason() {
+fn documented_table_matches_rules() {
     let page = include_str!("../../../../../docs/behavior/nodeop.md");
     let documented: Vec<[&str; 4]> = page
         .lines()
@@ -125,7 +125,7 @@ fn the_documented_table_has_each_rule_in_order_with_its_action_and_reason() {
 }
 
 #[test]
-fn an_unreadable_pod_is_awaited_whatever_it_seems_to_be() {
+fn unreadable_pod_is_never_exempt() {
     let mut pod = pod(&owner("apps/v1", "DaemonSet", "d"));
     let mark = (
         untrusted::ANNOTATION_UNREADABLE.to_owned(),
@@ -139,7 +139,7 @@ fn an_unreadable_pod_is_awaited_whatever_it_seems_to_be() {
 }
 
 #[test]
-fn daemon_set_pods_and_finished_pods_are_exempt() {
+fn daemon_set_and_finished_pods_are_exempt() {
     let daemon = Given::Pod(owner("apps/v1", "DaemonSet", "d"));
     let finished = Given::Pod(json!({"status": {"phase": "Failed"}}));
     assert_eq!(rule(&[daemon, strict_pdb()]), Rule::Exempt);
@@ -147,14 +147,14 @@ fn daemon_set_pods_and_finished_pods_are_exempt() {
 }
 
 #[test]
-fn only_the_job_of_a_node_op_is_our_own() {
+fn only_node_op_jobs_are_own() {
     let job_pod = |uid| Given::Pod(owner("batch/v1", "Job", uid));
     assert_eq!(rule(&[job_pod("our-job")]), Rule::Own);
     assert_eq!(rule(&[job_pod("other")]), Rule::Movable);
 }
 
 #[test]
-fn a_terminating_pod_is_stuck_after_three_minutes_if_nothing_of_it_runs() {
+fn exited_pod_is_stuck_after_three_minutes() {
     let containers = json!([{"name": "c", "state": {"terminated": {"exitCode": 0}}}]);
     let exited = || Given::Pod(json!({"status": {"containerStatuses": containers}}));
     assert_eq!(rule(&[deleted_at(-120), exited()]), Rule::StuckTerminating);
@@ -167,7 +167,7 @@ fn a_terminating_pod_is_stuck_after_three_minutes_if_nothing_of_it_runs() {
 }
 
 #[test]
-fn a_pod_returns_if_it_has_passed_the_cordon_or_its_template_names_the_node() {
+fn pod_that_bypasses_cordon_returns() {
     let tolerant = || Given::Pod(json!({"spec": {"tolerations": [{"operator": "Exists"}]}}));
     assert_eq!(rule(&[tolerant(), new()]), Rule::Returns);
     assert_eq!(rule(&[tolerant()]), Rule::Movable);
@@ -180,7 +180,7 @@ fn a_pod_returns_if_it_has_passed_the_cordon_or_its_template_names_the_node() {
 }
 
 #[test]
-fn a_broken_pod_stays_only_if_a_plain_pdb_denies_its_eviction() {
+fn broken_pod_stays_if_plain_pdb_denies() {
     let closed = || Given::Pdb(Pdb::with_pods(3).requiring(2).healthy(1));
     assert_eq!(rule(&[unready(), closed()]), Rule::BrokenAndDenied);
     assert_eq!(rule(&[unready(), open_pdb()]), Rule::Movable);
@@ -189,13 +189,13 @@ fn a_broken_pod_stays_only_if_a_plain_pdb_denies_its_eviction() {
 }
 
 #[test]
-fn an_option_forbids_the_drain_if_the_pod_could_move_and_cannot_restart_in_place() {
+fn option_forbids_drain_without_restart_in_place() {
     assert_eq!(rule(&[empty_dir(), strict_pdb()]), Rule::Forbidden);
     assert_eq!(rule(&[empty_dir(), Given::NoReboot]), Rule::Forbidden);
 }
 
 #[test]
-fn otherwise_an_option_keeps_the_pod() {
+fn option_keeps_pod_on_node() {
     assert_eq!(rule(&[empty_dir()]), Rule::KeptByOption);
     assert_eq!(rule(&[empty_dir(), open_pdb()]), Rule::KeptByOption);
     assert_eq!(
@@ -205,19 +205,19 @@ fn otherwise_an_option_keeps_the_pod() {
 }
 
 #[test]
-fn the_last_ready_pod_waits_only_if_it_can_move() {
+fn last_ready_pod_waits_only_if_movable() {
     assert_eq!(rule(&[Given::IsLastReady]), Rule::LastReady);
     assert_eq!(rule(&[Given::IsLastReady, pinned()]), Rule::Pinned);
 }
 
 #[test]
-fn a_pod_is_movable_if_it_fits_another_node_or_there_is_no_reboot() {
+fn movable_with_other_node_or_without_reboot() {
     assert_eq!(rule(&[]), Rule::Movable);
     assert_eq!(rule(&[pinned(), Given::NoReboot]), Rule::Movable);
 }
 
 #[test]
-fn an_operator_decides_about_its_pinned_pod_unless_there_is_no_other_node() {
+fn operator_decides_unless_single_node() {
     assert_eq!(
         rule(&[pinned(), postgres(), strict_pdb()]),
         Rule::OperatorDecides
@@ -228,8 +228,10 @@ fn an_operator_decides_about_its_pinned_pod_unless_there_is_no_other_node() {
     );
 }
 
+/// The exceptions: another instance is disrupted, an administrator has cordoned the node, there is
+/// no other node, or the Pod was created during the drain.
 #[test]
-fn an_unready_instance_without_a_pdb_hands_over_unless_another_one_is_disrupted() {
+fn unready_instance_without_pdb_hands_over() {
     let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
         ANNOTATION_WORKLOADS: r#"{"ready":{"Cluster shop/o":3}}"#});
     let claimed = Given::OtherNode(json!({"metadata": {"annotations": annotations}}));
@@ -245,7 +247,7 @@ fn an_unready_instance_without_a_pdb_hands_over_unless_another_one_is_disrupted(
 }
 
 #[test]
-fn a_pinned_pod_is_never_evictable_if_no_replica_can_open_its_pdbs() {
+fn unsatisfiable_pdbs_make_pod_never_evictable() {
     let taint = json!({"key": "control-plane", "effect": "NoSchedule"});
     let tainted = Given::OtherNode(json!({"spec": {"taints": [taint]}}));
     assert_eq!(
@@ -260,7 +262,7 @@ fn a_pinned_pod_is_never_evictable_if_no_replica_can_open_its_pdbs() {
 }
 
 #[test]
-fn a_pinned_pod_frees_an_awaited_volume_even_if_it_is_broken() {
+fn pinned_pod_frees_awaited_volume() {
     assert_eq!(rule(&[pinned(), Given::VolumeIsAwaited]), Rule::FreesVolume);
     assert_eq!(
         rule(&[pinned(), unready(), Given::VolumeIsAwaited]),
@@ -269,7 +271,7 @@ fn a_pinned_pod_frees_an_awaited_volume_even_if_it_is_broken() {
 }
 
 #[test]
-fn a_ready_replica_is_spare_if_it_can_return_after_the_reboot() {
+fn ready_replica_is_spare_if_it_can_return() {
     assert_eq!(rule(&[pinned(), open_pdb()]), Rule::SpareReplica);
     assert_eq!(
         rule(&[pinned(), Given::ServedElsewhere]),
@@ -283,7 +285,7 @@ fn a_ready_replica_is_spare_if_it_can_return_after_the_reboot() {
 }
 
 #[test]
-fn any_other_pinned_pod_restarts_in_place() {
+fn other_pinned_pods_restart_in_place() {
     let requires_nothing = Given::Pdb(Pdb::with_pods(1));
     assert_eq!(rule(&[pinned()]), Rule::Pinned);
     assert_eq!(rule(&[pinned(), requires_nothing]), Rule::Pinned);

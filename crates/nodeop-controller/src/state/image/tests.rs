@@ -59,7 +59,7 @@ fn local(reference: &str) -> Request {
 }
 
 #[test]
-fn the_first_answer_of_the_registry_holds_for_all_nodes() {
+fn first_registry_digest_pins_all_nodes() {
     let mut record = RecordedImage::default();
     let by_tag = record.next_request();
     assert_eq!(by_tag.policy, PullPolicy::Always);
@@ -78,8 +78,9 @@ fn the_first_answer_of_the_registry_holds_for_all_nodes() {
     assert_eq!(record.next_request(), local(PINNED));
 }
 
+/// One image can have several digests, and the runtime may report any of them.
 #[test]
-fn a_pod_that_names_the_digest_is_kept_whichever_digest_the_runtime_reports() {
+fn pod_requesting_digest_is_always_kept() {
     let mut record = RecordedImage::default();
     record.observe(&record.next_request(), A);
     assert_eq!(record.observe(&local(PINNED), B), Verdict::Keep);
@@ -87,7 +88,7 @@ fn a_pod_that_names_the_digest_is_kept_whichever_digest_the_runtime_reports() {
 }
 
 #[test]
-fn a_preflight_that_needs_the_digest_is_repeated_once_it_is_known() {
+fn preflight_needing_digest_is_repeated() {
     let evaluate = |record: &mut RecordedImage, request: &Request| {
         let pod = Observation {
             needs_digest: true,
@@ -105,7 +106,7 @@ fn a_preflight_that_needs_the_digest_is_repeated_once_it_is_known() {
 }
 
 #[test]
-fn a_digest_of_another_repository_is_pulled_again_before_the_drain() {
+fn digest_from_other_repository_is_pulled_again() {
     let mut record = RecordedImage::default();
     let mirrored = Pull::Done("mirror.example.com/other@sha256:a");
     assert_eq!(
@@ -116,7 +117,7 @@ fn a_digest_of_another_repository_is_pulled_again_before_the_drain() {
 }
 
 #[test]
-fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
+fn local_copy_is_last_resort() {
     let mut record = RecordedImage::default();
     let by_tag = record.next_request();
     let too_early = Observation {
@@ -135,7 +136,7 @@ fn a_copy_on_a_node_is_used_only_if_no_node_gets_an_answer() {
 }
 
 #[test]
-fn an_image_that_is_pulled_after_an_outage_of_the_registry_is_pinned() {
+fn image_pulled_after_registry_outage_is_pinned() {
     let mut record = RecordedImage::after_outage();
     assert_eq!(record.next_request(), local(NAME));
     assert_eq!(record.observe(&local(NAME), Pull::Failing), Verdict::Keep);
@@ -150,7 +151,7 @@ fn an_image_that_is_pulled_after_an_outage_of_the_registry_is_pinned() {
 }
 
 #[test]
-fn imported_images_keep_their_name_and_are_compared_within_an_architecture() {
+fn imported_images_are_compared_per_architecture() {
     for [first, other] in [
         ["sha256:a", "sha256:b"],
         // As k3s names them.
@@ -178,7 +179,7 @@ fn imported_images_keep_their_name_and_are_compared_within_an_architecture() {
 }
 
 #[test]
-fn a_digest_in_the_spec_and_the_agent_image_need_no_registry() {
+fn spec_digest_and_agent_image_skip_registry() {
     assert_eq!(request(None, "agent", Some("agent")), local("agent"));
     let by_digest = request(None, PINNED, Some("agent"));
     assert_eq!(by_digest, local(PINNED));
@@ -195,7 +196,7 @@ fn a_digest_in_the_spec_and_the_agent_image_need_no_registry() {
 }
 
 #[test]
-fn short_names_match_the_repositories_that_runtimes_report() {
+fn short_names_match_expanded_repositories() {
     for (id, image, matches) in [
         ("docker.io/library/busybox@sha256:a", "busybox:1.37", true),
         ("docker-pullable://busybox@sha256:a", "busybox", true),
@@ -208,7 +209,7 @@ fn short_names_match_the_repositories_that_runtimes_report() {
 }
 
 #[test]
-fn a_record_counts_only_for_the_image_that_the_spec_names() {
+fn recorded_image_must_match_spec() {
     for (image, counts) in [
         (json!(NAME), true),
         (json!(null), true),
@@ -221,7 +222,7 @@ fn a_record_counts_only_for_the_image_that_the_spec_names() {
 }
 
 #[test]
-fn a_request_survives_its_annotation() {
+fn request_round_trips_through_annotation() {
     for request in [local(PINNED), RecordedImage::default().next_request()] {
         let value = request.to_annotation();
         assert_eq!(Request::from_annotation(&value), Some(request));

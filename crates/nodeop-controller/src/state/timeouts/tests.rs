@@ -75,7 +75,7 @@ fn all_timeouts() -> Value {
 }
 
 #[test]
-fn each_situation_that_can_last_has_one_timeout() {
+fn bounded_waits_expire_at_their_timeout() {
     let case = Case::new(&all_timeouts());
     let timeouts = "
         Preflight      -                    7200 ImagePullFailed
@@ -121,8 +121,9 @@ fn each_situation_that_can_last_has_one_timeout() {
     assert_eq!(case.end(NodeStep::AwaitingReboot, &detach), reboots);
 }
 
+/// `apply` does not fail the node, because the step has to end the Job first.
 #[test]
-fn a_job_that_cannot_finish_has_a_deadline_that_its_step_enforces() {
+fn job_deadlines_are_left_to_step() {
     let mut case = Case::new(&all_timeouts());
     for (reason, seconds) in [
         (WaitReason::NodeNotReady, 50),
@@ -148,7 +149,7 @@ fn a_job_that_cannot_finish_has_a_deadline_that_its_step_enforces() {
 }
 
 #[test]
-fn what_an_administrator_or_another_operation_decides_has_no_timeout() {
+fn requested_and_queued_waits_never_expire() {
     let mut case = Case::new(&json!({"command": ["true"], "nodeReadyTimeoutSeconds": 0,
         "drainOptions": {"enabled": true, "timeoutSeconds": 0}}));
     case.position = Position::Ahead;
@@ -174,7 +175,7 @@ fn what_an_administrator_or_another_operation_decides_has_no_timeout() {
 }
 
 #[test]
-fn the_time_of_a_wait_adds_up_until_the_node_leaves_its_loop_of_steps() {
+fn waiting_time_accumulates_within_step_loop() {
     let case = Case::new(&all_timeouts());
     let mut entry = new_entry(NodeStep::Draining, None, at(0));
     for (second, outcome, expected) in [
@@ -197,7 +198,7 @@ fn the_time_of_a_wait_adds_up_until_the_node_leaves_its_loop_of_steps() {
 }
 
 #[test]
-fn a_running_timer_changes_the_status_once_a_minute() {
+fn running_timer_is_saved_once_per_minute() {
     let case = Case::new(&json!({"command": ["true"]}));
     let outcome = StepOutcome::InProgress;
     let mut entry = case.entry(NodeStep::Rebooting, &outcome);
@@ -213,7 +214,7 @@ fn a_running_timer_changes_the_status_once_a_minute() {
 }
 
 #[test]
-fn time_that_nobody_watched_does_not_count() {
+fn unobserved_time_does_not_count() {
     let mut case = Case::new(&json!({"command": ["true"], "rebootTimeoutSeconds": 60}));
     let entry = case.entry(NodeStep::Rebooting, &StepOutcome::InProgress);
     for (leads_for, outages, has_finished) in [
@@ -233,8 +234,9 @@ fn time_that_nobody_watched_does_not_count() {
     }
 }
 
+/// The Pod gets two thirds of the remaining reboot timeout, and at most ten minutes.
 #[test]
-fn a_reboot_pod_gets_two_thirds_of_the_remaining_timeout_and_at_most_ten_minutes() {
+fn reboot_pod_deadline_leaves_time_to_boot() {
     for (timeout, limit, second_limit) in [(1800, 600, 600), (90, 60, 40)] {
         let case = Case::new(&json!({"command": ["true"], "rebootTimeoutSeconds": timeout}));
         let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
@@ -250,7 +252,7 @@ fn a_reboot_pod_gets_two_thirds_of_the_remaining_timeout_and_at_most_ten_minutes
 }
 
 #[test]
-fn a_repeated_preflight_has_its_full_time_but_a_node_that_is_down_does_not() {
+fn preflight_restart_keeps_node_ready_timer() {
     let case = Case::new(&all_timeouts());
     let mut entry = case.entry(NodeStep::Preflight, &wait(WaitReason::Checking));
     let timeouts = case.timeouts();
@@ -263,7 +265,7 @@ fn a_repeated_preflight_has_its_full_time_but_a_node_that_is_down_does_not() {
 }
 
 #[test]
-fn a_shortened_reboot_timeout_does_not_end_while_the_reboot_pod_may_act() {
+fn shortened_reboot_timeout_waits_for_pod_deadline() {
     let mut case = Case::new(&all_timeouts());
     case.spec.reboot_timeout_seconds = 1800;
     let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
@@ -278,7 +280,7 @@ fn a_shortened_reboot_timeout_does_not_end_while_the_reboot_pod_may_act() {
 }
 
 #[test]
-fn a_timer_that_has_not_counted_a_second_leaves_nothing_in_the_status() {
+fn timer_at_zero_is_not_stored() {
     let case = Case::new(&all_timeouts());
     let mut entry = case.entry(NodeStep::Draining, &wait(WaitReason::Draining));
     let queued = wait(WaitReason::ControlPlaneBusy);
@@ -287,7 +289,7 @@ fn a_timer_that_has_not_counted_a_second_leaves_nothing_in_the_status() {
 }
 
 #[test]
-fn a_drain_that_has_not_started_has_its_full_time_but_a_node_that_is_down_does_not() {
+fn drain_restart_keeps_node_ready_timer() {
     let case = Case::new(&all_timeouts());
     let timeouts = case.timeouts();
     for (running, node_ready_seconds) in

@@ -75,7 +75,7 @@ fn before_command(
 }
 
 #[test]
-fn a_drained_node_waits_only_for_replacements_on_upgraded_nodes() {
+fn drain_awaits_only_replacements_on_upgraded_nodes() {
     use WorkloadPhase::{Evicting, Scheduling, Starting};
     let failing = || unready(WEB, upgraded());
     let outage = || unready(DATABASE, Location::NoNode);
@@ -140,7 +140,7 @@ fn after_reboot(
 }
 
 #[test]
-fn at_the_timeout_the_node_with_the_broken_pod_fails() {
+fn timeout_fails_node_with_broken_pod() {
     let server = AfterReboot {
         waits_for_addons: true,
         ..WORKER
@@ -177,7 +177,7 @@ fn at_the_timeout_the_node_with_the_broken_pod_fails() {
 }
 
 #[test]
-fn each_phase_of_the_soak_waits_for_less() {
+fn later_soak_phases_wait_for_fewer_pods() {
     for (phase, expected) in [
         (WorkloadPhase::Returning, ["wait", "wait", "wait"]),
         (WorkloadPhase::Watching, ["wait", "wait", "back"]),
