@@ -174,7 +174,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reports whether only some nodes may run the Pods of an OSArtifact.
+    /// Returns `true` if only some nodes may run the Pods of an OSArtifact.
     pub(crate) fn restricts_nodes(&self) -> bool {
         !self.node_selector.is_empty() || self.affinity.is_some()
     }

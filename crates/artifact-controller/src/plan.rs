@@ -90,12 +90,12 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Reports whether an image is built, and not only used.
+    /// Returns `true` if an image is built, and not only used.
     pub(crate) fn builds_image(&self) -> bool {
         !matches!(self.source, Source::Image(_))
     }
 
-    /// Reports whether bundles, an overlay or release file changes alter the root file system.
+    /// Returns `true` if bundles, an overlay or release file changes alter the root file system.
     pub(crate) fn has_changes(&self) -> bool {
         let files = &self.files;
         !self.bundles().is_empty()
@@ -125,7 +125,7 @@ impl Plan {
             .flatten()
     }
 
-    /// Reports whether the image gets the signed files, so that it upgrades Trusted Boot nodes.
+    /// Returns `true` if the image gets the signed files, so that it upgrades Trusted Boot nodes.
     pub(crate) fn pushes_signed_files(&self) -> bool {
         self.image.push && self.is_signed()
     }
@@ -139,29 +139,29 @@ impl Plan {
         }
     }
 
-    /// Reports whether the archived image has files that buildah has not put there.
+    /// Returns `true` if the archived image has files that buildah has not put there.
     pub(crate) fn needs_packing(&self) -> bool {
         self.archive.is_some()
             && (!self.builds_image() || self.has_changes() || self.pushes_signed_files())
     }
 
-    /// Reports whether any output is made from the root file system.
+    /// Returns `true` if any output is made from the root file system.
     pub(crate) fn needs_root(&self) -> bool {
         self.needs_packing() || !output_steps(&self.formats).is_empty()
     }
 
-    /// Reports whether any output is a disk image.
+    /// Returns `true` if any output is a disk image.
     pub(crate) fn builds_disk(&self) -> bool {
         output_steps(&self.formats).contains(&StepName::BuildCloudImage)
     }
 
-    /// Reports whether images are signed.
+    /// Returns `true` if images are signed.
     pub(crate) fn is_signed(&self) -> bool {
         output_steps(&self.formats).contains(&StepName::BuildUki)
     }
 
-    /// Reports whether the build needs a node of the image's architecture: it runs binaries of the
-    /// image, or signs images, which AuroraBoot does only for the architecture of its node.
+    /// Returns `true` if the build needs a node of the image's architecture: it runs binaries of
+    /// the image, or signs images, which AuroraBoot does only for the architecture of its node.
     pub(crate) fn needs_architecture(&self) -> bool {
         self.builds_image() || self.is_signed()
     }
@@ -187,8 +187,10 @@ impl Plan {
 
     /// Returns the volume with the keys that sign images.
     pub(crate) fn keys_volume(&self) -> Option<&str> {
-        let uki = self.files.uki.as_ref().filter(|_| self.is_signed());
-        uki?.keys_volume.as_deref()
+        if !self.is_signed() {
+            return None;
+        }
+        self.files.uki.as_ref()?.keys_volume.as_deref()
     }
 
     /// Returns the user's volume for large temporary files. `None` means the node's disk.
@@ -197,7 +199,7 @@ impl Plan {
         self.files.rootfs_volume.as_ref().or(storage)
     }
 
-    /// Reports whether the step's errors may quote values from a Secret: buildah quotes the
+    /// Returns `true` if the step's errors may quote values from a Secret: buildah quotes the
     /// instruction that failed. Redaction misses a value that was transformed, so the instruction
     /// stays out of the status.
     pub(crate) fn may_quote_secrets(&self, step: StepName) -> bool {
@@ -248,14 +250,19 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         archive = Some(archive_name(name.unwrap_or_else(|| artifact.name_any()))?);
         formats.insert(0, Format::Image);
     }
-    let options = image.build_options.take().filter(|_| builds_image);
+    if !builds_image {
+        image.build_options = None;
+    }
+    let options = image.build_options.take();
     let conversion = conversion(options, &mut files, settings, &steps)?;
 
     let has_disk = steps.contains(&StepName::BuildCloudImage);
     let is_signed = steps.contains(&StepName::BuildUki);
     // The build must not wait for a Secret that it does not use.
     let uses_config = files.iso || has_disk || is_signed;
-    files.cloud_config_ref.take_if(|_| !uses_config);
+    if !uses_config {
+        files.cloud_config_ref = None;
+    }
     if is_signed {
         let uki = files.uki.get_or_insert_default();
         if uki.keys_volume.is_none() && settings.keys_secret.is_none() {
@@ -510,9 +517,12 @@ fn built_name(image: &ImageSpec) -> Result<Option<String>, InvalidSpec> {
 /// Returns the name of a built image with its tag.
 fn archive_name(name: String) -> Result<String, InvalidSpec> {
     let path = name.split_once('/').map_or(&*name, |(_, path)| path);
-    let mut before_tag = path.chars().take_while(|character| *character != ':');
+    let has_upper_case = path
+        .chars()
+        .take_while(|character| *character != ':')
+        .any(|letter| letter.is_ascii_uppercase());
     // buildah would reject such a name only when the image is complete.
-    let is_valid = !name.contains('@') && !before_tag.any(|letter| letter.is_ascii_uppercase());
+    let is_valid = !name.contains('@') && !has_upper_case;
     if !is_reference(&name) || !is_valid {
         return invalid(format!(
             "{name:?} cannot be the name of a built image. Write, for example, \

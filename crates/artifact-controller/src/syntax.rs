@@ -3,7 +3,7 @@
 /// Maximum length: a registry host, 255 for the path, 128 for the tag, and a digest.
 const MAX_REFERENCE_LENGTH: usize = 1024;
 
-/// Reports whether the text is only an image reference: without whitespace, quotes, `$` (which a
+/// Returns `true` if the text is only an image reference: without whitespace, quotes, `$` (which a
 /// Dockerfile would replace) and a leading `-` (which a tool would read as a flag).
 pub(crate) fn is_reference(text: &str) -> bool {
     let plain =
@@ -16,7 +16,7 @@ pub(crate) fn is_reference(text: &str) -> bool {
         && text.split('/').rev().skip(1).all(has_port_or_no_colon)
 }
 
-/// Reports whether a colon in a part before the last `/` only precedes a port. Tools would read
+/// Returns `true` if a colon in a part before the last `/` only precedes a port. Tools would read
 /// `dir:/etc` as a local directory.
 fn has_port_or_no_colon(part: &str) -> bool {
     part.ends_with(']')
@@ -37,7 +37,7 @@ pub(crate) fn with_registry(text: &str) -> String {
     }
 }
 
-/// Reports whether kairos-init accepts the text as a version: a semantic one with one to three
+/// Returns `true` if kairos-init accepts the text as a version: a semantic one with one to three
 /// numbers, with or without a leading `v`.
 pub(crate) fn is_version(text: &str) -> bool {
     let text = text.strip_prefix('v').unwrap_or(text);
@@ -50,8 +50,10 @@ pub(crate) fn is_version(text: &str) -> bool {
             && (part.len() == 1 || !part.starts_with('0'))
     };
     let is_identifier = |word: &str| {
-        let mut bytes = word.bytes();
-        !word.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        !word.is_empty()
+            && word
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     let are_identifiers =
         |text: Option<&str>| text.is_none_or(|text| text.split('.').all(is_identifier));
@@ -68,7 +70,7 @@ fn split(text: &str, at: char) -> (&str, Option<&str>) {
     }
 }
 
-/// Reports whether the text is one word that neither a shell nor a tool interprets.
+/// Returns `true` if the text is one word that neither a shell nor a tool interprets.
 pub(crate) fn is_word(text: &str) -> bool {
     let plain = |character: char| character.is_ascii_alphanumeric() || "._+-".contains(character);
     text.chars().all(plain) && text.starts_with(|first: char| first.is_ascii_alphanumeric())

@@ -88,7 +88,6 @@ pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
     }
 }
 
-/// Reports whether the Node is Ready.
 pub(crate) fn is_ready(node: &Node) -> bool {
     node.status
         .iter()
@@ -101,7 +100,7 @@ pub(crate) fn failures(node: &Node) -> u32 {
     last_detection(node).map_or(0, |last| last.failures)
 }
 
-/// Reports whether the labeller is disabled for this Node.
+/// Returns `true` if the labeller is disabled for this Node.
 pub(crate) fn is_disabled(node: &Node) -> bool {
     let value = node.labels().get(LABEL_MANAGED);
     value.is_some_and(|value| value == VALUE_FALSE)

@@ -59,7 +59,7 @@ impl<K> Namespaced for K where
 {
 }
 
-/// Returns None if the object was changed or deleted since it was read.
+/// Returns `None` if the object was changed or deleted since it was read.
 pub fn unless_changed<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.is_stale() => Ok(None),
@@ -300,8 +300,8 @@ impl Requests {
         }
     }
 
-    /// Writes what `after` changes in the object's status. Returns None if the object has changed
-    /// since it was read, or is gone: observe and decide again.
+    /// Patches the object's status to `after`. Returns `None` if the object was changed or deleted
+    /// since it was read, in which case the caller must observe and decide again.
     pub async fn write_status<K: Namespaced + HasStatus<Status: Serialize>>(
         &self,
         object: &K,

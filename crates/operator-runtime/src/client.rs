@@ -187,32 +187,35 @@ impl ApiError {
         Some((ErrorKind::from_status(status), status.message.as_str()))
     }
 
-    /// Reports whether the API server answered with this kind of error.
+    /// Returns `true` if the API server answered with this kind of error.
     pub fn is(&self, kind: ErrorKind) -> bool {
         self.status().map(ErrorKind::from_status) == Some(kind)
     }
 
-    /// Reports whether RBAC, admission or validation has denied the request.
+    /// Returns `true` if RBAC, admission or validation has denied the request.
     pub fn is_denied(&self) -> bool {
         self.is(ErrorKind::BadRequest)
             || self.is(ErrorKind::Forbidden)
             || self.is(ErrorKind::Unprocessable)
     }
 
-    /// Reports whether the object was changed or deleted since it was read.
+    /// Returns `true` if the object was changed or deleted since it was read.
     pub fn is_stale(&self) -> bool {
         self.is(ErrorKind::NotFound) || self.is(ErrorKind::Conflict)
     }
 
-    /// Reports whether the API server found the object itself invalid, so that only an edit helps.
-    /// What a webhook or a policy denies may be allowed later.
+    /// Returns `true` if the API server found the object itself invalid, so that only an edit
+    /// helps. What a webhook or a policy denies may be allowed later.
     pub fn is_invalid(&self) -> bool {
         self.status().is_some_and(|status| {
-            let mut causes = status.details.iter().flat_map(|details| &details.causes);
+            let has_policy_cause = status
+                .details
+                .iter()
+                .flat_map(|details| &details.causes)
+                .any(|cause| cause.reason.is_empty());
             // The cause of a policy has no reason, and most webhooks deny with 400 and no reason.
             // Source: `pkg/admission/plugin/policy/validating/dispatcher.go` in k8s.io/apiserver.
-            matches!(status.reason.as_str(), "BadRequest" | "Invalid")
-                && !causes.any(|cause| cause.reason.is_empty())
+            matches!(status.reason.as_str(), "BadRequest" | "Invalid") && !has_policy_cause
         })
     }
 }

@@ -8,7 +8,7 @@ pub fn find<'a>(conditions: &'a [Condition], name: &str) -> Option<&'a Condition
     conditions.iter().find(|condition| condition.type_ == name)
 }
 
-/// Reports whether the condition of that type is True.
+/// Returns `true` if the condition of that type is True.
 pub fn is_true(conditions: &[Condition], name: &str) -> bool {
     find(conditions, name).is_some_and(|condition| condition.status == "True")
 }

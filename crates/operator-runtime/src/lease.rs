@@ -60,7 +60,7 @@ impl Leadership {
         }
     }
 
-    /// Reports whether this process leads: false as soon as its term has run out.
+    /// Returns `true` if this process is the leader and its term has not expired.
     pub fn is_leading(&self) -> bool {
         self.0.borrow().is_some_and(|end| Instant::now() < end)
     }
@@ -74,7 +74,7 @@ pub(crate) struct ObservedLease {
     name: String,
     /// Deadline of each request.
     limit: Duration,
-    /// None if there is no such Lease.
+    /// The resourceVersion, or `None` if the Lease does not exist.
     version: Option<u64>,
     spec: LeaseSpec,
     /// Until then, its holder may consider itself the leader.
@@ -258,7 +258,11 @@ impl LeaseHolder {
         }
 
         let now = Some(MicroTime(Timestamp::now()));
-        let acquired_at = before.acquire_time.clone().filter(|_| is_own);
+        let acquired_at = if is_own {
+            before.acquire_time.clone()
+        } else {
+            None
+        };
         let transitions = before.lease_transitions.unwrap_or(0);
         let spec = LeaseSpec {
             holder_identity: Some(self.identity.clone()),
@@ -277,7 +281,8 @@ impl LeaseHolder {
         Ok(Attempt::Accepted)
     }
 
-    /// Reports whether this process has written the Lease, or an earlier one of the same name.
+    /// Returns `true` if the Lease names this process, or an earlier process with the same
+    /// identity.
     fn is_own(&self) -> bool {
         holder(&self.own.spec) == self.identity
     }

@@ -3,8 +3,8 @@
 
 use serde_json::{Map, Value};
 
-/// Returns the merge patch from one value to another, or None if they are equal. Lists are replaced
-/// as a whole.
+/// Returns the merge patch from one value to another, or `None` if they are equal. Lists are
+/// replaced as a whole.
 pub fn difference(before: &Value, after: &Value) -> Option<Value> {
     if before == after {
         return None;

@@ -42,8 +42,8 @@ pub fn truncate(text: &str, max: usize) -> String {
     format!("{}{MARK}", &text[..end])
 }
 
-/// Reports whether the text can be the name of an object in the path of a request. Check each name
-/// that others can write (in an annotation, a status, a Lease): `/` and `?` would change the
+/// Returns `true` if the text can be the name of an object in the path of a request. Check each
+/// name that others can write (in an annotation, a status, a Lease): `/` and `?` would change the
 /// request.
 pub fn is_object_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);

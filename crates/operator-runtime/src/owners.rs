@@ -6,12 +6,12 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt as _};
 
-/// Reports whether `owner` is one of the owners of `object`.
+/// Returns `true` if `owner` is one of the owners of `object`.
 pub fn is_owned_by<K: Resource<DynamicType = ()>>(object: &impl Resource, owner: &K) -> bool {
     reference_to(object, owner).is_some()
 }
 
-/// Reports whether `owner` is the owner of `object` that is marked as its controller.
+/// Returns `true` if `owner` is the owner of `object` that is marked as its controller.
 pub fn is_controlled_by<K: Resource<DynamicType = ()>>(object: &impl Resource, owner: &K) -> bool {
     reference_to(object, owner).is_some_and(|reference| reference.controller == Some(true))
 }

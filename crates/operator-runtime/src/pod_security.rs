@@ -6,7 +6,7 @@ use crate::client::ErrorKind;
 /// Source: `admission/admission.go` in k8s.io/pod-security-admission.
 const VIOLATION: &str = "violates PodSecurity";
 
-/// Reports whether the error with this code and message comes from Pod Security admission.
+/// Returns `true` if the error with this code and message comes from Pod Security admission.
 pub fn is_rejection(code: ErrorKind, message: &str) -> bool {
     code == ErrorKind::Forbidden && message.contains(VIOLATION)
 }

@@ -89,13 +89,18 @@ pub async fn run_controller<K, F>(
 fn span_of<K: Resource<DynamicType = ()>>(object: &K) -> Span {
     let metadata = object.meta();
     let kind = K::kind(&());
+    // All controllers log the name of a node in the field `node`.
+    let node = if kind == "Node" {
+        metadata.name.as_ref()
+    } else {
+        None
+    };
     tracing::error_span!(
         "reconcile",
         %kind,
         namespace = metadata.namespace,
         name = metadata.name,
-        // Lines about a node have this field in all controllers.
-        node = metadata.name.as_ref().filter(|_| kind == "Node"),
+        node,
     )
 }
 

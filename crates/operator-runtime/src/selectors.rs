@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-/// Reports whether a node may match both selectors, because they do not contradict each other about
-/// any label. A missing selector matches all nodes.
+/// Returns `true` if a node may match both selectors, because they do not contradict each other
+/// about any label. A missing selector matches all nodes.
 pub fn may_overlap(one: Option<&LabelSelector>, other: Option<&LabelSelector>) -> bool {
     let Some((one, other)) = one.zip(other) else {
         return true;
@@ -117,7 +117,10 @@ mod tests {
         assert_eq!(
             folded
                 .values()
-                .map(|it| (it.allowed.as_ref().unwrap().len(), it.forbidden.len()))
+                .map(|constraint| (
+                    constraint.allowed.as_ref().unwrap().len(),
+                    constraint.forbidden.len()
+                ))
                 .collect::<Vec<_>>(),
             [(1024, 1024)]
         );
@@ -130,7 +133,8 @@ mod tests {
         #[test]
         fn selectors_overlap_if_a_label_matches_both(one in expressions(), other in expressions()) {
             let labels = [None, Some(0), Some(1), Some(2), Some(3)];
-            let is_satisfiable = |all: &Expressions| labels.iter().any(|it| matches(all, *it));
+            let is_satisfiable =
+                |all: &Expressions| labels.iter().any(|label| matches(all, *label));
             if is_satisfiable(&one) && is_satisfiable(&other) {
                 prop_assert_eq!(
                     may_overlap(Some(&selector(&one)), Some(&selector(&other))),

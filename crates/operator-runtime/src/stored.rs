@@ -32,7 +32,8 @@ pub enum Stored<K> {
     Unreadable(Box<Unreadable>),
 }
 
-/// Returns the object, or the reason why it cannot be read. None if it does not exist.
+/// Returns the object, or the reason why it cannot be read. Returns `None` if the object does not
+/// exist.
 pub async fn read<K: Namespaced>(
     requests: &Requests,
     namespace: &str,
@@ -41,8 +42,8 @@ pub async fn read<K: Namespaced>(
     Ok(get::<K>(requests, namespace, name).await?.map(parse))
 }
 
-/// Like [`read`], for an object that a watch or an earlier request has shown. None also if another
-/// object has taken its name.
+/// Like [`read`], for an object that a watch or an earlier request has returned. Also returns
+/// `None` if an object with another UID now has the name.
 pub async fn read_again<K: Namespaced>(
     requests: &Requests,
     shown: &impl Resource,

@@ -56,7 +56,8 @@ pub fn as_stored<S: Serialize + DeserializeOwned>(status: S) -> S {
     }
 }
 
-/// Applies [`one_line`] to every message and warning in a status. Returns whether any has changed.
+/// Applies [`one_line`] to every message and warning in a status. Returns `true` if that changed
+/// the status.
 pub(crate) fn flatten_messages(status: &mut Value) -> bool {
     flatten_field("", status)
 }

@@ -61,8 +61,10 @@ pub async fn get_whole<T: Clone + DeserializeOwned + kube::Resource>(
 /// Lists all matching objects, or the first `params.limit` of them.
 pub async fn list<K: Untrusted>(api: &Api<K>, params: &ListParams) -> kube::Result<Vec<K>> {
     let limit = params.limit.and_then(|limit| usize::try_from(limit).ok());
-    let objects = stream(api, params).take(limit.unwrap_or(usize::MAX));
-    objects.try_collect().await
+    stream(api, params)
+        .take(limit.unwrap_or(usize::MAX))
+        .try_collect()
+        .await
 }
 
 /// Yields all matching objects one at a time, for lists that are too long to hold in memory.

@@ -100,7 +100,7 @@ pub(crate) fn volume_hash(artifact: &OSArtifact) -> String {
     short_hash(&[&serde_json::json!(artifact.spec.volume).to_string()])
 }
 
-/// Reports whether the PVC must outlive the OSArtifact.
+/// Returns `true` if the PVC must outlive the OSArtifact.
 pub(crate) fn is_retained(artifact: &OSArtifact) -> bool {
     let value = artifact.annotations().get(ANNOTATION_RETAIN);
     value.is_some_and(|value| value == VALUE_TRUE)
@@ -150,7 +150,9 @@ pub(crate) fn builder_pod(
     // An OSArtifact can only narrow the nodes that the settings allow, because a build has root on
     // its node.
     let mut labels = spec.node_selector.clone().unwrap_or_default();
-    labels.extend(arch.clone().filter(|_| plan.needs_architecture()));
+    if plan.needs_architecture() {
+        labels.extend(arch.clone());
+    }
     labels.extend(settings.node_selector.iter().cloned());
     // An image that turns out not to be a Kairos image is converted, which runs its binaries.
     let prefer_arch = || {

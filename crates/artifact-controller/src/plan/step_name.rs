@@ -88,7 +88,7 @@ impl StepName {
         }
     }
 
-    /// Reports whether the step accesses registries.
+    /// Returns `true` if the step accesses registries.
     pub(crate) fn accesses_registries(self) -> bool {
         matches!(
             self,

@@ -43,7 +43,9 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
         let customize = worker_command("customize");
         steps.push(step(StepName::Customize, &[], vec![customize]));
     }
-    if let Some(first_tool) = steps.get_mut(1).filter(|_| plan.scratch_volume().is_some()) {
+    if plan.scratch_volume().is_some()
+        && let Some(first_tool) = steps.get_mut(1)
+    {
         // A build that was killed leaves files there, which this build would mistake for its own.
         let clear = ["--clear", paths::SCRATCH].map(str::to_owned);
         first_tool.options.extend(clear);
@@ -88,13 +90,13 @@ impl Plan {
         self.archive.as_deref().unwrap_or(LOCAL_TAG)
     }
 
-    /// Reports whether the user's Dockerfile has a build context.
+    /// Returns `true` if the user's Dockerfile has a build context.
     fn has_context(&self) -> bool {
         let dockerfile = self.dockerfile.as_ref();
         dockerfile.is_some_and(|dockerfile| dockerfile.build_context_volume.is_some())
     }
 
-    /// Reports whether the image stays as the Dockerfile builds it, even if it is not a Kairos
+    /// Returns `true` if the image stays as the Dockerfile builds it, even if it is not a Kairos
     /// image.
     pub(crate) fn skips_conversion(&self) -> bool {
         self.source == Source::Dockerfile && !self.needs_root()

@@ -67,7 +67,7 @@ pub(super) fn ignored_args_warning(plan: &Plan) -> Option<String> {
     ))
 }
 
-/// Reports whether the generated Dockerfile declares this argument for a field of `buildOptions`.
+/// Returns `true` if the generated Dockerfile declares this argument for a field of `buildOptions`.
 fn is_option(plan: &Plan, name: &str) -> bool {
     matches!(plan.source, Source::Base(_))
         && generated::arguments(&plan.conversion)

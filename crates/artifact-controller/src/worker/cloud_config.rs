@@ -79,7 +79,7 @@ fn check_syntax(text: &str) -> Result<()> {
     }
 }
 
-/// Reports whether `users`, or a step of a stage, has a user in the group `admin`.
+/// Returns `true` if `users`, or a step of a stage, has a user in the group `admin`.
 fn has_admin(config: &Value) -> bool {
     let in_stages = items(&config["stages"])
         .flat_map(items)

@@ -26,8 +26,10 @@ pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
     File::open(path).ok()?.read_exact(&mut table).ok()?;
     let (header, entries) = table[BLOCK..].split_at(BLOCK);
     let partition = |wanted: &str| {
-        let mut entries = entries.chunks_exact(ENTRY_BYTES);
-        blocks(entries.find(|entry| name(entry) == wanted)?)
+        entries
+            .chunks_exact(ENTRY_BYTES)
+            .find(|entry| name(entry) == wanted)
+            .and_then(blocks)
     };
     let needed = if let Some(state) = partition(STATE) {
         state.end

@@ -16,9 +16,12 @@ const PREFIX: &str = "vmlinuz-";
 
 /// Returns the warning, if the system has several kernels.
 pub(super) fn warning(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
-    let names = match layout.built_archive().filter(|_| !plan.needs_root()) {
-        Some(archive) => file("read", &archive, names_in_image(&archive, DIRECTORY))?,
-        None => names_in_root(&layout.path(paths::ROOT)),
+    let names = if !plan.needs_root()
+        && let Some(archive) = layout.built_archive()
+    {
+        file("read", &archive, names_in_image(&archive, DIRECTORY))?
+    } else {
+        names_in_root(&layout.path(paths::ROOT))
     };
     let versions: Vec<&str> = names
         .iter()

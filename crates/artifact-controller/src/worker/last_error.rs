@@ -106,7 +106,7 @@ pub(crate) fn last_error(output: &str) -> Option<String> {
     Some(shorten(line, MAX_BYTES))
 }
 
-/// Reports whether the line has more than an exit status, which buildah repeats around its error.
+/// Returns `true` if the line has more than an exit status, which buildah repeats around its error.
 fn is_informative(line: &str) -> bool {
     let text = line.rsplit_once("msg=").map_or(line, |(_, text)| text);
     let is_exit_status = ["exit status ", "subprocess exited with status "]
@@ -116,13 +116,13 @@ fn is_informative(line: &str) -> bool {
     !line.is_empty() && !is_exit_status
 }
 
-/// Reports whether an error of AuroraBoot only follows from an earlier one: it ends in the exit
+/// Returns `true` if an error of AuroraBoot only follows from an earlier one: it ends in the exit
 /// status of a command, or is an item in its list of the steps that have failed.
 fn is_secondary_error(error: &str) -> bool {
     error.starts_with("* ") || error.contains("exit status ")
 }
 
-/// Reports whether buildah announces an instruction: `STEP 2/3: …`, or `[1/2] STEP 2/3: …`.
+/// Returns `true` if buildah announces an instruction: `STEP 2/3: …`, or `[1/2] STEP 2/3: …`.
 fn begins_instruction(line: &str) -> bool {
     line.split_once("STEP ").is_some_and(|(stage, rest)| {
         stage.chars().all(|sign| "[0123456789/] ".contains(sign))

@@ -57,7 +57,7 @@ pub(super) fn iso(layout: &Layout, plan: &Plan) -> Result<String> {
     Ok(warnings)
 }
 
-/// Reports whether a GRUB config has one of these commands, which spaces separate.
+/// Returns `true` if a GRUB config has one of these commands, which spaces separate.
 fn runs_any(config: &str, commands: &str) -> bool {
     config
         .lines()

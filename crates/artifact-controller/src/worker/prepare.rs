@@ -96,7 +96,9 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
 fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
     let rendered = plan.dockerfile.as_ref().map(|_| render(layout, plan));
     let (rendered, secrets) = rendered.transpose()?.unzip();
-    let (rendered, warning) = rendered.map(|it| (it.text, it.warning)).unzip();
+    let (rendered, warning) = rendered
+        .map(|rendered| (rendered.text, rendered.warning))
+        .unzip();
     let secrets = serde_json::to_vec(&secrets.unwrap_or_default())?;
     write(&layout.path(paths::SECRET_VALUES), secrets)?;
     let (base, instructions) = match &plan.source {
@@ -185,7 +187,7 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
     Ok((rendered, secrets))
 }
 
-/// Reports whether a line begins with `FROM`, unless it continues the line before or is text in a
+/// Returns `true` if a line begins with `FROM`, unless it continues the line before or is text in a
 /// here-document.
 fn has_from(dockerfile: &str) -> bool {
     let dockerfile = dockerfile.replace("\\\n", " ");
@@ -212,7 +214,7 @@ fn here_document(word: &str) -> Option<&str> {
         .then_some(delimiter)
 }
 
-/// Reports whether the first `FROM` has no image. A later one may be text in a here-document.
+/// Returns `true` if the first `FROM` has no image. A later one may be text in a here-document.
 fn has_empty_from(dockerfile: &str) -> bool {
     let dockerfile = dockerfile.replace("\\\n", " ");
     let arguments = dockerfile.lines().find_map(|line| {

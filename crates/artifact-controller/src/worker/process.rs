@@ -111,7 +111,11 @@ fn check_status<S: AsRef<OsStr>>(
         return Ok(());
     }
     // The last output of a tool that was killed is not the cause.
-    let last_error = last_error.filter(|_| status.signal().is_none());
+    let last_error = if status.signal().is_some() {
+        None
+    } else {
+        last_error
+    };
     let signal_code = status.signal().map(|signal| SIGNAL_EXIT_BASE + signal);
     let code = status.code().or(signal_code);
     Err(anyhow!(ToolError {

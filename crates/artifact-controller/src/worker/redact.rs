@@ -80,8 +80,10 @@ impl Redactor {
     pub(super) fn redact(&self, text: &str) -> String {
         let mut matches = Vec::new();
         for (secret, name) in &self.names {
-            let starts = text.match_indices(secret.as_str());
-            matches.extend(starts.map(|(start, _)| (start, start + secret.len(), name)));
+            matches.extend(
+                text.match_indices(secret.as_str())
+                    .map(|(start, _)| (start, start + secret.len(), name)),
+            );
         }
         matches.sort_by_key(|&(start, end, _)| (start, std::cmp::Reverse(end)));
         let mut redacted = String::new();

@@ -157,8 +157,8 @@ fn unlink(parent: &OwnedFd, name: &OsStr) -> Result<(), Errno> {
     }
 }
 
-/// Reports whether a root file system is a Kairos system. kairos-init writes a release file; older
-/// images only have a key in os-release.
+/// Returns `true` if a root file system is a Kairos system. kairos-init writes a release file;
+/// older images only have a key in os-release.
 pub(super) fn is_kairos(path: &Path) -> io::Result<bool> {
     let root = Root::open(path)?;
     let has = |file: &str, key: &str| -> io::Result<bool> {

@@ -90,7 +90,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Reports whether no other step follows.
+    /// Returns `true` if no other step follows.
     pub(super) fn is_last(&self) -> bool {
         self.finish_with.is_some()
     }

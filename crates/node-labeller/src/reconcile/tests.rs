@@ -304,7 +304,10 @@ async fn release_after(change: Value) -> Value {
     fixture.report(KAIROS);
     let mut change = Some(change);
     fixture.intercept(move |call, objects| {
-        let change = change.take_if(|_| call.method == "PATCH")?;
+        if call.method != "PATCH" {
+            return None;
+        }
+        let change = change.take()?;
         let node = objects.objects.get_mut(NODE).unwrap();
         node["metadata"]["resourceVersion"] = json!("changed");
         merge(node, &change);

@@ -81,11 +81,16 @@ impl Series {
     fn bytes(&self) -> usize {
         const PREFIX_AND_VALUE: usize = 32;
         const PUNCTUATION: usize = 4;
-        let labels = self.labels.0.iter().map(|(name, value)| {
-            let escapes = value.matches(['\\', '"', '\n']).count();
-            name.len() + value.len() + escapes + PUNCTUATION
-        });
-        self.gauge.name.len() + labels.sum::<usize>() + PREFIX_AND_VALUE
+        let label_bytes: usize = self
+            .labels
+            .0
+            .iter()
+            .map(|(name, value)| {
+                let escapes = value.matches(['\\', '"', '\n']).count();
+                name.len() + value.len() + escapes + PUNCTUATION
+            })
+            .sum();
+        self.gauge.name.len() + label_bytes + PREFIX_AND_VALUE
     }
 }
 

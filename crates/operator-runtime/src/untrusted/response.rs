@@ -297,7 +297,7 @@ impl<R: AsyncBufRead + Unpin> Scanner<R> {
     }
 
     /// Reads until the unconsumed part has doubled or grown by [`LARGE_VALUE_BYTES`], so that a
-    /// long value is not scanned after each chunk. Returns false if nothing was left to read.
+    /// long value is not scanned after each chunk. Returns `false` if nothing was left to read.
     async fn fill(&mut self) -> kube::Result<bool> {
         self.buffer.drain(..self.position);
         self.position = 0;

@@ -114,7 +114,11 @@ fn status_or_default<'de, D: Deserializer<'de>>(status: D) -> Result<OSArtifactS
 /// Exports the series of the OSArtifacts in this cache.
 pub(crate) fn export_artifacts(metrics: &metrics::Metrics, artifacts: Store<WatchedArtifact>) {
     metrics.describe_objects(&[&INFO, &START, &SIZE, &STEP], move || {
-        artifacts.state().iter().map(|it| describe(it)).collect()
+        artifacts
+            .state()
+            .iter()
+            .map(|artifact| describe(artifact))
+            .collect()
     });
 }
 
@@ -123,13 +127,20 @@ fn describe(artifact: &WatchedArtifact) -> ObjectSeries {
     let phase = status.phase.unwrap_or_default();
     let object = Labels::for_object(&artifact.metadata);
     let is_in_step = phase == ArtifactPhase::Building || reason(status) == BuildReason::BuildFailed;
-    let step = status.steps.last().filter(|_| is_in_step);
+    let step = if is_in_step {
+        status.steps.last()
+    } else {
+        None
+    };
     let info = object
         .clone()
         .with("phase", phase)
         .with("reason", reason(status).to_string())
         .with("step", step.map(|step| &step.name));
-    let start = status.steps.first().and_then(|it| it.started_at.as_ref());
+    let start = status
+        .steps
+        .first()
+        .and_then(|step| step.started_at.as_ref());
     let size = status
         .artifacts
         .iter()

@@ -164,7 +164,11 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     status.builder_pod_uid = pod.uid();
     status.builder_node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     status.steps = pod_status::started_steps(pod);
-    status.step = pod_status::current_step(pod).filter(|_| !status.steps.is_empty());
+    status.step = if status.steps.is_empty() {
+        None
+    } else {
+        pod_status::current_step(pod)
+    };
     let warnings: Vec<BuildWarning> = status
         .steps
         .iter()
@@ -187,7 +191,7 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     }
 }
 
-/// Reports whether a new Pod might get further. An edit of `nodeSelector` or `imagePullSecrets`
+/// Returns `true` if a new Pod might get further. An edit of `nodeSelector` or `imagePullSecrets`
 /// changes no file, so it does not interrupt a running build, but it may be what a stuck one needs.
 fn needs_replacement(observed: &Observed<'_>, plan: &Plan, pod: &Pod) -> bool {
     if pod_status::has_started(pod) {
@@ -199,10 +203,10 @@ fn needs_replacement(observed: &Observed<'_>, plan: &Plan, pod: &Pod) -> bool {
 /// Counts the loss of the builder Pod. The build restarts under the same name.
 fn count_interruption(decision: &mut Decision<'_>, name: &str) {
     let status = &decision.status;
-    let reported = status.message.clone();
-    let cause = reported
-        .filter(|_| status::reason(status) == BuildReason::Interrupted)
-        .unwrap_or_else(|| format!("The Pod {name} was deleted.{RESTARTS}"));
+    let cause = match &status.message {
+        Some(message) if status::reason(status) == BuildReason::Interrupted => message.clone(),
+        _ => format!("The Pod {name} was deleted.{RESTARTS}"),
+    };
     let count = status.interruptions.unwrap_or_default() + 1;
     if count > MAX_INTERRUPTIONS {
         let cause = cause.trim_end_matches(RESTARTS);

@@ -136,8 +136,8 @@ fn held_by_sidecar(
     job: &Job,
 ) -> Option<Progress> {
     let containers = &exporter.template.spec.as_ref()?.containers;
-    let pods = observed.pods_of(job);
-    let held: Vec<_> = pods
+    let held: Vec<_> = observed
+        .pods_of(job)
         .filter_map(|pod| Some((pod, pod_status::held_by_sidecar(pod, containers)?)))
         .collect();
     let (pod, latest) = held.iter().max_by_key(|(_, held)| held.since)?;

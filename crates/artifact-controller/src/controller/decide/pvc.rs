@@ -122,7 +122,7 @@ fn is_outdated(pvc: &PersistentVolumeClaim, artifact: &OSArtifact) -> bool {
     hash.is_some_and(|hash| *hash != objects::volume_hash(artifact))
 }
 
-/// Reports whether every field of `part` has the same value in `whole`.
+/// Returns `true` if every field of `part` has the same value in `whole`.
 fn contains(whole: &Value, part: &Value) -> bool {
     match part.as_object() {
         Some(fields) => fields

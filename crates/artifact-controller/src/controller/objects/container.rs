@@ -150,13 +150,14 @@ fn environment(plan: &Plan, step: StepName) -> Vec<EnvVar> {
 /// Returns lowercase copies of the proxy variables, unless they are set. apt, which runs in
 /// Dockerfiles, reads only those, and curl reads only `http_proxy`.
 fn proxies_in_lower_case(all: &[EnvVar]) -> impl Iterator<Item = EnvVar> {
-    let renamed = all.iter().map(|variable| EnvVar {
-        name: variable.name.to_lowercase(),
-        ..variable.clone()
-    });
-    renamed.filter(move |renamed| {
-        renamed.name.ends_with("_proxy") && all.iter().all(|other| other.name != renamed.name)
-    })
+    all.iter()
+        .map(|variable| EnvVar {
+            name: variable.name.to_lowercase(),
+            ..variable.clone()
+        })
+        .filter(move |renamed| {
+            renamed.name.ends_with("_proxy") && all.iter().all(|other| other.name != renamed.name)
+        })
 }
 
 fn resources(tool: Tool, settings: &Settings) -> ResourceRequirements {

@@ -351,7 +351,7 @@ fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
     // The sidecar only deletes.
     for container in containers[1..]
         .iter()
-        .filter(|it| it.restart_policy.is_none())
+        .filter(|container| container.restart_policy.is_none())
     {
         for path in &large {
             let innermost = container
@@ -382,7 +382,7 @@ fn every_step_that_creates_files_hides_the_cloud_config() {
         let pod = pod(&artifact("my", &spec));
         let mut hiding = containers(&pod);
         hiding.retain(|container| json!(container).to_string().contains("\"--hide\""));
-        let names: Vec<&str> = hiding.iter().map(|it| &*it.name).collect();
+        let names: Vec<&str> = hiding.iter().map(|container| &*container.name).collect();
         assert_eq!(names, steps);
     }
 }
@@ -398,13 +398,13 @@ fn a_sidecar_clears_a_scratch_volume_even_if_the_pod_ends_between_two_steps() {
     assert!(
         mounts
             .iter()
-            .any(|it| it.name == "s" && it.sub_path.is_none())
+            .any(|mount| mount.name == "s" && mount.sub_path.is_none())
     );
     let without = pod(&artifact("my", "{imageName: a, iso: true}"));
     assert!(
         containers(&without)
             .iter()
-            .all(|it| it.restart_policy.is_none())
+            .all(|container| container.restart_policy.is_none())
     );
 }
 

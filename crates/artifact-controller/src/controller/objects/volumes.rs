@@ -145,7 +145,7 @@ fn projected(name: &str, sources: Vec<VolumeProjection>) -> Volume {
     }
 }
 
-/// Reports whether the step accesses registries and has pull Secrets. buildah fails if its
+/// Returns `true` if the step accesses registries and has pull Secrets. buildah fails if its
 /// credentials file does not exist.
 pub(super) fn uses_pull_secrets(plan: &Plan, step: StepName) -> bool {
     !plan.pull_secrets.is_empty() && step.accesses_registries()

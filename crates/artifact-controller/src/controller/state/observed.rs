@@ -74,7 +74,7 @@ impl Observed<'_> {
         self.artifact.annotations().get(ANNOTATION_RETRY)
     }
 
-    /// Reports whether the spec has changed since the status was written.
+    /// Returns `true` if the spec has changed since the status was written.
     pub(crate) fn is_spec_edited(&self) -> bool {
         let status = self.artifact.status.as_ref();
         status.and_then(|status| status.observed_generation) != self.artifact.metadata.generation
@@ -113,7 +113,7 @@ impl Observed<'_> {
         })
     }
 
-    /// Reports whether the PVC certainly holds no data. The phase alone does not show that: it is
+    /// Returns `true` if the PVC certainly holds no data. The phase alone does not show that: it is
     /// written after the binding, and a PVC restored from a backup starts as `Pending`.
     pub(crate) fn is_pvc_never_bound(&self) -> bool {
         self.unbound_pvc().is_some_and(|pvc| {
@@ -129,7 +129,10 @@ impl Observed<'_> {
     /// Returns since when no container of an unfinished Pod has run, if that is longer than a
     /// normal start.
     pub(crate) fn stalled_since(&self, pod: &Pod) -> Option<Timestamp> {
-        let since = pod_status::idle_since(pod).filter(|_| !pod_status::is_terminal(pod))?;
+        if pod_status::is_terminal(pod) {
+            return None;
+        }
+        let since = pod_status::idle_since(pod)?;
         (self.now.duration_since(since) >= NORMAL_START).then_some(since)
     }
 

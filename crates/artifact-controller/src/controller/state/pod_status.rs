@@ -33,17 +33,17 @@ pub(crate) fn phase(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.phase.as_deref()
 }
 
-/// Reports whether none of the Pod's containers will run again.
+/// Returns `true` if none of the Pod's containers will run again.
 pub(crate) fn is_terminal(pod: &Pod) -> bool {
     matches!(phase(pod), Some("Succeeded" | "Failed"))
 }
 
-/// Reports whether a container of the Pod is running or has run.
+/// Returns `true` if a container of the Pod is running or has run.
 pub(crate) fn has_started(pod: &Pod) -> bool {
     statuses(pod).any(|status| is_running(status) || terminated(status).is_some())
 }
 
-/// Reports whether the Pod or its main container has failed. An injected sidecar keeps the Pod in
+/// Returns `true` if the Pod or its main container has failed. An injected sidecar keeps the Pod in
 /// phase Running.
 pub(crate) fn has_failed(pod: &Pod, main_container: &str) -> bool {
     let exit = status_of(pod, main_container).and_then(terminated);
@@ -213,7 +213,10 @@ pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<Hel
     if is_terminal(pod) || !has_succeeded && restart_policy != Some("Never") {
         return None;
     }
-    let finished = exits.iter().filter_map(|exit| exit.finished_at.as_ref());
+    let last_exit = exits
+        .iter()
+        .filter_map(|exit| exit.finished_at.as_ref())
+        .max()?;
     Some(HeldBySidecar {
         sidecar: &pod
             .status
@@ -223,7 +226,7 @@ pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<Hel
             .flatten()
             .find(|status| is_running(status))?
             .name,
-        since: finished.max()?.0,
+        since: last_exit.0,
         has_succeeded,
     })
 }

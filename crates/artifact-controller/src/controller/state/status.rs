@@ -120,12 +120,12 @@ pub(crate) fn set_warnings(
     status.warnings.sort_by_key(|warning| warning.reason as u8);
 }
 
-/// Reports whether the current build has produced its files.
+/// Returns `true` if the current build has produced its files.
 pub(crate) fn is_built(status: &OSArtifactStatus) -> bool {
     conditions::is_true(&status.conditions, types::BUILT)
 }
 
-/// Reports whether the files of a finished build were deleted with the controller's PVC.
+/// Returns `true` if the files of a finished build were deleted with the controller's PVC.
 pub(crate) fn are_files_lost(artifact: &OSArtifact, status: &OSArtifactStatus) -> bool {
     artifact.spec.own_volume().is_none() && status.claim_name.is_none()
 }

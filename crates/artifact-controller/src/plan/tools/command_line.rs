@@ -43,7 +43,7 @@ impl CommandLine {
 pub(crate) struct Pull<'a> {
     /// The architecture of the image. `None` means the architecture of the node.
     pub(crate) arch: Option<&'a str>,
-    /// True if registries without TLS, or with certificates from an unknown CA, are allowed.
+    /// Whether registries without TLS, or with certificates from an unknown CA, are allowed.
     pub(crate) insecure: bool,
     /// File with the credentials, if there are any.
     pub(crate) auth_file: Option<&'a str>,

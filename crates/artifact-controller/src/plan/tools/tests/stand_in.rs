@@ -14,7 +14,8 @@ const SCRIPT: &str = concat!(
     "/../../e2e/tests/data/stand-in-kairos-init.sh"
 );
 
-/// Reports whether the script accepts these arguments. Panics if it rejects them but writes files.
+/// Returns `true` if the script accepts these arguments. Panics if it rejects them but writes
+/// files.
 fn script_accepts(args: &[String]) -> bool {
     let directory = tempfile::tempdir().unwrap();
     let status = Command::new("sh")
@@ -30,7 +31,7 @@ fn script_accepts(args: &[String]) -> bool {
     status.success()
 }
 
-/// Reports whether the arguments are accepted. Panics if script and table disagree.
+/// Returns `true` if the arguments are accepted. Panics if script and table disagree.
 fn is_accepted(args: &[String]) -> bool {
     let command: Vec<String> = ["kairos-init".to_owned()]
         .into_iter()
