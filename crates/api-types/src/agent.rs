@@ -106,12 +106,12 @@ pub enum UpgradeStage {
 }
 
 impl UpgradeStage {
-    /// Reports whether the active system is written. Otherwise the recovery system is.
+    /// Returns `true` if the active system is written. Otherwise the recovery system is.
     pub fn writes_active(self) -> bool {
         matches!(self, Self::Active | Self::ActiveBeforeRecovery)
     }
 
-    /// Reports whether the preflight checks the recovery partition.
+    /// Returns `true` if the preflight checks the recovery partition.
     pub fn checks_recovery(self) -> bool {
         self != Self::Active
     }
@@ -140,7 +140,7 @@ pub enum SkipPolicy {
 }
 
 impl UpgradeOptions {
-    /// Reports whether the failure of this check does not stop the upgrade. An upgrade that skips
+    /// Returns `true` if the failure of this check does not stop the upgrade. An upgrade that skips
     /// no node, or is reverted, may downgrade them too.
     pub fn allows(&self, check: OverridableCheck) -> bool {
         self.allow.contains(&check)

@@ -60,14 +60,14 @@ impl Reason {
         }
     }
 
-    /// Reports whether the operation needs a person, now or if this reason lasts.
+    /// Returns `true` if the operation needs a person, now or if this reason lasts.
     pub fn needs_attention(self) -> bool {
         self.attention() != Attention::NotNeeded
     }
 }
 
 impl NodeReason {
-    /// Reports whether a wait with this reason needs a person if it lasts. False for results and
+    /// Returns `true` if a wait with this reason needs a person if it lasts. False for results and
     /// warnings, which are no waits.
     pub fn needs_attention(self) -> bool {
         match self {
@@ -126,10 +126,10 @@ mod tests {
     #[test]
     fn a_reason_means_the_same_for_an_operation_and_for_a_node() {
         for reason in Reason::iter() {
-            let of_node: NodeReason = serde_json::from_value(reason.as_str().into()).unwrap();
-            if of_node != NodeReason::Unknown {
+            let node_reason: NodeReason = serde_json::from_value(reason.as_str().into()).unwrap();
+            if node_reason != NodeReason::Unknown {
                 assert_eq!(
-                    of_node.needs_attention(),
+                    node_reason.needs_attention(),
                     reason.needs_attention(),
                     "{reason}"
                 );

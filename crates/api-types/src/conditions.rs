@@ -33,7 +33,7 @@ pub mod types {
     pub const PROGRESSING: &str = "Progressing";
 }
 
-/// Reports whether a NodeOp or NodeOpUpgrade with these conditions is finished.
+/// Returns `true` if a NodeOp or NodeOpUpgrade with these conditions is finished.
 pub fn has_finished(conditions: &[Condition]) -> bool {
     let ends = [types::COMPLETE, types::FAILED];
     conditions

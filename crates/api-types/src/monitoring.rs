@@ -38,11 +38,11 @@ impl RolloutState {
         let is_true = |name: &str| find(name).is_some_and(|known| known.status == "True");
         // While all nodes in progress are held up, only this condition has their reason.
         let reason = find(types::READY).map(|ready| ready.reason.as_str());
-        let of_nodes = NodeReason::deserialize(json!(reason));
+        let node_reason = NodeReason::deserialize(json!(reason));
         match find(types::PROGRESSING) {
             _ if is_true(types::FAILED) => Self::Failed,
             _ if is_true(types::COMPLETE) => Self::Completed,
-            _ if of_nodes.is_ok_and(NodeReason::needs_attention) => Self::Blocked,
+            _ if node_reason.is_ok_and(NodeReason::needs_attention) => Self::Blocked,
             _ if reason == Some(Reason::OtherUpgrade.as_str()) => Self::Waiting,
             _ if is_true(types::PROGRESSING) => Self::Running,
             Some(wait) if Reason::from_condition(wait).is_none_or(Reason::needs_attention) => {
@@ -105,7 +105,11 @@ pub fn notable_nodes(entries: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &N
 
 /// Returns when a node entered its step, or failed. The start of 1970 if the status does not say.
 pub fn since(entry: &NodeStatus) -> i64 {
-    let entered = entry.since.as_ref().filter(|_| entry.step.is_some());
+    let entered = if entry.step.is_some() {
+        entry.since.as_ref()
+    } else {
+        None
+    };
     let time = entered.or(entry.last_updated.as_ref());
     time.map_or(0, |time| time.0.as_second())
 }

@@ -43,10 +43,10 @@ impl NextBoot {
         if value.len() > MAX_BYTES {
             return None;
         }
-        let mark: Self = serde_json::from_str(value).ok()?;
+        let next_boot: Self = serde_json::from_str(value).ok()?;
         let current = &node.status.as_ref()?.node_info.as_ref()?.boot_id;
-        let is_printable = !mark.to_string().contains(char::is_control);
-        (mark.boot_id == *current && is_printable).then_some(mark)
+        let is_printable = !next_boot.to_string().contains(char::is_control);
+        (next_boot.boot_id == *current && is_printable).then_some(next_boot)
     }
 
     /// Returns the value of the annotation.
@@ -110,14 +110,14 @@ mod tests {
             ("os:\u{1b}[2J", "boot-1", false),
             (&"i".repeat(MAX_BYTES), "boot-1", false),
         ] {
-            let mark = NextBoot {
+            let next_boot = NextBoot {
                 image: image.to_owned(),
                 boot_id: "boot-1".to_owned(),
                 upgrade: "shop/to-v2".to_owned(),
                 installation: Installation::Finished,
             };
-            let found = NextBoot::from_node(&node(mark.to_annotation(), boot_id));
-            assert_eq!(found, counts.then_some(mark), "{image} in {boot_id}");
+            let found = NextBoot::from_node(&node(next_boot.to_annotation(), boot_id));
+            assert_eq!(found, counts.then_some(next_boot), "{image} in {boot_id}");
         }
     }
 }

@@ -295,7 +295,7 @@ const NO_NEW_DRAIN: &str = "self.spec.cordon || self.spec.rebootOnSuccess || \
     !has(self.spec.drainOptions) || !self.spec.drainOptions.enabled || \
     (has(oldSelf.spec.drainOptions) && oldSelf.spec.drainOptions.enabled)";
 
-/// Reports whether `includeNodes` or `excludeNodes` lists a Node, by its name or its UID.
+/// Returns `true` if `includeNodes` or `excludeNodes` lists a Node, by its name or its UID.
 pub fn lists_node(list: &[String], node: &Node) -> bool {
     node.metadata
         .name
@@ -315,13 +315,13 @@ pub fn no_node() -> LabelSelector {
 }
 
 impl NodeOpSpec {
-    /// Reports whether nodes are cordoned: by `cordon`, or because they are drained.
+    /// Returns `true` if nodes are cordoned: by `cordon`, or because they are drained.
     pub fn cordons(&self) -> bool {
         self.cordon || self.drains()
     }
 
-    /// Reports whether the operation disrupts a node's workloads, in which case no other operation
-    /// may do so at the same time.
+    /// Returns `true` if the operation disrupts a node's workloads, in which case no other
+    /// operation may do so at the same time.
     pub fn disrupts(&self) -> bool {
         self.cordons() || self.reboot_on_success
     }
@@ -335,7 +335,7 @@ impl NodeOpSpec {
         }
     }
 
-    /// Reports whether Pods are evicted.
+    /// Returns `true` if Pods are evicted.
     pub fn drains(&self) -> bool {
         self.drain_options
             .as_ref()

@@ -267,8 +267,8 @@ impl NodeOpUpgradeSpec {
 }
 
 impl NodeOpUpgrade {
-    /// Reports whether another upgrade owns this one, which then previews an edit of its owner. It
-    /// never starts a node, so it neither waits for its owner nor holds up any upgrade.
+    /// Returns `true` if another upgrade owns this one, which then previews an edit of its owner.
+    /// It never starts a node, so it neither waits for its owner nor holds up any upgrade.
     pub fn previews_edit(&self) -> bool {
         self.metadata
             .owner_references

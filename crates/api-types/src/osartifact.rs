@@ -285,7 +285,7 @@ pub struct OSArtifactSpec {
 }
 
 impl OSArtifactSpec {
-    /// Reports whether the spec has the nested form with spec.image and spec.artifacts.
+    /// Returns `true` if the spec has the nested form with spec.image and spec.artifacts.
     pub fn is_nested_form(&self) -> bool {
         self.image.is_some() || self.artifacts.is_some()
     }
@@ -330,8 +330,8 @@ impl OSArtifact {
     /// Returns the volume with the built files, read-only if it is a PersistentVolumeClaim.
     pub fn read_only_files_volume(&self) -> Volume {
         let mut volume = self.files_volume();
-        if let Some(claim) = &mut volume.persistent_volume_claim {
-            claim.read_only = Some(true);
+        if let Some(pvc) = &mut volume.persistent_volume_claim {
+            pvc.read_only = Some(true);
         }
         volume
     }

@@ -270,7 +270,7 @@ pub enum PreRolloutJobState {
 }
 
 impl PreRolloutJobState {
-    /// Reports whether the Job exists, or has existed.
+    /// Returns `true` if the Job exists, or has existed.
     pub fn was_created(self) -> bool {
         self != Self::Pending
     }

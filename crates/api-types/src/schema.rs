@@ -36,11 +36,12 @@ fn summarize(schema: &mut Value) {
 
 fn first_sentence(description: &str) -> &str {
     let paragraph = description.split("\n\n").next().unwrap_or_default();
-    let mut ends = paragraph
-        .match_indices(". ")
-        .map(|(end, _)| &paragraph[..=end]);
+
     let is_abbreviation = |text: &&str| text.ends_with("e.g.") || text.ends_with("i.e.");
-    ends.find(|text| !is_abbreviation(text))
+    paragraph
+        .match_indices(". ")
+        .map(|(end, _)| &paragraph[..=end])
+        .find(|text| !is_abbreviation(text))
         .unwrap_or(paragraph)
 }
 

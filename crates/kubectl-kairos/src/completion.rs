@@ -123,8 +123,9 @@ fn candidates(
         };
         argument.add(ArgValueCandidates::new(names))
     };
-    let command = Cli::command().mut_args(with_names);
-    let mut command = command.mut_subcommands(|subcommand| subcommand.mut_args(with_names));
+    let mut command = Cli::command()
+        .mut_args(with_names)
+        .mut_subcommands(|subcommand| subcommand.mut_args(with_names));
     let index = args.len() - 1;
     // Like kubectl, offer flags only after a dash.
     let wants_flag = args[index].as_encoded_bytes().starts_with(b"-");

@@ -118,12 +118,13 @@ fn restart(
     })
 }
 
-/// Reports whether an upgrade is finished and no new work is requested.
+/// Returns `true` if an upgrade is finished and no new work is requested.
 pub(crate) fn is_finished(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal) && !needs_new_node_op(upgrade)
 }
 
-/// Reports whether this upgrade has created the NodeOp, but no upgrade owns it, as after a restore.
+/// Returns `true` if this upgrade has created the NodeOp, but no upgrade owns it, as after a
+/// restore.
 pub(crate) fn is_orphan(node_op: &impl Resource, upgrade: &NodeOpUpgrade) -> bool {
     upgrade_name(node_op) == upgrade.metadata.name.as_deref()
         && node_op.meta().namespace == upgrade.metadata.namespace
@@ -140,7 +141,11 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
         status.current = None;
         status = status::set(status, upgrade, None, Reason::Deleting, message, now);
     }
-    if upgrade.finalizers().iter().any(|it| it == FINALIZER_ORPHAN) {
+    if upgrade
+        .finalizers()
+        .iter()
+        .any(|name| name == FINALIZER_ORPHAN)
+    {
         return Plan::report(status);
     }
     let remaining = [observed.node_op, observed.recovery_op]
@@ -153,14 +158,14 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
     }
 }
 
-/// Reports whether a finished NodeOp can continue, which one of the Go operator cannot.
+/// Returns `true` if a finished NodeOp can continue, which one of the Go operator cannot.
 fn can_resume(node_op: &NodeOp) -> bool {
     let complete = reported(node_op)
-        .and_then(|it| operator_runtime::conditions::find(&it.conditions, types::COMPLETE));
+        .and_then(|status| operator_runtime::conditions::find(&status.conditions, types::COMPLETE));
     complete.is_some_and(|complete| complete.reason != Reason::Adopted)
 }
 
-/// Reports whether the NodeOp would start a node that joins, even if it has finished.
+/// Returns `true` if the NodeOp would start a node that joins, even if it has finished.
 fn admits_new_nodes(node_op: &NodeOp) -> bool {
     node_op.spec.rollout.include_new_nodes
         && !is_replaced(node_op)
@@ -309,9 +314,10 @@ fn desired_node_op(observed: &Observed<'_>, now: Timestamp) -> NodeOp {
 fn superseded_by(observed: &Observed<'_>, now: Timestamp) -> Option<String> {
     let upgrade = observed.upgrade;
     accept(upgrade, now).superseded_by.or_else(|| {
-        let other = observed.precedence.superseding.as_ref();
-        let other = other.filter(|_| upgrade.spec.rollout.include_new_nodes)?;
-        Some(other.full_name())
+        if !upgrade.spec.rollout.include_new_nodes {
+            return None;
+        }
+        Some(observed.precedence.superseding.as_ref()?.full_name())
     })
 }
 

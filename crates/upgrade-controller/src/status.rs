@@ -48,7 +48,7 @@ const MANUAL_FALLBACK: &str = "To boot the previous image, run";
 const SELECT_FALLBACK_IN_GRUB: &str = "grub2-editenv /oem/grubenv set next_entry=fallback";
 const SELECT_FALLBACK_IN_SYSTEMD_BOOT: &str = "kairos-agent bootentry --select fallback";
 
-/// Reports whether the upgrade is finished. The Go operator wrote only a phase.
+/// Returns `true` if the upgrade is finished. The Go operator wrote only a phase.
 pub(crate) fn is_terminal(status: &NodeOpUpgradeStatus) -> bool {
     let terminal_phases = [Some(UpgradePhase::Completed), Some(UpgradePhase::Failed)];
     has_finished(&status.conditions)
@@ -167,22 +167,19 @@ fn all_nodes(
     is_complete: bool,
 ) -> BTreeMap<String, NodeStatus> {
     let known = |name: &String| before.node_statuses.get(name).cloned();
-    let done = done_nodes(&before.node_statuses, node_op);
-    let done = done.map(|(name, entry)| (name.clone(), entry.clone()));
-    let waiting = node_op
-        .spec
-        .include_nodes
-        .iter()
-        .map(|name| {
+    let mut nodes: BTreeMap<String, NodeStatus> = done_nodes(&before.node_statuses, node_op)
+        .map(|(name, entry)| (name.clone(), entry.clone()))
+        .collect();
+    if !is_complete {
+        for name in &node_op.spec.include_nodes {
             let reason = known(name).and_then(|entry| entry.reason);
             let entry = NodeStatus {
                 reason: reason.filter(|reason| *reason == NodeReason::Replaced),
                 ..NodeStatus::default()
             };
-            (name.clone(), entry)
-        })
-        .filter(|_| !is_complete);
-    let mut nodes: BTreeMap<String, NodeStatus> = done.chain(waiting).collect();
+            nodes.insert(name.clone(), entry);
+        }
+    }
     for (name, mut entry) in reported {
         // A node that has never rebooted has not tried the new system, so it needs no fallback.
         let has_rebooted = entry.state != Some(NodeState::NotRebooted);
@@ -227,8 +224,10 @@ fn done_nodes<'a>(
 /// Adds a warning and its cause to the message of an in-progress node that will not fall back
 /// automatically.
 fn note_missing_watchdog(entry: &mut NodeStatus) {
-    let blocker = entry.report.as_deref().and_then(code_of::<WatchdogBlocker>);
-    let Some(blocker) = blocker.filter(|_| !entry.phase.is_terminal()) else {
+    if entry.phase.is_terminal() {
+        return;
+    }
+    let Some(blocker) = entry.report.as_deref().and_then(code_of::<WatchdogBlocker>) else {
         return;
     };
     let cause = blocker.explanation();
@@ -253,7 +252,9 @@ fn with_done_nodes(
     node_op: &NodeOp,
 ) -> NodeCounts {
     // The NodeOp itself counts an excluded node on which a Pod has failed since.
-    for (_, entry) in done_nodes(nodes, node_op).filter(|(_, it)| it.phase != NodePhase::Failed) {
+    for (_, entry) in
+        done_nodes(nodes, node_op).filter(|(_, entry)| entry.phase != NodePhase::Failed)
+    {
         counts.total += 1;
         counts.completed += 1;
         counts.skipped += i64::from(entry.reason == Some(NodeReason::Skipped));
@@ -265,12 +266,16 @@ fn with_done_nodes(
 /// Adds the upgrade's result to its history. A later result for the same image replaces the entry,
 /// except that an image that was installed remains so.
 fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Option<String>) {
-    let recovery = status.recovery.iter().flat_map(|recovery| &recovery.nodes);
+    let recovery = status
+        .recovery
+        .iter()
+        .flat_map(|recovery| &recovery.nodes)
+        .map(|(name, node)| (name, node.phase, node.reason));
     let nodes: Vec<_> = status
         .node_statuses
         .iter()
         .map(|(name, node)| (name, node.phase, node.reason))
-        .chain(recovery.map(|(name, node)| (name, node.phase, node.reason)))
+        .chain(recovery)
         .collect();
     let is_installed = nodes.iter().any(|(_, phase, reason)| {
         *phase == NodePhase::Completed && *reason != Some(NodeReason::Skipped)
@@ -282,19 +287,21 @@ fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Op
         Some(failed) if failed.reason == Reason::Replaced => UpgradeResult::Replaced,
         Some(_) => UpgradeResult::Failed,
     };
-    let failed_nodes = nodes.iter().filter(|(_, phase, reason)| {
-        *phase == NodePhase::Failed && *reason != Some(NodeReason::Replaced)
-    });
+    let failed_nodes = nodes
+        .iter()
+        .filter(|(_, phase, reason)| {
+            *phase == NodePhase::Failed && *reason != Some(NodeReason::Replaced)
+        })
+        .map(|(name, ..)| (*name).clone())
+        .take(MAX_FAILED_NODES)
+        .collect();
     let resolved = status.image.as_ref().and_then(|image| image.digest.clone());
     let entry = HistoryEntry {
         image,
         digest: digest.or(resolved),
         result,
         time: status.completion_time.clone(),
-        failed_nodes: failed_nodes
-            .map(|(name, ..)| (*name).clone())
-            .take(MAX_FAILED_NODES)
-            .collect(),
+        failed_nodes,
     };
     let history = &mut status.history;
     if let Some(last) = history.first() {
@@ -337,8 +344,8 @@ pub(crate) fn failed(
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
     // An upgrade that includes new nodes reports the same failure again and again.
-    let earlier = conditions::find(&status.conditions, types::FAILED);
-    let earlier = earlier.filter(|earlier| earlier.status == "True");
+    let earlier = conditions::find(&status.conditions, types::FAILED)
+        .filter(|earlier| earlier.status == "True");
     let time = earlier.map_or(Time(now), |earlier| earlier.last_transition_time.clone());
     let status = NodeOpUpgradeStatus {
         phase: Some(UpgradePhase::Failed),
@@ -380,7 +387,10 @@ pub(crate) fn set(
     }
     // `status` may have started from the conditions of the NodeOp. Without this, each reconcile
     // would see a new transition, and write the status again.
-    let stored = upgrade.status.as_ref().map_or(&[][..], |it| &it.conditions);
+    let stored = upgrade
+        .status
+        .as_ref()
+        .map_or(&[][..], |stored| &stored.conditions);
     for condition in &mut status.conditions {
         let earlier = conditions::find(stored, &condition.type_);
         if let Some(earlier) = earlier.filter(|earlier| earlier.status == condition.status) {

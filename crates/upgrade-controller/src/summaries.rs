@@ -86,7 +86,7 @@ impl Summaries {
         }
     }
 
-    /// Reports whether an upgrade is known to be finished.
+    /// Returns `true` if an upgrade is known to be finished.
     pub(crate) fn is_finished(&self, uid: &str) -> bool {
         self.by_uid
             .lock()
@@ -102,7 +102,7 @@ impl Summaries {
     /// Returns the later upgrade that covers this one, unless its status says so already.
     pub(crate) fn covered_by(&self, upgrade: &NodeOpUpgrade) -> Option<String> {
         let by_uid = self.by_uid.lock();
-        let all: Vec<_> = by_uid.values().map(|it| &it.results).collect();
+        let all: Vec<_> = by_uid.values().map(|summary| &summary.results).collect();
         by_uid
             .get(&upgrade.uid()?)?
             .results
@@ -125,14 +125,14 @@ impl Summaries {
     ) -> Vec<ObjectRef<WatchedUpgrade>> {
         let mut upgrades = self.upgrades.state();
         let by_uid = self.by_uid.lock();
-        let all: Vec<_> = by_uid.values().map(|it| &it.results).collect();
+        let all: Vec<_> = by_uid.values().map(|summary| &summary.results).collect();
         upgrades.retain(|upgrade| {
             let summary = by_uid.get(&upgrade.uid().unwrap_or_default());
             summary.is_some_and(|summary| is_wanted(summary, &all))
         });
         upgrades
             .iter()
-            .map(|it| ObjectRef::from_obj(&**it))
+            .map(|upgrade| ObjectRef::from_obj(&**upgrade))
             .collect()
     }
 

@@ -79,8 +79,11 @@ fn is_inside_embedded(path: &str) -> bool {
     if field.is_some_and(|field| field.contains('.')) {
         return true;
     }
-    let of_operations = ["NodeOp.spec.resources.", "NodeOpUpgrade.spec.resources."];
-    if of_operations.iter().any(|field| path.starts_with(field)) {
+    let operation_resources = ["NodeOp.spec.resources.", "NodeOpUpgrade.spec.resources."];
+    if operation_resources
+        .iter()
+        .any(|field| path.starts_with(field))
+    {
         return true;
     }
     let in_parents = path
@@ -117,9 +120,9 @@ fn every_field_of_ours_is_described() {
         let mut seen = 0;
         each_property(&kind, &schema, &mut |path, property| {
             let depth = path.matches('.').count();
-            let of_every_object = depth == 1 && !["spec", "status"].contains(&last(path));
+            let is_standard_field = depth == 1 && !["spec", "status"].contains(&last(path));
             let is_field = !path.ends_with("[]") && !path.ends_with("{}");
-            if is_field && !is_inside_embedded(path) && !of_every_object {
+            if is_field && !is_inside_embedded(path) && !is_standard_field {
                 seen += 1;
                 let description = property
                     .get("description")
@@ -163,7 +166,9 @@ fn embedded_kubernetes_types_have_only_a_summary_of_their_fields() {
     let mut described = Vec::new();
     each_property("", spec, &mut |path, property| {
         let description = property.get("description").and_then(Value::as_str);
-        if let Some(description) = description.filter(|_| is_inside_embedded(path)) {
+        if let Some(description) = description
+            && is_inside_embedded(path)
+        {
             assert!(description.len() < 400, "{path}: {description}");
             assert!(path.matches('.').count() <= 3, "{path}");
             described.push(path.to_owned());
@@ -331,7 +336,7 @@ fn flux_waits_for_an_object_that_no_controller_has_seen() {
 
 #[test]
 fn every_field_that_a_validation_rule_reads_has_a_size_limit() {
-    let of_node_op = [
+    let node_op_bounds = [
         "/command/maxItems",
         "/nodeSelector/properties/matchLabels/maxProperties",
         "/nodeSelector/properties/matchLabels/additionalProperties/maxLength",
@@ -343,13 +348,13 @@ fn every_field_that_a_validation_rule_reads_has_a_size_limit() {
         "/image/maxLength",
         "/hostMountPath/maxLength",
     ];
-    let of_artifact = [
+    let artifact_bounds = [
         "/volumes/maxItems",
         "/volumes/items/properties/name/maxLength",
     ];
     for (kind, bounds) in [
-        ("NodeOp", &of_node_op[..]),
-        ("OSArtifact", &of_artifact[..]),
+        ("NodeOp", &node_op_bounds[..]),
+        ("OSArtifact", &artifact_bounds[..]),
     ] {
         let spec = schema_of(kind)["properties"]["spec"]["properties"].clone();
         for pointer in bounds {

@@ -22,7 +22,11 @@ impl NodeStatus {
             Some(_) => true,
             None => code_of::<OverridableCheck>(report).is_some(),
         };
-        report.split(' ').next().filter(|_| is_failure)
+        if is_failure {
+            report.split(' ').next()
+        } else {
+            None
+        }
     }
 
     fn agent_failure(&self) -> Option<&str> {
@@ -32,10 +36,13 @@ impl NodeStatus {
                 NodeReason::PreflightFailed | NodeReason::CommandFailed | NodeReason::VerifyFailed
             )
         );
-        Self::failure_code_in(self.report.as_deref()?).filter(|_| has_exited)
+        if !has_exited {
+            return None;
+        }
+        Self::failure_code_in(self.report.as_deref()?)
     }
 
-    /// Reports whether a failed node can succeed without an edit of the spec. It cannot if the
+    /// Returns `true` if a failed node can succeed without an edit of the spec. It cannot if the
     /// cause is the image.
     pub fn is_retryable(&self) -> bool {
         let Some(code) = self.agent_failure() else {

@@ -120,7 +120,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Reports whether the operation is finished.
+    /// Returns `true` if the operation is finished.
     pub fn is_terminal(self) -> bool {
         matches!(self, Self::Completed | Self::Failed)
     }
@@ -308,7 +308,7 @@ pub struct NodeWarning {
 }
 
 impl NodeWarning {
-    /// Reports whether its Event has the type Warning. In a cluster of one node, all Pods restart
+    /// Returns `true` if its Event has the type Warning. In a cluster of one node, all Pods restart
     /// in place at every reboot, so that is Normal.
     pub fn needs_attention(&self) -> bool {
         self.reason != NodeReason::PodsKept
@@ -333,7 +333,7 @@ pub enum NodeState {
 }
 
 impl NodeState {
-    /// Reports whether the command may have run.
+    /// Returns `true` if the command may have run.
     pub fn is_changed(self) -> bool {
         !matches!(self, Self::NotStarted | Self::Unchanged)
     }
@@ -438,13 +438,13 @@ pub struct Soak {
 }
 
 impl NodeStatus {
-    /// Reports whether the preflight has found the node in the desired state. If an earlier
+    /// Returns `true` if the preflight has found the node in the desired state. If an earlier
     /// operation has failed there, the node is then verified instead of being skipped.
     pub fn is_up_to_date(&self) -> bool {
         self.report.as_deref().and_then(code_of) == Some(UpgradeCode::UpToDate)
     }
 
-    /// Reports whether the node has failed after its command had started. In an upgrade, only a
+    /// Returns `true` if the node has failed after its command had started. In an upgrade, only a
     /// retry or a new image accepts such a failure (G10).
     pub fn has_failed_after_command(&self) -> bool {
         self.phase == NodePhase::Failed
@@ -452,7 +452,7 @@ impl NodeStatus {
             && self.state.is_some_and(NodeState::is_changed)
     }
 
-    /// Reports whether the next NodeOp of an upgrade starts with this entry of the upgrade's
+    /// Returns `true` if the next NodeOp of an upgrade starts with this entry of the upgrade's
     /// status, because it is a success that is still watched.
     pub fn is_inherited(&self) -> bool {
         self.phase == NodePhase::Completed && self.watched_until.is_some()
@@ -477,7 +477,7 @@ pub enum NodePhase {
 }
 
 impl NodePhase {
-    /// Reports whether the node has a result. Its command never runs again.
+    /// Returns `true` if the node has a result. Its command never runs again.
     pub fn is_terminal(self) -> bool {
         matches!(self, Self::Completed | Self::Failed)
     }
@@ -540,7 +540,7 @@ impl NodeStep {
         self.into()
     }
 
-    /// Reports whether a node in this step counts against `concurrency`.
+    /// Returns `true` if a node in this step counts against `concurrency`.
     pub fn has_slot(self) -> bool {
         match self {
             Self::Draining
@@ -554,7 +554,8 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the claim, cordon and drain are done, as far as the operation asks for them.
+    /// Returns `true` if the claim, cordon and drain are done, as far as the operation asks for
+    /// them.
     pub fn has_drained(self) -> bool {
         match self {
             Self::Starting
@@ -567,7 +568,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the node is drained and has not been uncordoned yet.
+    /// Returns `true` if the node is drained and has not been uncordoned yet.
     pub fn is_out_of_service(self) -> bool {
         match self {
             Self::Starting
@@ -579,7 +580,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the Job is known to have been created. In Starting, it may exist too.
+    /// Returns `true` if the Job is known to have been created. In Starting, it may exist too.
     pub fn has_created_job(self) -> bool {
         match self {
             Self::Running
@@ -591,7 +592,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the command may be running. In Starting, its Job may exist already.
+    /// Returns `true` if the command may be running. In Starting, its Job may exist already.
     pub fn may_run_command(self) -> bool {
         match self {
             Self::Starting | Self::Running => true,
@@ -605,7 +606,8 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the node is past a check of its preconditions, in the action that followed.
+    /// Returns `true` if the node is past a check of its preconditions, in the action that
+    /// followed.
     pub fn is_irreversible(self) -> bool {
         match self {
             Self::Running | Self::Rebooting => true,
@@ -619,7 +621,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the command has succeeded.
+    /// Returns `true` if the command has succeeded.
     pub fn has_finished_command(self) -> bool {
         match self {
             Self::AwaitingReboot | Self::Rebooting | Self::Verifying | Self::Soaking => true,
@@ -629,7 +631,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the reboot, if the operation has one, may have been requested.
+    /// Returns `true` if the reboot, if the operation has one, may have been requested.
     pub fn has_started_reboot(self) -> bool {
         match self {
             Self::Rebooting | Self::Verifying | Self::Soaking => true,
@@ -642,7 +644,7 @@ impl NodeStep {
         }
     }
 
-    /// Reports whether the reboot, if the operation has one, is confirmed.
+    /// Returns `true` if the reboot, if the operation has one, is confirmed.
     pub fn has_finished_reboot(self) -> bool {
         match self {
             Self::Verifying | Self::Soaking => true,

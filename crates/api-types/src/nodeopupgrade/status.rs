@@ -108,8 +108,8 @@ pub struct NodeOpUpgradeStatus {
 }
 
 impl NodeOpUpgradeStatus {
-    /// Reports whether the history shows this image as completed, so that an edit may return to it
-    /// although it is older.
+    /// Returns `true` if the history shows this image as completed, so that an edit may return to
+    /// it although it is older.
     pub fn has_completed_with(&self, image: &str) -> bool {
         self.history.iter().any(|entry| {
             entry.image == image

@@ -32,7 +32,7 @@ pub enum BuildReason {
 }
 
 impl BuildReason {
-    /// Reports whether the reason needs an administrator's attention.
+    /// Returns `true` if the reason needs an administrator's attention.
     pub fn is_problem(self) -> bool {
         match self {
             Self::Pending | Self::Running | Self::Completed | Self::Adopted => false,

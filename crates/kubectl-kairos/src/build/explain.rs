@@ -67,14 +67,14 @@ pub(crate) fn explain(
     }
 }
 
-/// Reports whether an object is missing. If its CRD is missing, the response names no object.
+/// Returns `true` if an object is missing. If its CRD is missing, the response names no object.
 pub(crate) fn is_missing_object(status: &Status) -> bool {
     let details = status.details.as_ref();
     ErrorKind::from_status(status) == ErrorKind::NotFound
         && details.is_some_and(|details| !details.name.is_empty())
 }
 
-/// Reports whether the API server may have carried out a write despite this error.
+/// Returns `true` if the API server may have carried out a write despite this error.
 pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
     if let Some(status) = error.status() {
         return matches!(
@@ -82,8 +82,7 @@ pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
             ErrorKind::Internal | ErrorKind::Unavailable
         );
     }
-    let mut causes = successors(error.source(), |&cause| cause.source());
-    let was_never_sent = causes.any(|cause| {
+    let was_never_sent = successors(error.source(), |&cause| cause.source()).any(|cause| {
         let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
         kind == Some(io::ErrorKind::ConnectionRefused)
     });

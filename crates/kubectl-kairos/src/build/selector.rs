@@ -30,12 +30,12 @@ fn read(stored: &Value) -> Option<Selector> {
     selector.unwrap_or_default().try_into().ok()
 }
 
-/// Reports whether a `nodeSelector` selects a node with these labels.
+/// Returns `true` if a `nodeSelector` selects a node with these labels.
 pub(crate) fn matches(stored: &Value, labels: &BTreeMap<String, String>) -> bool {
     read(stored).is_some_and(|selector| selector.matches(labels))
 }
 
-/// Reports whether a node may match both of two `nodeSelector`s, now or after a change of its
+/// Returns `true` if a node may match both of two `nodeSelector`s, now or after a change of its
 /// labels.
 pub(crate) fn may_overlap(one: &Value, other: &Value) -> bool {
     let [one, other] = [one, other].map(|stored| serde_json::from_value(stored.clone()).ok());

@@ -115,7 +115,7 @@ impl System {
             .map(|(_, tag)| tag.as_str())
     }
 
-    /// Reports whether a release would lower neither of the system's versions.
+    /// Returns `true` if a release would lower neither of the system's versions.
     pub(crate) fn accepts(&self, release: &Release) -> bool {
         parse_version(&self.kairos).is_none_or(|own| release.kairos >= own)
             && release.kubernetes >= self.kubernetes
@@ -163,7 +163,7 @@ impl System {
     }
 }
 
-/// Reports whether a tag has the form that Kairos publishes, for any system.
+/// Returns `true` if a tag has the form that Kairos publishes, for any system.
 pub(crate) fn is_published(tag: &str) -> bool {
     let parts: Vec<&str> = tag.split('-').collect();
     parts.windows(4).any(|parts| {
@@ -174,7 +174,7 @@ pub(crate) fn is_published(tag: &str) -> bool {
     })
 }
 
-/// Reports whether the node-labeller has found a system for Trusted Boot on the node.
+/// Returns `true` if the node-labeller has found a system for Trusted Boot on the node.
 pub(crate) fn uses_trusted_boot(node: &Node) -> bool {
     node.labels()
         .get("kairos.io/trusted-boot")

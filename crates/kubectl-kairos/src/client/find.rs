@@ -141,7 +141,7 @@ async fn installation(connection: &Connection, controller: Controller) -> Instal
     }
 }
 
-/// Reports whether a node may have its own copy of an image, such as an imported one. Its kubelet
+/// Returns `true` if a node may have its own copy of an image, such as an imported one. Its kubelet
 /// lists the 50 largest images, and that of Kairos is large. True if the Node cannot be read.
 pub(crate) async fn may_have_image(connection: &Connection, node: &str, image: &str) -> bool {
     // A list, because users of the plugin need no permission to get a node.

@@ -47,7 +47,7 @@ pub(crate) struct Poller<'a> {
 /// What is known about the controllers since the object last changed.
 struct ControllerCheck {
     resource_version: Option<String>,
-    due: Instant,
+    next_check: Instant,
     problem: Option<String>,
 }
 
@@ -101,11 +101,11 @@ impl<'a> Poller<'a> {
             .take_if(|check| check.resource_version != *resource_version);
         let check = self.controllers.get_or_insert_with(|| ControllerCheck {
             resource_version: resource_version.clone(),
-            due: now + delay,
+            next_check: now + delay,
             problem: None,
         });
-        if now >= check.due {
-            check.due = now + CONTROLLER_INTERVAL;
+        if now >= check.next_check {
+            check.next_check = now + CONTROLLER_INTERVAL;
             check.problem = find::controller_problem(self.connection, object, awaited).await;
         }
     }
@@ -122,7 +122,9 @@ impl<'a> Poller<'a> {
         loop {
             match self.poll().await? {
                 Poll::Found(object) => {
-                    if let Some(problem) = self.controller_problem().filter(|_| !knew_problem) {
+                    if let Some(problem) = self.controller_problem()
+                        && !knew_problem
+                    {
                         note(&format!("warning: {problem}"));
                     }
                     return Ok(object);

@@ -103,7 +103,7 @@ async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<P
         .await
 }
 
-/// Reports whether a container of the NodeOp has ended as it does if its command does not exist:
+/// Returns `true` if a container of the NodeOp has ended as it does if its command does not exist:
 /// the runtime cannot start it, or a shell exits with 127. False if the Pods cannot be listed.
 pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -> bool {
     pods_of(connection, node_op)
@@ -240,7 +240,7 @@ fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)>
         .collect()
 }
 
-/// Reports whether the command of a Pod has started. Before that, there is no log.
+/// Returns `true` if the command of a Pod has started. Before that, there is no log.
 fn has_started(pod: &Pod) -> bool {
     pod.status
         .iter()

@@ -44,7 +44,10 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         "{operation} is not finished yet, so it cannot be retried"
     );
     let conditions = &operation.status.conditions;
-    if conditions.iter().any(|it| it.reason == Reason::Restored) {
+    if conditions
+        .iter()
+        .any(|condition| condition.reason == Reason::Restored)
+    {
         // The preflight of an upgrade finds out which nodes are done.
         ensure!(
             operation.kind == Kind::Upgrade,
@@ -57,7 +60,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         .status
         .accepted
         .as_ref()
-        .is_some_and(|it| it.deferral.is_some());
+        .is_some_and(|accepted| accepted.deferral.is_some());
     ensure!(
         has_deferred_edit
             || counts.completed < counts.total
@@ -98,9 +101,11 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
             // A Node that registers again under this name is a new one.
-            let uid = node.node_uid.as_ref();
-            let uid = uid.filter(|_| spec.rollout.include_new_nodes);
-            spec.exclude_nodes.push(uid.unwrap_or(name).clone());
+            let key = match &node.node_uid {
+                Some(uid) if spec.rollout.include_new_nodes => uid,
+                _ => name,
+            };
+            spec.exclude_nodes.push(key.clone());
         } else {
             spec.include_nodes.push(name.clone());
         }

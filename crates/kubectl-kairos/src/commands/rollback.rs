@@ -156,16 +156,16 @@ pub(crate) async fn run(
 /// Returns how to roll back by hand the nodes that could not get the image. Other failures have
 /// other remedies, and these commands could make them worse.
 fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
-    let names = status
+    let (trusted, others): (Vec<&str>, Vec<&str>) = status
         .node_statuses
         .iter()
         .filter(|(_, entry)| entry.reason == Some(NodeReason::ImagePullFailed))
-        .map(|(name, _)| name.as_str());
-    let (trusted, others): (Vec<&str>, Vec<&str>) = names.partition(|name| {
-        known
-            .iter()
-            .any(|node| node.name_any() == *name && uses_trusted_boot(node))
-    });
+        .map(|(name, _)| name.as_str())
+        .partition(|name| {
+            known
+                .iter()
+                .any(|node| node.name_any() == *name && uses_trusted_boot(node))
+        });
     let mut lines = Vec::new();
     for (names, goal, commands) in [
         (others, "roll back by hand", &CONSOLE_COMMANDS[..]),
@@ -196,8 +196,8 @@ async fn agent_image(
     operator_namespace: &str,
 ) -> anyhow::Result<AgentImage> {
     let api = connection.dynamic(&Kind::NodeOp.api_resource());
-    let of_upgrades = ListParams::default().labels(LABEL_NODEOPUPGRADE);
-    let list = untrusted::list(&api, &of_upgrades);
+    let selector = ListParams::default().labels(LABEL_NODEOPUPGRADE);
+    let list = untrusted::list(&api, &selector);
     let objects = connection
         .call("list the NodeOps of upgrades", list)
         .await?;

@@ -99,7 +99,11 @@ pub(crate) async fn run(
     print(&lines)?;
     let created = object.metadata().creation_timestamp.as_ref();
     let age = created.map(|created| now.duration_since(created.0).unsigned_abs());
-    let late = Controller::awaited_by(&object).filter(|_| age >= Some(CONTROLLER_DELAY));
+    let late = if age >= Some(CONTROLLER_DELAY) {
+        Controller::awaited_by(&object)
+    } else {
+        None
+    };
     if let Some(problem) = find::controller_problem(&connection, &object, late).await {
         note(&terminal::paragraph(&format!("warning: {problem}")).join("\n"));
     }

@@ -261,7 +261,7 @@ pub(crate) async fn run(
     watch(&connection, KIND, name).await
 }
 
-/// In a dry run, prints the manifest. Reports whether it is a dry run.
+/// In a dry run, prints the manifest. Returns `true` if it is a dry run.
 fn print_dry_run(
     flags: &ConnectionFlags,
     arguments: &UpgradeArguments,
@@ -429,7 +429,7 @@ async fn await_attempt(connection: &Connection, name: &str) -> anyhow::Result<()
         {
             continue;
         }
-        if status.accepted.as_ref().map(|it| it.generation) >= generation {
+        if status.accepted.as_ref().map(|accepted| accepted.generation) >= generation {
             return Ok(());
         }
         // The edit waits for nodes in progress, or for another upgrade.
@@ -533,8 +533,8 @@ async fn run_preflight(
     Ok(checked.exit_code())
 }
 
-/// Reports whether a node that cannot pull the image may have a copy of it, as in a cluster without
-/// a registry.
+/// Returns `true` if a node that cannot pull the image may have a copy of it, as in a cluster
+/// without a registry.
 async fn may_use_copies(connection: &Connection, check: &Operation) -> bool {
     let image = check.spec["image"].as_str().unwrap_or_default();
     for (name, node) in &check.status.node_statuses {

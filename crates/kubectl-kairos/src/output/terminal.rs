@@ -24,7 +24,7 @@ pub(crate) fn note(line: &str) {
     writeln!(io::stderr().lock(), "{line}").ok();
 }
 
-/// Reports whether stdout is a terminal that can move its cursor.
+/// Returns `true` if stdout is a terminal that can move its cursor.
 pub(crate) fn is_interactive() -> bool {
     !ProgressDrawTarget::stdout().is_hidden()
 }

@@ -28,16 +28,19 @@ pub(crate) fn objects(
                 (operation.phase_label(), done, operation.message())
             }
             Object::Artifact(artifact) => {
-                let step = artifact.status.step.clone();
-                let step = step.filter(|_| !artifact.is_finished()).unwrap_or_default();
+                let step = if artifact.is_finished() {
+                    String::new()
+                } else {
+                    artifact.status.step.clone().unwrap_or_default()
+                };
                 (artifact.phase_label(), step, artifact.message())
             }
         };
         let metadata = object.metadata();
-        let namespace = metadata
-            .namespace
-            .clone()
-            .filter(|_| scope == Scope::Cluster);
+        let namespace = match scope {
+            Scope::Cluster => metadata.namespace.clone(),
+            Scope::Namespace => None,
+        };
         let age = age(metadata.creation_timestamp.as_ref(), now);
         let cells = [object.to_string(), phase, progress, age, message.to_owned()];
         Some(namespace.into_iter().chain(cells).collect())
@@ -160,10 +163,10 @@ mod tests {
     #[test]
     fn a_node_that_boots_a_cancelled_image_next_is_named() {
         let mut nodes = ["a", "b"].map(|name| cluster_node(name, "v1").1);
-        let mark = json!({"image": "os:v2", "bootID": "", "upgrade": "team/to-v2",
+        let next_boot = json!({"image": "os:v2", "bootID": "", "upgrade": "team/to-v2",
             "installation": "Finished"});
         nodes[1].metadata.annotations =
-            Some([(ANNOTATION_NEXT_BOOT.to_owned(), mark.to_string())].into());
+            Some([(ANNOTATION_NEXT_BOOT.to_owned(), next_boot.to_string())].into());
         nodes[1]
             .status
             .get_or_insert_default()

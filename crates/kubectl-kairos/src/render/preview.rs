@@ -61,7 +61,7 @@ pub(crate) fn results(checked: &Operation, wrap: Option<Wrap>) -> Vec<String> {
     lines
 }
 
-/// Reports whether every unfinished node is failing to pull the image, so waiting may be futile.
+/// Returns `true` if every unfinished node is failing to pull the image, so waiting may be futile.
 pub(crate) fn is_failing_to_pull(checked: &Operation) -> bool {
     let mut unfinished = checked
         .status

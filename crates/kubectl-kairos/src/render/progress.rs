@@ -1,5 +1,7 @@
 //! Turns changes of an operation or a build into log lines. Pure.
 
+use std::collections::BTreeMap;
+
 use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::jiff::Timestamp;
 
@@ -35,11 +37,12 @@ pub(crate) fn changes(
         return lines;
     }
     let only_problems = verbosity == Verbosity::Problems;
-    let nodes = after
-        .status
-        .node_statuses
-        .iter()
-        .filter(|_| !after.is_superseded());
+    let no_nodes = BTreeMap::new();
+    let nodes = if after.is_superseded() {
+        &no_nodes
+    } else {
+        &after.status.node_statuses
+    };
     for (name, node) in nodes {
         let previous = before.and_then(|before| before.status.node_statuses.get(name));
         let current = describe(node);

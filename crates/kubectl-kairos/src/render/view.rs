@@ -58,7 +58,7 @@ impl Viewport {
         }
     }
 
-    /// Reports whether a status of this many lines fits.
+    /// Returns `true` if a status of this many lines fits.
     fn fits(self, lines: usize) -> bool {
         match self {
             Self::Live { height, .. } => lines <= height,
@@ -201,7 +201,7 @@ impl Row<'_> {
             ],
         });
         if self.progress() == Progress::Queued
-            && let Some(warning) = self.node.and_then(left_by_earlier_attempt)
+            && let Some(warning) = self.node.and_then(next_boot_warning)
             && let Some(message) = cells.last_mut()
         {
             *message = Severity::Warning.paint(&warning);
@@ -211,14 +211,14 @@ impl Row<'_> {
 }
 
 /// Returns the warning about a node that must not be rebooted, with its cordon.
-fn left_by_earlier_attempt(node: &Node) -> Option<String> {
-    let mark = NextBoot::from_node(node)?;
+fn next_boot_warning(node: &Node) -> Option<String> {
+    let next_boot = NextBoot::from_node(node)?;
     let cordon = if is_cordoned(node) {
         " It is cordoned."
     } else {
         ""
     };
-    Some(format!("The node {mark}.{cordon}"))
+    Some(format!("The node {next_boot}.{cordon}"))
 }
 
 fn render_operation(
@@ -408,11 +408,10 @@ fn row_message(status: &NodeStatus, now: Timestamp) -> String {
         .chain(warnings)
         .collect::<Vec<_>>()
         .join(" ");
-    let Some(deadline) = status
-        .deadline
-        .as_ref()
-        .filter(|_| !status.phase.is_terminal())
-    else {
+    if status.phase.is_terminal() {
+        return message;
+    }
+    let Some(deadline) = &status.deadline else {
         return message;
     };
     let left = duration(deadline.0.duration_since(now).as_secs());
@@ -528,13 +527,14 @@ mod tests {
 
     #[test]
     fn a_node_that_fell_back_keeps_its_warning_and_its_cordon_in_a_later_attempt() {
-        let mark = NextBoot {
+        let next_boot = NextBoot {
             image: "os:v2".to_owned(),
             boot_id: "boot-3".to_owned(),
             upgrade: "team/kairos".to_owned(),
             installation: api_types::next_boot::Installation::FellBack,
         };
-        let annotations = json!({api_types::names::ANNOTATION_NEXT_BOOT: mark.to_annotation()});
+        let annotations =
+            json!({api_types::names::ANNOTATION_NEXT_BOOT: next_boot.to_annotation()});
         let node = json!({"metadata": {"name": "a", "annotations": annotations},
             "spec": {"unschedulable": true}, "status": {"nodeInfo": {"bootID": "boot-3"}}});
         let nodes = [("a".to_owned(), serde_json::from_value(node).unwrap())];

@@ -28,10 +28,14 @@ impl Artifact {
     /// Returns the phase, or `None` until the controller has seen the latest edit, retry or
     /// rebuild.
     pub(crate) fn phase(&self) -> Option<ArtifactPhase> {
-        self.status.phase.filter(|_| !self.is_superseded())
+        if self.is_superseded() {
+            None
+        } else {
+            self.status.phase
+        }
     }
 
-    /// Reports whether the status still describes the previous build.
+    /// Returns `true` if the status still describes the previous build.
     fn is_superseded(&self) -> bool {
         let status = &self.status;
         let is_new = |annotation: &str, handled: Option<&String>| {
@@ -53,18 +57,18 @@ impl Artifact {
     /// Returns the status message, or an empty string if it is outdated or only repeats the step.
     pub(crate) fn message(&self) -> &str {
         let message = self.status.message.as_deref();
-        message
-            .filter(|_| message != self.status.step.as_deref())
-            .filter(|_| !self.is_superseded())
-            .unwrap_or_default()
+        if message == self.status.step.as_deref() || self.is_superseded() {
+            return "";
+        }
+        message.unwrap_or_default()
     }
 
-    /// Reports whether the build has succeeded or failed.
+    /// Returns `true` if the build has succeeded or failed.
     pub(crate) fn is_finished(&self) -> bool {
         self.has_failed() || self.phase() == Some(ArtifactPhase::Ready)
     }
 
-    /// Reports whether the build or an exporter has failed.
+    /// Returns `true` if the build or an exporter has failed.
     pub(crate) fn has_failed(&self) -> bool {
         self.phase() == Some(ArtifactPhase::Error)
     }
@@ -78,7 +82,7 @@ impl Artifact {
         (is_blocked && !self.is_finished()).then(|| self.message())
     }
 
-    /// Reports whether the build has not started, or has waited unusually long between two steps.
+    /// Returns `true` if the build has not started, or has waited unusually long between two steps.
     pub(crate) fn is_waiting(&self) -> bool {
         self.phase() == Some(ArtifactPhase::Pending) || self.reason() == Some(BuildReason::Waiting)
     }
@@ -124,9 +128,9 @@ impl Artifact {
     /// Returns the phase, followed by the current step until the build is finished.
     pub(crate) fn headline(&self) -> String {
         let is_running = !self.is_finished() && !self.is_superseded();
-        match self.status.step.as_ref().filter(|_| is_running) {
-            Some(step) => format!("{self}: {}, {step}", self.phase_label()),
-            None => format!("{self}: {}", self.phase_label()),
+        match &self.status.step {
+            Some(step) if is_running => format!("{self}: {}, {step}", self.phase_label()),
+            _ => format!("{self}: {}", self.phase_label()),
         }
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn ensure_unmanaged(
     Ok(())
 }
 
-/// Reports whether Flux or Argo CD has set `spec.paused`.
+/// Returns `true` if Flux or Argo CD has set `spec.paused`.
 pub(crate) fn has_set_paused(metadata: &ObjectMeta) -> bool {
     metadata
         .managed_fields

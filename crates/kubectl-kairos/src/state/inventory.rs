@@ -87,7 +87,7 @@ impl Inventory {
             .collect()
     }
 
-    /// Reports whether the nodes are known, and all of them are workers.
+    /// Returns `true` if the nodes are known, and all of them are workers.
     pub(crate) fn has_only_workers(&self) -> bool {
         !self.nodes.is_empty() && !self.nodes.values().any(has_control_plane_label)
     }
@@ -110,7 +110,7 @@ pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
     (state != "active").then_some(state)
 }
 
-/// Reports whether the node has a role label of the control plane.
+/// Returns `true` if the node has a role label of the control plane.
 pub(crate) fn has_control_plane_label(node: &Node) -> bool {
     let labels = node.labels();
     CONTROL_PLANE_LABELS
@@ -122,7 +122,7 @@ pub(crate) fn is_cordoned(node: &Node) -> bool {
     node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
 }
 
-/// Reports whether the Ready condition of the node is True.
+/// Returns `true` if the Ready condition of the node is True.
 pub(crate) fn is_ready(node: &Node) -> bool {
     node.status
         .iter()

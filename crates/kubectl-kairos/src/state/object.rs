@@ -100,7 +100,7 @@ impl Object {
         self.metadata().name.as_deref().unwrap_or_default()
     }
 
-    /// Reports whether the controller has written a status for the object.
+    /// Returns `true` if the controller has written a status for the object.
     pub(crate) fn is_reconciled(&self) -> bool {
         match self {
             Self::Operation(operation) => operation.phase().is_some(),
@@ -108,7 +108,7 @@ impl Object {
         }
     }
 
-    /// Reports whether the object has succeeded or failed.
+    /// Returns `true` if the object has succeeded or failed.
     pub(crate) fn is_finished(&self) -> bool {
         match self {
             Self::Operation(operation) => operation.is_finished(),
@@ -119,7 +119,8 @@ impl Object {
     /// Returns why the object cannot finish until an administrator intervenes.
     pub(crate) fn blocker(&self) -> Option<&str> {
         match self {
-            Self::Operation(operation) => operation.blocker().filter(|_| !operation.is_finished()),
+            Self::Operation(operation) if operation.is_finished() => None,
+            Self::Operation(operation) => operation.blocker(),
             Self::Artifact(artifact) => artifact.blocker(),
         }
     }

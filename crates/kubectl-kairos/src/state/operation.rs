@@ -67,10 +67,14 @@ impl Operation {
 
     /// Returns the phase, or `None` until the controller has written a status that still applies.
     pub(crate) fn phase(&self) -> Option<UpgradePhase> {
-        self.status.phase.filter(|_| !self.is_superseded())
+        if self.is_superseded() {
+            None
+        } else {
+            self.status.phase
+        }
     }
 
-    /// Reports whether the status has a result or a blocker that predates an edit or a retry. The
+    /// Returns `true` if the status has a result or a blocker that predates an edit or a retry. The
     /// status of an operation in progress stays valid, and so does the result of a NodeOp.
     pub(crate) fn is_superseded(&self) -> bool {
         let observed = self.status.observed_generation;
@@ -78,7 +82,8 @@ impl Operation {
         let annotations = self.metadata.annotations.as_ref();
         let retry = annotations.and_then(|all| all.get(ANNOTATION_RETRY_NODES));
         let accepted = self.status.accepted.as_ref();
-        let is_retried = retry.is_some() && accepted.is_some_and(|it| it.retry.as_ref() != retry);
+        let is_retried =
+            retry.is_some() && accepted.is_some_and(|accepted| accepted.retry.as_ref() != retry);
         match self.status.phase {
             Some(UpgradePhase::Completed | UpgradePhase::Failed) => {
                 self.kind == Kind::Upgrade && (is_edited || is_retried)
@@ -89,10 +94,10 @@ impl Operation {
 
     /// Returns the current state, as a human-readable sentence.
     pub(crate) fn message(&self) -> &str {
-        let message = self.status.message.as_deref();
-        message
-            .filter(|_| !self.is_superseded())
-            .unwrap_or_default()
+        if self.is_superseded() {
+            return "";
+        }
+        self.status.message.as_deref().unwrap_or_default()
     }
 
     /// Returns the number of nodes in each state.
@@ -117,17 +122,17 @@ impl Operation {
         self.status.rollout.as_ref()?.new_nodes_excluded.as_deref()
     }
 
-    /// Reports whether a matching node that joins now would get the operation.
+    /// Returns `true` if a matching node that joins now would get the operation.
     pub(crate) fn includes_new_nodes(&self) -> bool {
         self.spec["includeNewNodes"] == true && self.new_nodes_excluded().is_none()
     }
 
     /// Returns the name of the NodeOpUpgrade that created this NodeOp.
     pub(crate) fn parent_upgrade(&self) -> Option<&String> {
-        let labels = self.metadata.labels.as_ref()?;
-        labels
-            .get(LABEL_NODEOPUPGRADE)
-            .filter(|_| self.kind == Kind::NodeOp)
+        if self.kind != Kind::NodeOp {
+            return None;
+        }
+        self.metadata.labels.as_ref()?.get(LABEL_NODEOPUPGRADE)
     }
 
     /// Returns the upgrade with the entries and counts of its recovery systems, if only those
@@ -183,7 +188,7 @@ impl Operation {
             .status
             .accepted
             .as_ref()
-            .is_some_and(|it| it.deferral == Some(Deferral::NodeFailed));
+            .is_some_and(|accepted| accepted.deferral == Some(Deferral::NodeFailed));
         if self.counts().failed == 0 || is_edit_deferred || self.status.covered_by.is_some() {
             return Some(self.message().to_owned());
         }
@@ -193,7 +198,7 @@ impl Operation {
         is_retryable.then(|| format!("Once the cause is fixed, run {retry}."))
     }
 
-    /// Reports whether the operation is finished.
+    /// Returns `true` if the operation is finished.
     pub(crate) fn is_finished(&self) -> bool {
         let phase = self.phase();
         matches!(phase, Some(UpgradePhase::Completed | UpgradePhase::Failed))
@@ -207,7 +212,11 @@ impl Operation {
     /// Returns the reason why the operation is blocked until an administrator intervenes. Nodes in
     /// progress continue, for example after an invalid edit.
     pub(crate) fn blocker(&self) -> Option<&str> {
-        self.reported_blocker().filter(|_| !self.is_superseded())
+        if self.is_superseded() {
+            None
+        } else {
+            self.reported_blocker()
+        }
     }
 
     fn reported_blocker(&self) -> Option<&str> {
@@ -307,7 +316,7 @@ pub(crate) fn node_state(node: &NodeStatus) -> (Severity, &'static str) {
     }
 }
 
-/// Reports whether a node is waiting for a slot. The step `Waiting` has the phase `Preflight`.
+/// Returns `true` if a node is waiting for a slot. The step `Waiting` has the phase `Preflight`.
 pub(crate) fn is_queued(node: &NodeStatus) -> bool {
     node.phase == NodePhase::Pending || node.step == Some(NodeStep::Waiting)
 }

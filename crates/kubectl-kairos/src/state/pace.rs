@@ -57,10 +57,10 @@ impl Pace {
         };
         times.sort_unstable();
 
-        let progressing = conditions::find(&status.conditions, types::PROGRESSING);
-        let progressing = progressing.filter(|condition| condition.status == "True");
-        let resumed = progressing.map(|condition| condition.last_transition_time.0.as_second());
-        let resumed = resumed.map_or(start, |resumed| resumed.max(start));
+        let resumed = conditions::find(&status.conditions, types::PROGRESSING)
+            .filter(|condition| condition.status == "True")
+            .map(|condition| condition.last_transition_time.0.as_second())
+            .map_or(start, |resumed| resumed.max(start));
         let success_times = || successes().filter_map(|result| result.time);
         let (origin, first_success) = match success_times().filter(|&time| time > resumed).min() {
             Some(first) => (resumed, first),

@@ -40,9 +40,10 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
             include_nodes.push(node);
         } else if !entry.is_inherited() {
             // A Node that registers again under this name is a new one.
-            let uid = entry.node_uid;
-            let uid = uid.filter(|_| upgrade.spec.rollout.include_new_nodes);
-            exclude_nodes.push(uid.unwrap_or(node));
+            exclude_nodes.push(match entry.node_uid {
+                Some(uid) if upgrade.spec.rollout.include_new_nodes => uid,
+                _ => node,
+            });
         }
     }
     let accepted = status.accepted.unwrap_or_default();

@@ -50,7 +50,7 @@ impl Change {
         let is_restored = status
             .conditions
             .iter()
-            .any(|it| it.reason == Reason::Restored);
+            .any(|condition| condition.reason == Reason::Restored);
         let has_nodes_left = !is_restored
             && (status.phase != Some(UpgradePhase::Completed)
                 || upgrade.spec.rollout.include_new_nodes);
@@ -171,7 +171,7 @@ impl Edit {
         }
     }
 
-    /// Reports whether a node that is done has what the edited spec would install.
+    /// Returns `true` if a node that is done has what the edited spec would install.
     pub(super) fn keeps_installation(self) -> bool {
         match self {
             Self::Pacing | Self::Steps | Self::Command | Self::Selector => true,
@@ -180,7 +180,7 @@ impl Edit {
     }
 }
 
-/// Reports whether the retry annotation has a new value.
+/// Returns `true` if the retry annotation has a new value.
 pub(super) fn is_retry(upgrade: &NodeOpUpgrade, accepted: &AcceptedRequest) -> bool {
     let value = upgrade.annotations().get(ANNOTATION_RETRY_NODES);
     value.is_some() && value != accepted.retry.as_ref()

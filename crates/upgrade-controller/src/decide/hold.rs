@@ -22,11 +22,15 @@ pub(super) fn for_failure(
     let status = upgrade.status.as_ref()?;
     let accepted = status.accepted.as_ref()?;
     let active = node_op.and_then(reported);
-    let of_recovery = recovery::own_node_op(observed).and_then(reported);
+    let recovery_status = recovery::own_node_op(observed).and_then(reported);
     let mut failed = active
         .map_or(&status.node_statuses, |active| &active.node_statuses)
         .iter()
-        .chain(of_recovery.into_iter().flat_map(|it| &it.node_statuses))
+        .chain(
+            recovery_status
+                .into_iter()
+                .flat_map(|reported| &reported.node_statuses),
+        )
         .filter(|(_, entry)| entry.has_failed_after_command());
     let (is_held, retry) = match Change::classify(upgrade) {
         Change::NewImage => return None,
@@ -39,9 +43,9 @@ pub(super) fn for_failure(
             )
         }
         Change::InPlace | Change::Deferred | Change::Held | Change::Replace => {
-            let of_deleted_nodes = active.and_then(|active| active.scope?.pruned_failures);
+            let pruned_failures = active.and_then(|active| active.scope?.pruned_failures);
             (
-                failed.next().is_some() || of_deleted_nodes.is_some(),
+                failed.next().is_some() || pruned_failures.is_some(),
                 accepted.retry.clone(),
             )
         }
@@ -113,7 +117,8 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
     {
         return Some(Action::stop(recovery_op));
     }
-    let node_op = node_op.filter(|it| is_running(it) || it.spec.rollout.include_new_nodes)?;
+    let node_op =
+        node_op.filter(|node_op| is_running(node_op) || node_op.spec.rollout.include_new_nodes)?;
     let desired = build::node_op::node_op(observed.upgrade, observed.settings);
     let mut spec = updated_spec(observed.upgrade, node_op, desired.spec);
     // `Action::stop` would leave the nodes in progress cordoned, for a NodeOp that does not come.
@@ -125,12 +130,12 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
 
 /// Returns the reason with which the upgrade ends, and the failure that holds it.
 fn failure(status: &NodeOpUpgradeStatus) -> (Reason, String) {
-    let of_recovery = status
+    let recovery_failure = status
         .recovery
         .iter()
         .flat_map(|recovery| &recovery.nodes)
         .find(|(_, node)| node.phase == NodePhase::Failed);
-    let (reason, name, message) = match (main_failure(&status.node_statuses), of_recovery) {
+    let (reason, name, message) = match (main_failure(&status.node_statuses), recovery_failure) {
         (Some((name, entry)), _) => (Reason::Stopped, name, &entry.message),
         (None, Some((name, node))) => (Reason::RecoveryFailed, name, &node.message),
         (None, None) => return (Reason::Stopped, "The failed Node was deleted.".to_owned()),

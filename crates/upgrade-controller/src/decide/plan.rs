@@ -127,7 +127,7 @@ pub(super) fn is_own(node_op: &NodeOp, upgrade: &NodeOpUpgrade) -> bool {
     operator_runtime::owners::is_owned_by(node_op, upgrade)
 }
 
-/// Reports whether the NodeOp was told to stop early, so that a new one has to replace it.
+/// Returns `true` if the NodeOp was told to stop early, so that a new one has to replace it.
 pub(super) fn is_replaced(node_op: &NodeOp) -> bool {
     let value = node_op.annotations().get(ANNOTATION_REPLACED);
     value.is_some_and(|value| value == VALUE_TRUE)
@@ -139,7 +139,7 @@ pub(super) fn reported(node_op: &NodeOp) -> Option<&NodeOpStatus> {
     (status.phase.is_some() || !status.conditions.is_empty()).then_some(status)
 }
 
-/// Reports whether the NodeOp has a status, but no result.
+/// Returns `true` if the NodeOp has a status, but no result.
 pub(super) fn is_running(node_op: &NodeOp) -> bool {
     reported(node_op).is_some_and(|status| !conditions::has_finished(&status.conditions))
 }
@@ -181,7 +181,8 @@ pub(super) fn stop(
     status: &NodeOpUpgradeStatus,
     now: Timestamp,
 ) -> Option<Plan> {
-    let reported = reported(node_op).filter(|it| !conditions::has_finished(&it.conditions))?;
+    let reported =
+        reported(node_op).filter(|reported| !conditions::has_finished(&reported.conditions))?;
     if !is_replaced(node_op) && node_op.metadata.deletion_timestamp.is_none() {
         return Some(act(observed, status.clone(), Action::stop(node_op), now));
     }

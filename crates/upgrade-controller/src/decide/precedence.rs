@@ -61,7 +61,7 @@ impl OtherUpgrade {
 }
 
 impl Precedence {
-    /// Reports whether no further upgrade can change a decision about this one.
+    /// Returns `true` if no further upgrade can change a decision about this one.
     pub(crate) fn is_decided(&self, upgrade: &NodeOpUpgrade) -> bool {
         (self.superseding.is_some() || !yields_to_later_upgrades(upgrade))
             && (self.blocking.is_some() || !needs_new_node_op(upgrade))
@@ -147,8 +147,8 @@ fn field<T: DeserializeOwned>(object: &DynamicObject, pointer: &str) -> Option<T
     T::deserialize(object.data.pointer(pointer)?).ok()
 }
 
-/// Reports whether the NodeOp of an unreadable upgrade has another image or selector than its spec.
-/// Nothing replaces that NodeOp until the upgrade is readable again.
+/// Returns `true` if the NodeOp of an unreadable upgrade has another image or selector than its
+/// spec. Nothing replaces that NodeOp until the upgrade is readable again.
 fn was_edited_since_start(upgrade: &DynamicObject) -> bool {
     let accepted = upgrade.data["status"]["accepted"]["spec"].as_str();
     let accepted: Option<Value> = accepted.and_then(|json| serde_json::from_str(json).ok());
@@ -163,7 +163,9 @@ fn was_edited_since_start(upgrade: &DynamicObject) -> bool {
 /// the report that the upgrade is unreadable adds the condition Progressing.
 fn shows_terminal_status(upgrade: &DynamicObject) -> bool {
     let conditions = upgrade.data["status"]["conditions"].as_array();
-    let is_end = |it: &&Value| it["type"] == types::COMPLETE || it["type"] == types::FAILED;
+    let is_end = |condition: &&Value| {
+        condition["type"] == types::COMPLETE || condition["type"] == types::FAILED
+    };
     let mut ends = conditions.into_iter().flatten().filter(is_end).peekable();
     if ends.peek().is_some() {
         return ends.any(|end| end["status"] == "True");
@@ -174,10 +176,10 @@ fn shows_terminal_status(upgrade: &DynamicObject) -> bool {
 
 /// Returns the digest of the image in the spec, if it is known.
 fn digest(upgrade: &NodeOpUpgrade) -> Option<&str> {
-    let status = upgrade
-        .status
-        .as_ref()
-        .filter(|_| !needs_new_node_op(upgrade) || has_finished_with_its_image(upgrade))?;
+    let status = upgrade.status.as_ref()?;
+    if needs_new_node_op(upgrade) && !has_finished_with_its_image(upgrade) {
+        return None;
+    }
     let resolved = status
         .image
         .as_ref()

@@ -53,7 +53,7 @@ pub(super) fn follow(
     let recovery = status.recovery.get_or_insert_default();
     let is_known = |name: &String| status.node_statuses.contains_key(name);
     recovery.nodes.retain(|name, _| is_known(name));
-    let due = remaining_nodes(&status.node_statuses, recovery);
+    let remaining = remaining_nodes(&status.node_statuses, recovery);
     match node_op {
         Some(node_op) if !is_finished(node_op) => {
             Plan::report(in_progress(observed, status, Some(node_op), now))
@@ -61,7 +61,7 @@ pub(super) fn follow(
         Some(node_op) if has_failed(node_op) => {
             Plan::report(failed(observed, status, node_op, now))
         }
-        _ if due.is_empty() => Plan::report(completed(observed, status, active, now)),
+        _ if remaining.is_empty() => Plan::report(completed(observed, status, active, now)),
         // New nodes have joined, or an edit that stopped the NodeOp was reverted.
         Some(node_op) => delete(
             observed,
@@ -69,7 +69,7 @@ pub(super) fn follow(
             node_op,
             now,
         ),
-        None => start(observed, status, active, due, now),
+        None => start(observed, status, active, remaining, now),
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     )
 }
 
-/// Reports whether the NodeOp has failed or was deleted, so that only a retry continues.
+/// Returns `true` if the NodeOp has failed or was deleted, so that only a retry continues.
 pub(super) fn has_stopped(observed: &Observed<'_>) -> bool {
     let status = observed.upgrade.status.as_ref();
     match own_node_op(observed) {
@@ -93,7 +93,7 @@ pub(super) fn has_stopped(observed: &Observed<'_>) -> bool {
     }
 }
 
-/// Reports whether a NodeOp has been created, and has not succeeded on all of its nodes.
+/// Returns `true` if a NodeOp has been created, and has not succeeded on all of its nodes.
 fn is_unfinished(recovery: &RecoveryStatus) -> bool {
     recovery.node_op_name.is_some()
         && recovery
@@ -121,7 +121,7 @@ fn remaining_nodes(
     active: &BTreeMap<String, NodeStatus>,
     recovery: &RecoveryStatus,
 ) -> BTreeMap<String, RecoveryNode> {
-    let is_due = |(name, entry): &(&String, &NodeStatus)| {
+    let is_remaining = |(name, entry): &(&String, &NodeStatus)| {
         let is_done = recovery.nodes.get(*name).is_some_and(|node| {
             let uids = node.node_uid.as_ref().zip(entry.node_uid.as_ref());
             node.phase == NodePhase::Completed && uids.is_none_or(|(then, now)| then == now)
@@ -135,11 +135,11 @@ fn remaining_nodes(
         };
         (name.clone(), node)
     };
-    active.iter().filter(is_due).map(pending).collect()
+    active.iter().filter(is_remaining).map(pending).collect()
 }
 
-/// Reports whether a node was verified or already ran the image. Status compaction drops the reason
-/// for a skip. The node agent then finds out, because it checks this again in any case.
+/// Returns `true` if a node was verified or already ran the image. Status compaction drops the
+/// reason for a skip. The node agent then finds out, because it checks this again in any case.
 fn may_run_image(entry: &NodeStatus) -> bool {
     let is_other_skip = entry.reason == Some(NodeReason::Skipped)
         && entry.report.is_some()
@@ -183,7 +183,7 @@ fn start(
     observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     active: &NodeOp,
-    due: BTreeMap<String, RecoveryNode>,
+    remaining: BTreeMap<String, RecoveryNode>,
     now: Timestamp,
 ) -> Plan {
     let upgrade = observed.upgrade;
@@ -200,16 +200,17 @@ fn start(
         let reason = Reason::NodeOpNameTaken;
         return Plan::report(status::failed(status, upgrade, reason, &message, now));
     }
-    let names = due.keys().cloned().collect();
+    let names = remaining.keys().cloned().collect();
     recovery.node_op_name = None;
-    recovery.nodes.extend(due);
+    recovery.nodes.extend(remaining);
     let status = in_progress(observed, status, None, now);
     if !is_saved(observed, &status) {
         return Plan::update(status, Then::DecideAgain);
     }
     let resolved = status.image.as_ref().map(ResolvedImage::reference);
-    let image = resolved.or_else(|| active.spec.image.clone());
-    let image = image.unwrap_or_else(|| upgrade.spec.image.clone());
+    let image = resolved
+        .or_else(|| active.spec.image.clone())
+        .unwrap_or_else(|| upgrade.spec.image.clone());
     let desired = recovery_node_op(upgrade, image, names, observed.settings);
     act(observed, status, Action::Create(Box::new(desired)), now)
 }

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::change::{Change, Edit, is_retry};
 use crate::status::is_terminal;
 
-/// Reports whether the upgrade requests work that the latest NodeOp does not cover.
+/// Returns `true` if the upgrade requests work that the latest NodeOp does not cover.
 pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
     match Change::classify(upgrade) {
         Change::InPlace | Change::Deferred | Change::Held => false,
@@ -26,7 +26,7 @@ pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
     }
 }
 
-/// Reports whether the upgrade has finished, and has got neither another image nor a retry since.
+/// Returns `true` if the upgrade has finished, and has got neither another image nor a retry since.
 pub(super) fn has_finished_with_its_image(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal)
         && !matches!(Change::classify(upgrade), Change::Retry | Change::NewImage)
@@ -62,7 +62,7 @@ pub(super) fn pending_retry<'a>(
         .filter(|pending| Some(&pending.value) == value)
 }
 
-/// Reports whether it matters to the upgrade if a later one has superseded it.
+/// Returns `true` if it matters to the upgrade if a later one has superseded it.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || upgrade.status.as_ref().is_some_and(is_terminal)
@@ -107,7 +107,11 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         deferral: None,
         pending_retry: None,
         retry: retry.cloned().or(previous.retry),
-        superseded_by: previous.superseded_by.filter(|_| !restarts),
+        superseded_by: if restarts {
+            None
+        } else {
+            previous.superseded_by
+        },
         pinned_image: pinned_image(upgrade),
         spec: json!(upgrade.spec),
     }
@@ -125,9 +129,9 @@ fn requested_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
 /// Like [`requested_at`], for the order of upgrades. An edit of `force` does not move a finished
 /// upgrade past those that have superseded it.
 pub(super) fn ordered_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
-    match accepted(upgrade).filter(|_| has_finished_with_its_image(upgrade)) {
-        Some(accepted) => accepted.requested_at.clone(),
-        None => requested_at(upgrade, now),
+    match accepted(upgrade) {
+        Some(accepted) if has_finished_with_its_image(upgrade) => accepted.requested_at.clone(),
+        _ => requested_at(upgrade, now),
     }
 }
 
@@ -138,8 +142,8 @@ fn requests_new_image(previous: &AcceptedRequest, spec: &NodeOpUpgradeSpec) -> b
         .is_none_or(|before| before.image != spec.image || before.force != spec.force)
 }
 
-/// Reports whether the upgrade includes new nodes, or did so until an edit that its NodeOp may not
-/// have got yet.
+/// Returns `true` if the upgrade includes new nodes, or did so until an edit that its NodeOp may
+/// not have got yet.
 pub(super) fn follows_new_nodes(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || accepted(upgrade)
@@ -161,8 +165,11 @@ fn pinned_image(upgrade: &NodeOpUpgrade) -> Option<String> {
 
 /// Returns the image with the digest that earlier NodeOps have installed on some nodes.
 pub(super) fn installed_image(upgrade: &NodeOpUpgrade) -> Option<String> {
-    let installed = upgrade.status.as_ref()?.image_for_retry();
-    let installed = installed.filter(|image| image.name == upgrade.spec.image);
+    let installed = upgrade
+        .status
+        .as_ref()?
+        .image_for_retry()
+        .filter(|image| image.name == upgrade.spec.image);
     let pinned = accepted(upgrade)?.pinned_image.clone();
     pinned.or_else(|| installed.map(ResolvedImage::reference))
 }

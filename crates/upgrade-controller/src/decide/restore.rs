@@ -31,8 +31,8 @@ fn request(upgrade: &NodeOpUpgrade) -> String {
 
 /// Returns the patch that records the end of a finished upgrade, unless it has that record.
 pub(crate) fn record_end(upgrade: &NodeOpUpgrade) -> Option<Value> {
-    let status = upgrade.status.as_ref().filter(|_| is_finished(upgrade))?;
-    if upgrade.metadata.deletion_timestamp.is_some() {
+    let status = upgrade.status.as_ref()?;
+    if !is_finished(upgrade) || upgrade.metadata.deletion_timestamp.is_some() {
         return None;
     }
     let record = Finished {
@@ -50,7 +50,11 @@ pub(crate) fn record_end(upgrade: &NodeOpUpgrade) -> Option<Value> {
 
 /// Returns how the upgrade ended before it was restored, unless it has a status.
 pub(super) fn earlier_end(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Finished> {
-    if upgrade.status.as_ref().is_some_and(|it| it.phase.is_some()) {
+    if upgrade
+        .status
+        .as_ref()
+        .is_some_and(|status| status.phase.is_some())
+    {
         return None;
     }
     Finished::from_annotation(upgrade, &request(upgrade), now)

@@ -146,7 +146,7 @@ fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
         .collect()
 }
 
-/// Reports whether the window is closed, and nodes at most pull their image ahead of it.
+/// Returns `true` if the window is closed, and nodes at most pull their image ahead of it.
 fn awaits_window(status: &NodeOpUpgradeStatus) -> bool {
     next_window(status.rollout.as_ref()).is_some()
         && !status

@@ -26,14 +26,17 @@ pub(crate) fn with_after_last_node(
     after
 }
 
-/// Reports whether the recovery system of a node has started, or has got a result unobserved.
+/// Returns `true` if the recovery system of a node has started, or has got a result unobserved.
 fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> bool {
     after
         .recovery
         .iter()
         .flat_map(|recovery| &recovery.nodes)
         .any(|(name, node)| {
-            let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
+            let then = before
+                .recovery
+                .as_ref()
+                .and_then(|recovery| recovery.nodes.get(name));
             let has_started = match node.phase {
                 NodePhase::Pending | NodePhase::Preflight => false,
                 // One with a reason was skipped.

@@ -54,7 +54,7 @@ impl Results {
         let requested = status
             .accepted
             .as_ref()
-            .and_then(|it| it.requested_at.as_ref());
+            .and_then(|accepted| accepted.requested_at.as_ref());
         // Such a node was not verified, and its newer image may be the one that has failed.
         let newer: HashSet<Target> = status
             .node_statuses

@@ -117,8 +117,8 @@ const NODE_RESULTS: &str = "
 fn each_result_of_a_node_has_an_event_and_is_counted() {
     let table: Vec<(String, String, String)> = serde_saphyr::from_str(NODE_RESULTS).unwrap();
     for (after, event, result) in &table {
-        let of = |entry: &str| status(&format!("nodeStatuses: {{a: {entry}}}"));
-        let found = reports(&of("{phase: Running}"), &of(after));
+        let with_entry = |entry: &str| status(&format!("nodeStatuses: {{a: {entry}}}"));
+        let found = reports(&with_entry("{phase: Running}"), &with_entry(after));
         assert_eq!(found.len(), 1, "{after}");
         let counted_as = found[0].result.unwrap();
         assert_eq!(
@@ -127,7 +127,11 @@ fn each_result_of_a_node_has_an_event_and_is_counted() {
             "{after}"
         );
         assert_eq!(found[0].warning, counted_as == NodeResult::Failed);
-        assert_eq!(reports(&of(after), &of(after)), [], "it is reported once");
+        assert_eq!(
+            reports(&with_entry(after), &with_entry(after)),
+            [],
+            "it is reported once"
+        );
     }
 }
 
@@ -154,8 +158,9 @@ fn a_change_of_the_upgrade_has_an_event_unless_it_is_a_step_or_concerns_single_n
     let table: Vec<Row> = serde_saphyr::from_str(CHANGES).unwrap();
     for (phase, reason, new_phase, new_reason, event, warning) in table {
         let before = at_phase(&phase, &reason, "m");
-        let found = reports(&before, &at_phase(&new_phase, &new_reason, "other"));
-        let found = found.into_iter().next();
+        let found = reports(&before, &at_phase(&new_phase, &new_reason, "other"))
+            .into_iter()
+            .next();
         let reported = found.map(|report| (report.reason, report.warning));
         let expected = event.map(|event| (event, warning));
         assert_eq!(reported, expected, "{new_phase} {new_reason}");
@@ -164,8 +169,9 @@ fn a_change_of_the_upgrade_has_an_event_unless_it_is_a_step_or_concerns_single_n
 
 #[test]
 fn a_blocker_that_needs_an_administrator_is_reported_once() {
-    let of = |entry: &str| status(&format!("nodeStatuses: {{a: {{phase: Running, {entry}}}}}"));
-    let drains = of("step: Draining");
+    let with_entry =
+        |entry: &str| status(&format!("nodeStatuses: {{a: {{phase: Running, {entry}}}}}"));
+    let drains = with_entry("step: Draining");
     for reason in [
         "ControlPlaneNodeLost",
         "ControlPlaneNotReady",
@@ -178,19 +184,19 @@ fn a_blocker_that_needs_an_administrator_is_reported_once() {
         "RequestRejected",
         "SidecarRunning",
     ] {
-        let waits = of(&format!("reason: {reason}, message: why"));
+        let waits = with_entry(&format!("reason: {reason}, message: why"));
         let found = reports(&drains, &waits);
         let events: Vec<_> = found.iter().map(|one| (&*one.reason, &*one.note)).collect();
         assert_eq!(events, [(reason, "a: why")]);
         assert_eq!(reports(&waits, &waits), []);
         assert_eq!(reports(&waits, &drains), []);
     }
-    assert_eq!(reports(&drains, &of("reason: Draining")), []);
+    assert_eq!(reports(&drains, &with_entry("reason: Draining")), []);
 }
 
 #[test]
 fn each_warning_of_a_node_is_reported_once() {
-    let of = |entry: &str| status(&format!("nodeStatuses: {{a: {{{entry}}}}}"));
+    let with_entry = |entry: &str| status(&format!("nodeStatuses: {{a: {{{entry}}}}}"));
     let events = |before, after| -> Vec<_> {
         reports(before, after)
             .into_iter()
@@ -200,9 +206,9 @@ fn each_warning_of_a_node_is_reported_once() {
     let event = |reason: &str, warning, note: &str| (reason.to_owned(), warning, note.to_owned());
     let kept = "{reason: PodsKept, message: 1 Pod}";
     let forced = "{reason: RebootForced, message: reset}";
-    let running = of("phase: Running");
-    let drained = of(&format!("phase: Running, warnings: [{kept}]"));
-    let done = of(&format!("phase: Completed, warnings: [{kept}, {forced}]"));
+    let running = with_entry("phase: Running");
+    let drained = with_entry(&format!("phase: Running, warnings: [{kept}]"));
+    let done = with_entry(&format!("phase: Completed, warnings: [{kept}, {forced}]"));
     assert_eq!(
         events(&running, &drained),
         [event("PodsKept", false, "a: 1 Pod")]

@@ -17,13 +17,17 @@ pub(crate) fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus)
         let known = before.node_statuses.get(*name);
         known.is_none_or(|known| known.phase != entry.phase || known.reason != entry.reason)
     };
-    let changed = after.node_statuses.iter().filter(is_new);
+    let node_reports = after
+        .node_statuses
+        .iter()
+        .filter(is_new)
+        .filter_map(|(name, entry)| node_report(name, entry));
     // The same result after an edit or a retry gets a new Event.
     let accepted = after.accepted.clone().unwrap_or_default();
     let retry = accepted.retry.unwrap_or_default();
     let key = format!("/{}/{retry}", accepted.generation);
     new_warnings(before, after)
-        .chain(changed.filter_map(|(name, entry)| node_report(name, entry)))
+        .chain(node_reports)
         .chain(recovery_failures(before, after))
         .chain(upgrade_change(before, after))
         .chain(new_exclusion(before, after))
@@ -78,7 +82,7 @@ fn new_warnings<'a>(
         entry
             .warnings
             .iter()
-            .filter(move |it| then.is_none_or(|then| !then.warnings.contains(it)))
+            .filter(move |warning| then.is_none_or(|then| !then.warnings.contains(warning)))
             .map(move |warning| {
                 let note = format!("{name}: {}", warning.message);
                 let report = if warning.needs_attention() {
@@ -101,7 +105,10 @@ fn recovery_failures<'a>(
         .iter()
         .flat_map(|recovery| &recovery.nodes)
         .filter_map(move |(name, node)| {
-            let then = before.recovery.as_ref().and_then(|it| it.nodes.get(name));
+            let then = before
+                .recovery
+                .as_ref()
+                .and_then(|recovery| recovery.nodes.get(name));
             let is_new = then.is_none_or(|then| then.phase != NodePhase::Failed);
             if node.phase != NodePhase::Failed
                 || !is_new
@@ -155,7 +162,10 @@ fn upgrade_change(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> 
 /// Warns once that new nodes are no longer included.
 fn new_exclusion(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> Option<Report> {
     let exclusion = |status: &NodeOpUpgradeStatus| status.rollout.clone()?.new_nodes_excluded;
-    let why = exclusion(after).filter(|_| exclusion(before).is_none())?;
+    let why = exclusion(after)?;
+    if exclusion(before).is_some() {
+        return None;
+    }
     Some(Report::warning("NewNodesExcluded", why))
 }
 

@@ -101,7 +101,9 @@ pub(super) async fn wait_until_running(connection: &Connection, name: &str) -> a
             ),
             _ => {}
         }
-        if let Some(cause) = cause.filter(|_| problem != reported) {
+        if let Some(cause) = cause
+            && problem != reported
+        {
             note(cause);
         }
         reported = problem;
@@ -111,7 +113,7 @@ pub(super) async fn wait_until_running(connection: &Connection, name: &str) -> a
 
 /// Returns what Kubernetes says about a Pod that is not running.
 fn problem(status: &PodStatus) -> Option<String> {
-    let of_container = status
+    let container_message = status
         .container_statuses
         .iter()
         .flatten()
@@ -125,8 +127,10 @@ fn problem(status: &PodStatus) -> Option<String> {
         .iter()
         .flatten()
         .find(|condition| condition.type_ == "PodScheduled");
-    let of_scheduler = scheduled.and_then(|condition| condition.message.as_ref());
-    let message = of_container.or(of_scheduler).or(status.message.as_ref());
+    let scheduler_message = scheduled.and_then(|condition| condition.message.as_ref());
+    let message = container_message
+        .or(scheduler_message)
+        .or(status.message.as_ref());
     message.map(|message| one_line(message))
 }
 

@@ -217,7 +217,7 @@ async fn receive(
     Ok(())
 }
 
-/// Reports whether a local file or directory exists and has the checksum of `file`.
+/// Returns `true` if a local file or directory exists and has the checksum of `file`.
 pub(super) async fn has_checksum(path: &Path, file: &ArtifactFile) -> anyhow::Result<bool> {
     let bar = progress_bar("verifying", file)?;
     let actual = if path.is_dir() {
@@ -348,8 +348,10 @@ mod tests {
         }
 
         fn downloaded(&self) -> Vec<std::ffi::OsString> {
-            let entries = fs::read_dir(&self.local).unwrap();
-            entries.map(|entry| entry.unwrap().file_name()).collect()
+            fs::read_dir(&self.local)
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name())
+                .collect()
         }
     }
 

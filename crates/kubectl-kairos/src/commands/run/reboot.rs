@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::state::inventory::other_boot_state;
 
-/// Reports whether a command plainly reboots its node. This catches a habit, not every script.
+/// Returns `true` if a command plainly reboots its node. This catches a habit, not every script.
 pub(super) fn is_reboot(command: &[&str]) -> bool {
     let Some((path, args)) = command.split_first() else {
         return false;
@@ -33,8 +33,8 @@ pub(super) fn is_reboot(command: &[&str]) -> bool {
 /// Returns why a reboot may start a system that is broken or unverified, as a clause about the
 /// node.
 pub(super) fn risk(node: &Node) -> Option<String> {
-    if let Some(mark) = NextBoot::from_node(node) {
-        return Some(mark.to_string());
+    if let Some(next_boot) = NextBoot::from_node(node) {
+        return Some(next_boot.to_string());
     }
     let state = other_boot_state(node).filter(|state| ["passive", "recovery"].contains(state))?;
     Some(format!(

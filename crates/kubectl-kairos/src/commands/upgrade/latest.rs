@@ -54,7 +54,7 @@ pub(super) struct LatestFlags {
 
 impl LatestFlags {
     /// Returns the flags that say how to reach the registry, as words of a command.
-    pub(super) fn registry_words(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn registry_args(&self) -> impl Iterator<Item = &str> {
         let ca_file = self.ca_file.as_ref().and_then(|path| path.to_str());
         [
             ("--registry", self.registry.as_deref()),
@@ -95,7 +95,7 @@ pub(super) async fn for_upgrade(
 ) -> anyhow::Result<Choice> {
     let status = connection.command(&format!("kubectl kairos status {}", upgrade.name()));
     choose::ensure_healthy(upgrade, &status)?;
-    if choose::is_under_way(upgrade) {
+    if choose::is_in_progress(upgrade) {
         let resume = connection.command(&format!("kubectl kairos resume {}", upgrade.name()));
         ensure!(
             upgrade.spec["paused"] != true,

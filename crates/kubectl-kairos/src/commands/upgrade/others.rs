@@ -72,7 +72,7 @@ async fn advice(
     if arguments.dry_run.is_set() {
         words.push("--dry-run=client");
     }
-    words.extend(arguments.latest.registry_words());
+    words.extend(arguments.latest.registry_args());
     let command = connection.command(&shlex::try_join(words)?);
     let caveat = match arguments.rollout.selector {
         Some(_) if !arguments.preview => " It then keeps that selector for later images.",

@@ -78,7 +78,7 @@ fn the_history_tells_an_installation_from_nothing_to_do_and_has_the_digest() {
             .status()
             .history
             .iter()
-            .map(|it| format!("{} {:?}", it.digest.as_ref().unwrap(), it.result))
+            .map(|entry| format!("{} {:?}", entry.digest.as_ref().unwrap(), entry.result))
             .collect::<Vec<_>>()
             .join(", ")
     };

@@ -31,26 +31,32 @@ fn down(report: &str) -> Fixture {
 #[rustfmt::skip]
 const SITUATIONS: &[Situation] = &[
     ("the NodeOp is new", || Fixture::new(SPEC)),
-    ("there is no nodeop-controller", || after(Fixture::new(SPEC), |it| it.second = 60)),
+    ("there is no nodeop-controller", || after(Fixture::new(SPEC), |fixture| {
+        fixture.second = 60;
+    })),
     ("a policy rejects the NodeOp", || Fixture { rejection: Some("CAUSE"), ..Fixture::new(SPEC) }),
     ("another upgrade goes first", || {
         precedence::beside(precedence::other("older", "image: v3", 0), SPEC)
     }),
-    ("an edit waits for a node", || after(running(), |it| it.edit("image: other"))),
-    ("an edit follows a failure", || after(down("WatchdogArmed"), |it| {
-        it.edit("image: i\ndebug: true");
+    ("an edit waits for a node", || after(running(), |fixture| {
+        fixture.edit("image: other");
     })),
-    ("the NodeOp is deleted", || after(running(), |it| it.node_op = None)),
-    ("the upgrade is deleted", || after(running(), |it| {
-        it.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
+    ("an edit follows a failure", || after(down("WatchdogArmed"), |fixture| {
+        fixture.edit("image: i\ndebug: true");
     })),
-    ("the NodeOp of an earlier upgrade remains", || after(running(), |it| {
-        it.upgrade = upgrade(SPEC);
-        it.upgrade.metadata.uid = Some("uid-2".to_owned());
+    ("the NodeOp is deleted", || after(running(), |fixture| {
+        fixture.node_op = None;
     })),
-    ("another NodeOp has the name", || after(running(), |it| {
-        it.upgrade = upgrade(SPEC);
-        let metadata = &mut it.node_op.as_mut().unwrap().metadata;
+    ("the upgrade is deleted", || after(running(), |fixture| {
+        fixture.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
+    })),
+    ("the NodeOp of an earlier upgrade remains", || after(running(), |fixture| {
+        fixture.upgrade = upgrade(SPEC);
+        fixture.upgrade.metadata.uid = Some("uid-2".to_owned());
+    })),
+    ("another NodeOp has the name", || after(running(), |fixture| {
+        fixture.upgrade = upgrade(SPEC);
+        let metadata = &mut fixture.node_op.as_mut().unwrap().metadata;
         (metadata.owner_references, metadata.labels) = (None, None);
     })),
     ("a failed upgrade is restored", || after(intent::finished(SPEC, FAILED, ""), intent::restore)),
@@ -58,16 +64,16 @@ const SITUATIONS: &[Situation] = &[
     ("a node with Trusted Boot does not come back", || down("TrustedBoot")),
     ("a node without a report does not come back", || down("")),
     ("the recovery system is written", || recovery::started(BOTH)),
-    ("the recovery system fails", || after(recovery::started(BOTH), |it| {
-        it.report_recovery(FAILED, "a: {phase: Failed}");
+    ("the recovery system fails", || after(recovery::started(BOTH), |fixture| {
+        fixture.report_recovery(FAILED, "a: {phase: Failed}");
     })),
-    ("the NodeOp for the recovery system is deleted", || after(recovery::started(BOTH), |it| {
-        it.recovery_op = None;
+    ("the NodeOp for the recovery system is deleted", || after(recovery::started(BOTH), |fixture| {
+        fixture.recovery_op = None;
     })),
     ("a later upgrade gets the new nodes", || {
         let spec = "image: i\nincludeNewNodes: true";
-        after(intent::finished(spec, COMPLETED, ""), |it| {
-            it.others = vec![precedence::other("later", "image: v3", 50)];
+        after(intent::finished(spec, COMPLETED, ""), |fixture| {
+            fixture.others = vec![precedence::other("later", "image: v3", 50)];
         })
     }),
 ];
@@ -83,15 +89,15 @@ fn every_wait_and_failure_has_a_short_message() {
         let message = status.message.as_deref().unwrap();
         let [reason, _] = fixture.state();
         writeln!(text, "\n# {situation}\n{phase:?}, {reason}: {message}").unwrap();
-        let of_nodes = status
+        let node_messages = status
             .node_statuses
             .iter()
             .filter_map(|(name, entry)| Some(format!("{name}: {}", entry.message.as_ref()?)));
-        let of_new_nodes = status
+        let exclusions = status
             .rollout
             .iter()
-            .filter_map(|it| it.new_nodes_excluded.clone());
-        for line in of_nodes.chain(of_new_nodes) {
+            .filter_map(|rollout| rollout.new_nodes_excluded.clone());
+        for line in node_messages.chain(exclusions) {
             writeln!(text, "  {line}").unwrap();
         }
     }

@@ -196,7 +196,7 @@ fn a_later_upgrade_that_is_running_or_unreadable_is_compared_by_its_digest() {
         let mut found = [Precedence::default(), Precedence::default()];
         found[0].add(&own, &other, at(0));
         found[1].add_unreadable(&own, &serde_json::from_value(json!(other)).unwrap(), at(0));
-        let found = found.map(|it| it.superseding.is_some());
+        let found = found.map(|precedence| precedence.superseding.is_some());
         assert_eq!(found, [supersedes; 2], "{name} {digest} {is_preview}");
     }
 }

@@ -150,7 +150,8 @@ fn no_new_node_starts_after_a_failure_or_while_the_upgrade_restarts() {
 fn after_an_upgrade_from_local_copies_a_node_without_a_digest_gets_no_pulled_image() {
     let mut fixture = Fixture::with_status(BOTH, COMPLETED, NODES);
     fixture.reconcile();
-    let is_strict = |it: &Fixture| it.recovery_spec().command[3].contains(r#"Digest":"Upgrade"#);
+    let is_strict =
+        |fixture: &Fixture| fixture.recovery_spec().command[3].contains(r#"Digest":"Upgrade"#);
     assert!(is_strict(&fixture) && !is_strict(&started(BOTH)));
 }
 

@@ -46,7 +46,9 @@ pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Resul
     );
     let conditions = &upgrade.status.conditions;
     ensure!(
-        !conditions.iter().any(|it| it.reason == Reason::Restored),
+        !conditions
+            .iter()
+            .any(|condition| condition.reason == Reason::Restored),
         "{upgrade} was restored without its history, so the newest image may be one that has \
          failed before. Nothing was changed. Set an image by hand, or retry the upgrade to accept \
          that."
@@ -54,19 +56,20 @@ pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Resul
     Ok(())
 }
 
-/// Reports whether the upgrade is unfinished, and a node is past its preflight. Preflights also run
-/// while it waits for a window.
-pub(super) fn is_under_way(upgrade: &Operation) -> bool {
+/// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights also
+/// run while it waits for a window.
+pub(super) fn is_in_progress(upgrade: &Operation) -> bool {
     let status = &upgrade.status;
     let recovery = status
         .recovery
         .iter()
-        .flat_map(|recovery| recovery.nodes.values());
+        .flat_map(|recovery| recovery.nodes.values())
+        .map(|node| (node.phase, node.reason));
     let has_started = status
         .node_statuses
         .values()
         .map(|node| (node.phase, node.reason))
-        .chain(recovery.map(|node| (node.phase, node.reason)))
+        .chain(recovery)
         .any(|(phase, reason)| match phase {
             NodePhase::Pending | NodePhase::Preflight => false,
             NodePhase::Completed => reason != Some(NodeReason::Skipped),
@@ -75,8 +78,8 @@ pub(super) fn is_under_way(upgrade: &Operation) -> bool {
     has_started && !upgrade.is_finished()
 }
 
-/// Reports whether a choice for the upgrade as it was read no longer holds. The status of a waiting
-/// upgrade also changes for other reasons, such as a new preview.
+/// Returns `true` if a choice for the upgrade as it was read no longer holds. The status of a
+/// waiting upgrade also changes for other reasons, such as a new preview.
 pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
     let mut metadata = current.metadata.clone();
     metadata
@@ -84,7 +87,7 @@ pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
         .clone_from(&read.metadata.resource_version);
     metadata != read.metadata
         || current.phase() == Some(UpgradePhase::Failed)
-        || is_under_way(current)
+        || is_in_progress(current)
 }
 
 /// Returns the repository and the tag of an image, as they are written.
