@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_means_the_same_for_an_operation_and_for_a_node() {
+    fn operation_and_node_reasons_agree() {
         for reason in Reason::iter() {
             let node_reason: NodeReason = serde_json::from_value(reason.as_str().into()).unwrap();
             if node_reason != NodeReason::Unknown {

@@ -89,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_taken_as_it_is() {
+    fn number_is_not_capped() {
         assert_eq!(Concurrency::nodes(3).limit(10), 3);
         assert_eq!(Concurrency::nodes(30).limit(10), 30);
     }
 
     #[test]
-    fn a_percentage_is_rounded_down_and_at_least_one() {
+    fn percentage_rounds_down_to_at_least_one() {
         assert_eq!(Concurrency::percent(25).limit(10), 2);
         assert_eq!(limit("100%", 10), 10);
         assert_eq!(limit("1%", 10), 1);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_concurrency_means_one_node_at_a_time() {
+    fn invalid_value_means_one_node() {
         for text in [
             "0%",
             "101%",
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_and_written_as_a_bare_number_or_string() {
+    fn serializes_as_number_or_string() {
         let number: Concurrency = serde_json::from_str("5").unwrap();
         let percentage: Concurrency = serde_json::from_str("\"5%\"").unwrap();
         assert_eq!(number, Concurrency::nodes(5));

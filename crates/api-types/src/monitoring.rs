@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_requested_wait_is_not_blocked_and_not_running() {
+    fn state_follows_conditions() {
         for (type_, status, reason, expected) in [
             ("Progressing", "True", "Running", RolloutState::Running),
             ("Progressing", "False", "Paused", RolloutState::Waiting),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_in_progress_is_not_running_while_all_of_it_is_held_up() {
+    fn held_up_nodes_override_running_state() {
         for (reason, expected) in [
             ("DrainBlocked", RolloutState::Blocked),
             ("ImagePullFailed", RolloutState::Blocked),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_nodes_are_kept_when_there_are_too_many() {
+    fn truncation_keeps_failed_nodes() {
         let entry = |entry| serde_json::from_value::<NodeStatus>(entry).unwrap();
         let running = entry(json!({"phase": "Running", "step": "Running"}));
         let mut entries: BTreeMap<_, _> = (0..MAX_NODES)
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_window_is_an_instant() {
+    fn next_window_parses_to_instant() {
         let rollout = RolloutStatus {
             next_opening: Some("2026-12-26T22:00:00+01:00[Europe/Berlin]".to_owned()),
             ..RolloutStatus::default()

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_counts_only_in_its_boot_and_if_it_can_be_shown() {
+    fn stale_or_unprintable_annotation_is_ignored() {
         for (image, boot_id, counts) in [
             ("os:v2", "boot-1", true),
             ("os:v2", "boot-2", false),

@@ -125,7 +125,7 @@ mod tests {
 
     /// Users are told to look up the word in the column REASON there.
     #[test]
-    fn the_page_about_reasons_names_every_reason_of_an_object_and_every_code() {
+    fn docs_list_object_reasons_and_codes() {
         use strum::IntoEnumIterator as _;
 
         use crate::agent::{OverridableCheck, UpgradeCode};
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_about_reasons_explains_every_reason_of_a_node() {
+    fn docs_list_node_reasons() {
         let schema = schemars::schema_for!(NodeReason).to_value();
         let reasons: Vec<&str> = schema["oneOf"]
             .as_array()

@@ -349,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_rounded_down() {
+    fn node_count_rounds_down() {
         let count = |text: &str| serde_json::from_str::<NodeCount>(text).unwrap();
         for (text, total, down) in [
             ("0", 97, 0),
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_has_hours_minutes_and_seconds() {
+    fn duration_accepts_hours_minutes_and_seconds() {
         let seconds = |text| parse_duration(text).map(|duration| duration.as_secs());
         assert_eq!(seconds("6h"), Some(21_600));
         assert_eq!(seconds("1h30m5s"), Some(5405));

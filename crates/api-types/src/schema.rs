@@ -218,7 +218,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_empty_selector_of_an_older_object_is_none() {
+    fn empty_selector_deserializes_as_none() {
         for (selector, is_some) in [
             (json!({}), false),
             (json!({"matchLabels": {}, "matchExpressions": []}), false),

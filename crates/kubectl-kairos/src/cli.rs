@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent_and_every_flag_has_help() {
+    fn cli_is_consistent_and_documented() {
         let mut command = Cli::command();
         command.build();
         command.clone().debug_assert();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn no_subcommand_shadows_a_connection_flag() {
+    fn subcommands_do_not_shadow_connection_flags() {
         let root = Cli::command();
         for subcommand in root.get_subcommands() {
             for argument in subcommand.get_arguments() {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn every_subcommand_has_examples_that_parse() {
+    fn subcommand_examples_parse() {
         for subcommand in Cli::command().get_subcommands() {
             let name = subcommand.get_name();
             let help = subcommand.get_after_help().map(ToString::to_string);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_has_the_same_syntax_in_every_subcommand() {
+    fn flag_syntax_is_consistent() {
         let mut root = Cli::command();
         root.build();
         let mut syntax_by_long = BTreeMap::new();

@@ -27,7 +27,7 @@ mod tests {
         include_str!("../../../charts/kairos-operator/templates/user-role.yaml");
 
     #[test]
-    fn the_user_role_of_the_chart_covers_every_subcommand() {
+    fn chart_role_covers_every_subcommand() {
         let all = [
             download::PERMISSIONS,
             images::PERMISSIONS,
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_names_the_group_of_each_resource() {
+    fn role_names_api_groups() {
         insta::assert_snapshot!(logs::PERMISSIONS.remedy("team"), @r#"
         If you lack permissions, ask a cluster administrator to bind this role to you:
 

@@ -223,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn subcommands_flags_and_their_values_are_offered() {
+    fn offers_subcommands_flags_and_values() {
         assert_eq!(offered("-n team st"), ["status"]);
         assert_eq!(offered("status --wa"), ["--watch"]);
         assert_eq!(offered("images --kubernetes "), ["same", "next"]);
     }
 
     #[test]
-    fn each_argument_is_completed_with_the_names_that_it_accepts() {
+    fn arguments_complete_matching_names() {
         for (line, expected) in [
             ("status ", Names::Objects(ObjectKind::ALL)),
             ("pause ", Names::Objects(ObjectKind::OPERATIONS)),
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_time_that_our_types_cannot_represent_hides_no_name() {
+    async fn unrepresentable_timestamp_hides_no_name() {
         let response = r#"{"metadata": {}, "items": [
             {"metadata": {"name": "a", "deletionTimestamp": "9999-12-31T23:59:59Z"}},
             {"metadata": {"name": "b"}}]}"#;

@@ -4,7 +4,7 @@ use std::io;
 use std::process::Command;
 
 #[test]
-fn the_exit_code_is_1_even_if_the_error_cannot_be_written() {
+fn closed_stderr_still_exits_with_1() {
     let (reader, writer) = io::pipe().unwrap();
     drop(reader);
     let status = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
@@ -17,7 +17,7 @@ fn the_exit_code_is_1_even_if_the_error_cannot_be_written() {
 }
 
 #[test]
-fn a_missing_kubeconfig_is_named_first() {
+fn missing_kubeconfig_is_named_first() {
     let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
         .arg("images")
         .env("KUBECONFIG", "/does/not/exist")

@@ -80,7 +80,7 @@ fn pending_build(reason: &'static str, message: &'static str) -> impl FnMut(&str
 }
 
 #[test]
-fn following_a_build_whose_pod_is_rejected_fails_with_the_remedy() {
+fn rejected_builder_pod_fails_with_remedy() {
     for args in ["status osartifact/my --watch", "logs osartifact/my -f"] {
         let output = kairos(args, pending_build("PodRejected", "label the namespace"));
         let expected = "error: osartifact/my is blocked: label the namespace\n";
@@ -90,7 +90,7 @@ fn following_a_build_whose_pod_is_rejected_fails_with_the_remedy() {
 }
 
 #[test]
-fn following_the_logs_of_a_pending_build_says_once_what_it_waits_for() {
+fn pending_build_reports_wait_once() {
     let output = kairos(
         "logs osartifact/my -f",
         pending_build("Waiting", "no node has room"),
@@ -130,7 +130,7 @@ fn silent_command(path: &str) -> String {
 }
 
 #[test]
-fn logs_that_are_empty_or_do_not_exist_are_explained() {
+fn empty_or_missing_logs_are_explained() {
     let empty = kairos("logs nodeop/op", silent_command);
     assert_eq!(empty.stderr, "the logs of nodeop/op are empty\n");
     assert_eq!(empty.code, Some(0));
@@ -143,7 +143,7 @@ fn logs_that_are_empty_or_do_not_exist_are_explained() {
 }
 
 #[test]
-fn the_logs_of_an_upgrade_include_its_recovery_stage() {
+fn upgrade_logs_include_recovery_stage() {
     let respond = |path: &str| match path {
         _ if path.contains("/nodeopupgrades/up") => {
             let mut status = completed("active");
@@ -164,7 +164,7 @@ fn the_logs_of_an_upgrade_include_its_recovery_stage() {
 }
 
 #[test]
-fn malformed_objects_do_not_prevent_a_rollback() {
+fn malformed_objects_do_not_prevent_rollback() {
     let output = kairos("rollback worker-1 --dry-run=client", |path| {
         let late = json!({"name": "late", "creationTimestamp": "9999-12-31T23:59:59Z"});
         let containers = json!([{"name": "nodeop-controller", "image": "the-agent"}]);

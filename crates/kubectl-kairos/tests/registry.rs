@@ -97,7 +97,7 @@ async fn start_servers(home: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_registry_is_reached_through_a_proxy_with_a_private_ca_and_docker_credentials() {
+async fn honors_proxy_private_ca_and_docker_credentials() {
     let home = tempfile::tempdir().unwrap();
     let proxy = start_servers(home.path()).await;
     let images = async |flags: &[&str]| {

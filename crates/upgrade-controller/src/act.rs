@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rejection_names_the_remedy_and_other_failures_are_errors() {
+    fn only_rejections_become_messages() {
         let answer = |code, message: &str| {
             let status = Status {
                 code,

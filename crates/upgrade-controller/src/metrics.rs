@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_exist_before_their_first_event() {
+    fn counters_start_at_zero() {
         let mut registry = Registry::default();
         let _metrics = Metrics::register(&mut registry);
         let text = text(&registry);

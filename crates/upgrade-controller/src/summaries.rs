@@ -164,7 +164,7 @@ mod tests {
     use crate::testing::upgrade;
 
     #[test]
-    fn deleted_upgrades_are_forgotten_without_a_scrape() {
+    fn deleted_upgrades_are_forgotten_without_scrape() {
         let existing = json!({"metadata": {"name": "existing", "uid": "existing"}});
         let summaries = Summaries::new(cache([serde_json::from_value(existing).unwrap()]));
         let mut finished = upgrade("image: i");
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_upgrade_has_no_series_and_an_unreadable_one_is_initializing() {
+    fn series_skip_deleted_and_include_unreadable_upgrades() {
         let existing = json!({"metadata": {"name": "existing", "uid": "existing"}});
         let existing: WatchedUpgrade = serde_json::from_value(existing).unwrap();
         let summaries = Summaries::new(cache([existing.clone()]));

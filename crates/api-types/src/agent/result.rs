@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_one_or_two_words_before_the_first_semicolon() {
+    fn report_is_at_most_two_words() {
         for (message, expected) in [
             ("Upgraded", Some("Upgraded")),
             ("Upgraded v3.4.2\n", Some("Upgraded v3.4.2")),
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_report_is_left_out() {
+    fn long_report_is_omitted() {
         let longest = "V".repeat(MAX_REPORT_BYTES);
         assert_eq!(StepResult::from(&*format!("{longest}V")).report, None);
         assert_eq!(StepResult::from(&*longest).report, Some(longest));
     }
 
     #[test]
-    fn a_result_is_parsed_as_it_was_printed_whatever_the_version() {
+    fn result_round_trips_with_any_version() {
         for version in ["v1", "my build", "a;b", &"1".repeat(200)] {
             let mut result = StepResult::new("FellBack", "One; two.\nThree.")
                 .with_version(Some(version))

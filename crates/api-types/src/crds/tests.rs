@@ -109,7 +109,7 @@ fn each_crd_fits_client_side_apply() {
 }
 
 #[test]
-fn every_field_of_ours_is_described() {
+fn own_fields_have_descriptions() {
     for (kind, schema) in schemas() {
         assert!(
             schema["description"]
@@ -140,7 +140,7 @@ fn every_field_of_ours_is_described() {
 }
 
 #[test]
-fn every_field_with_a_default_says_so_where_kubectl_explain_shows_it() {
+fn descriptions_state_defaults() {
     for (kind, schema) in schemas() {
         let mut seen = 0;
         each_property(&kind, &schema, &mut |path, property| {
@@ -161,7 +161,7 @@ fn every_field_with_a_default_says_so_where_kubectl_explain_shows_it() {
 }
 
 #[test]
-fn embedded_kubernetes_types_have_only_a_summary_of_their_fields() {
+fn embedded_types_have_only_summaries() {
     let spec = &schema_of("OSArtifact")["properties"]["spec"];
     let mut described = Vec::new();
     each_property("", spec, &mut |path, property| {
@@ -186,7 +186,7 @@ fn embedded_kubernetes_types_have_only_a_summary_of_their_fields() {
 }
 
 #[test]
-fn a_description_states_the_type_and_values_that_kubectl_explain_omits() {
+fn descriptions_state_type_and_allowed_values() {
     let spec = &schema_of("NodeOpUpgrade")["properties"]["spec"]["properties"];
     for (field, expected) in [
         ("concurrency", "An integer or a string. Maximum"),
@@ -199,7 +199,7 @@ fn a_description_states_the_type_and_values_that_kubectl_explain_omits() {
 }
 
 #[test]
-fn a_legacy_field_explains_itself_before_it_names_its_successor() {
+fn legacy_fields_have_own_descriptions() {
     let spec = &schema_of("OSArtifact")["properties"]["spec"]["properties"];
     let explanations: Vec<&str> = spec
         .as_object()
@@ -216,7 +216,7 @@ fn a_legacy_field_explains_itself_before_it_names_its_successor() {
 }
 
 #[test]
-fn schemas_contain_nothing_that_kubernetes_interprets_differently() {
+fn schemas_avoid_unsupported_keywords() {
     for (kind, schema) in schemas() {
         each_property(&kind, &schema, &mut |path, property| {
             assert!(!property.contains_key("nullable"), "{path} is nullable");
@@ -244,7 +244,7 @@ fn schemas_contain_nothing_that_kubernetes_interprets_differently() {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_design() {
+fn defaults_match_design() {
     let node_op = schema_of("NodeOp")["properties"]["spec"]["properties"].clone();
     let defaults = [
         ("/hostMountPath", Value::from("/host")),
@@ -308,7 +308,7 @@ fn the_defaults_are_those_of_the_design() {
 }
 
 #[test]
-fn every_column_of_a_list_shows_a_field_of_its_type() {
+fn printer_columns_match_field_types() {
     for crd in all() {
         let version = serde_json::to_value(&crd.spec.versions[0]).unwrap();
         let schema = &version["schema"]["openAPIV3Schema"];
@@ -327,7 +327,7 @@ fn every_column_of_a_list_shows_a_field_of_its_type() {
 }
 
 #[test]
-fn flux_waits_for_an_object_that_no_controller_has_seen() {
+fn default_status_makes_flux_wait() {
     let status = |kind| schema_of(kind)["properties"]["status"].clone();
     for kind in ["NodeOp", "NodeOpUpgrade", "OSArtifact"] {
         assert_eq!(status(kind)["default"]["observedGeneration"], -1, "{kind}");
@@ -335,7 +335,7 @@ fn flux_waits_for_an_object_that_no_controller_has_seen() {
 }
 
 #[test]
-fn every_field_that_a_validation_rule_reads_has_a_size_limit() {
+fn validated_fields_have_size_limits() {
     let node_op_bounds = [
         "/command/maxItems",
         "/nodeSelector/properties/matchLabels/maxProperties",
@@ -382,7 +382,7 @@ fn exporter_templates_keep_labels_and_annotations() {
 }
 
 #[test]
-fn statuses_that_the_go_operator_wrote_can_be_read() {
+fn go_operator_statuses_deserialize() {
     let node_op: crate::NodeOpStatus = serde_json::from_value(serde_json::json!({
         "phase": "Running",
         "lastUpdated": "2026-08-01T10:00:00Z",
@@ -421,7 +421,7 @@ fn statuses_that_the_go_operator_wrote_can_be_read() {
 }
 
 #[test]
-fn a_command_is_all_that_a_nodeop_needs() {
+fn node_op_requires_only_command() {
     let spec: crate::NodeOpSpec =
         serde_json::from_value(serde_json::json!({"command": ["true"]})).unwrap();
     assert_eq!(
@@ -434,7 +434,7 @@ fn a_command_is_all_that_a_nodeop_needs() {
 }
 
 #[test]
-fn entries_of_nodes_are_described_and_not_validated() {
+fn node_entries_are_described_but_not_validated() {
     for kind in ["NodeOp", "NodeOpUpgrade"] {
         let schema = schema_of(kind);
         let entries = schema
@@ -450,7 +450,7 @@ fn entries_of_nodes_are_described_and_not_validated() {
 }
 
 #[test]
-fn a_page_shows_the_columns_of_kubectl_get() {
+fn docs_match_printer_columns() {
     let (_, output) = ROLLOUTS.split_once("$ kubectl get nodeops\n").unwrap();
     let shown: Vec<&str> = output.lines().next().unwrap().split_whitespace().collect();
     let node_op = all().remove(0);

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_failure_of_the_agent_replaces_the_reason_and_a_bad_image_is_not_retried() {
+    fn agent_failure_determines_cause_and_retryability() {
         for (reason, report, cause, is_retryable) in [
             ("VerifyFailed", "FellBack v1", "FellBack", false),
             ("PreflightFailed", "KubernetesSkew", "KubernetesSkew", false),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_command_has_run_explains_the_failure() {
+    fn main_failure_prefers_changed_node() {
         let nodes = nodes(json!({
             "a": {"phase": "Failed", "reason": "NodeNotReady", "state": "NotStarted"},
             "b": {"phase": "Failed", "reason": "Replaced", "state": "NotRebooted"},
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_counts_only_if_no_node_is_advancing() {
+    fn common_wait_requires_no_advancing_node() {
         let blocked = json!({"step": "Draining", "reason": "DrainBlocked"});
         let unpullable = json!({"step": "Preflight", "reason": "ImagePullFailed"});
         for (first, second, expected) in [

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_read_even_if_spec_and_status_are_invalid() {
+    fn nodes_survive_invalid_spec_and_status() {
         let node_statuses = json!({"a": {"phase": "Running"}, "b": {"phase": 5}});
         let whole = readable_parts(
             &json!({"command": 5}),

@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_accepted_spec_is_stored_as_one_line() {
+    fn accepted_spec_serializes_as_one_line() {
         let accepted = AcceptedRequest {
             spec: json!({"nodeSelector": {"matchLabels": {"a": "b\nc"}}}),
             ..AcceptedRequest::default()

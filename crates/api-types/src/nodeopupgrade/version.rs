@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_that_of_kairos_or_else_the_tag_or_the_digest() {
+    fn version_falls_back_to_tag_or_digest() {
         let digest = format!("sha256:{}", "0123456789abcdef".repeat(4));
         for (image, expected) in [
             (

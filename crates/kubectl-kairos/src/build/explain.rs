@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_names_the_server_and_the_flags_that_select_another() {
+    fn timeout_names_server_and_flags() {
         let error = ApiError::TimedOut {
             what: "list nodes".to_owned(),
             limit: Duration::from_secs(30),
@@ -129,14 +129,14 @@ mod tests {
     }
 
     #[test]
-    fn a_forbidden_error_includes_the_required_role() {
+    fn forbidden_error_includes_role() {
         let message = "nodes is forbidden: User \"ann\" cannot list resource \"nodes\" in \
                        API group \"\" at the cluster scope";
         insta::assert_snapshot!(explained(&rejected(403, "Forbidden", message, "")));
     }
 
     #[test]
-    fn a_missing_crd_and_a_missing_object_have_different_remedies() {
+    fn missing_crd_differs_from_missing_object() {
         let kind = explained(&rejected(404, "NotFound", "404 page not found", ""));
         assert!(kind.contains("Install kairos-operator"), "{kind}");
         let object = explained(&rejected(404, "NotFound", "nodes \"a\" not found", "a"));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_conflict_suggests_the_name_flag() {
+    fn name_conflict_suggests_name_flag() {
         let taken = explained(&rejected(409, "AlreadyExists", "a already exists", "a"));
         assert!(taken.contains("--name"), "{taken}");
         let changed = explained(&rejected(409, "Conflict", "a has been modified", "a"));

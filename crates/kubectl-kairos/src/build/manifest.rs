@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_omits_unset_fields() {
+    fn manifest_omits_unset_fields() {
         let manifest = manifest::<NodeOp>(json!({
             "metadata": {"generateName": "run-", "namespace": "team"},
             "spec": {

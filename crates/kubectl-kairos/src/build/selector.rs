@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operation_that_names_its_nodes_selects_no_other_one() {
+    fn no_node_selector_matches_nothing() {
         let selector = Selector::try_from(no_node()).unwrap();
         let hostname = ("kubernetes.io/hostname".to_owned(), "a".to_owned());
         for labels in [BTreeMap::from([hostname]), BTreeMap::new()] {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn selectors_use_the_syntax_of_kubectl() {
+    fn parses_kubectl_syntax() {
         let text = "role=worker, disk!=slow,!old,example.com/new,tier=";
         insta::assert_yaml_snapshot!(parse(text).unwrap(), @r#"
         matchExpressions:
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_selector_is_rejected_with_the_supported_forms() {
+    fn invalid_selector_lists_supported_forms() {
         for text in [
             "a b",
             "=x",

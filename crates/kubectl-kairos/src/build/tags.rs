@@ -235,7 +235,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_newest_image_has_the_newest_kairos_and_then_the_newest_kubernetes() {
+    fn newest_orders_by_kairos_then_kubernetes() {
         let newest = "v0.6.3-standard-amd64-generic-v4.10.0-k3s-v1.36.10-k3s1";
         let next = "v0.6.3-standard-amd64-generic-v4.10.0-k3s-v1.37.2-k3s2";
         let tags = [
@@ -251,7 +251,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn images_for_other_systems_and_other_purposes_are_ignored() {
+    fn unrelated_tags_are_ignored() {
         let node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.4-k0s.0");
         let tags = [
             "latest",
@@ -270,7 +270,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_image_that_is_older_than_the_node_is_not_the_newest() {
+    fn older_images_are_ignored() {
         let node = node("worker-1", ["hadron", "v0.6.3"], "v4.7.0", "v1.36.4-k3s1");
         let older = [
             "v0.5.1-standard-amd64-generic-v4.3.0-k3s-v1.36.4-k3s1",
@@ -280,7 +280,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_distribution_other_than_hadron_keeps_its_release() {
+    fn other_distributions_keep_their_release() {
         let node = node("worker-1", ["ubuntu", "24.04"], "v3.5.0", "v1.33.3-k3s1");
         let fits = "24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3";
         let other = "26.04-standard-amd64-generic-v3.8.0-k3s-v1.33.7-k3s3";
@@ -288,7 +288,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_published_image_suits_a_node_with_trusted_boot() {
+    fn trusted_boot_has_no_published_image() {
         let mut node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
         for (value, has_image) in [("false", true), ("true", false)] {
             node.labels_mut()
@@ -298,14 +298,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_missing_label_is_named() {
+    fn missing_label_is_named() {
         let error = System::new(&Node::default()).unwrap_err().to_string();
         let expected = "label kairos.io/software-version-prefix is missing.";
         assert!(error.starts_with(expected), "{error}");
     }
 
     #[test]
-    fn the_labeller_is_not_blamed_for_a_node_that_it_has_labeled() {
+    fn labeled_node_error_names_release_file() {
         let mut node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
         let labels = node.labels_mut();
         labels.insert(LABEL_MANAGED.to_owned(), VALUE_TRUE.to_owned());

@@ -254,7 +254,7 @@ mod tests {
     use crate::testing::PERMISSIONS;
 
     #[tokio::test]
-    async fn flags_select_a_context_and_override_its_cluster_and_namespace() {
+    async fn flags_override_kubeconfig() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let kubeconfig = json!({
             "current-context": "other",
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_suggested_command_includes_the_connection_flags() {
+    async fn suggested_command_includes_connection_flags() {
         let flags = ConnectionFlags {
             context: Some("prod".to_owned()),
             namespace: Some("team".to_owned()),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_create_with_an_unknown_outcome_warns_against_running_the_command_twice() {
+    async fn uncertain_create_warns_about_duplicates() {
         let manifest = json!({"metadata": {"generateName": "run-"}});
         for (code, expected) in [(504, true), (500, true), (422, false)] {
             let connection = crate::testing::connection(PERMISSIONS, code, "").await;
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_cleanup_names_the_command_that_deletes_the_object() {
+    async fn failed_cleanup_names_delete_command() {
         let connection = crate::testing::connection(PERMISSIONS, 500, "").await;
         let error = connection.delete_temporary::<api_types::NodeOp>("a").await;
         let error = error.unwrap_err().to_string();

@@ -249,7 +249,7 @@ mod tests {
     use crate::testing::PERMISSIONS;
 
     #[tokio::test]
-    async fn a_missing_crd_is_not_reported_as_a_missing_operation() {
+    async fn missing_crd_differs_from_missing_operation() {
         for (response, expected) in [
             ("404 page not found", "Install kairos-operator"),
             (
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unreadable_object_does_not_hide_the_others() {
+    async fn unreadable_object_does_not_hide_others() {
         let response = r#"{"metadata": {}, "items": [
             {"metadata": {"name": "bad"}, "status": {"phase": 5}},
             {"metadata": {"name": "good", "deletionTimestamp": "9999-12-31T23:59:59Z"},
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_may_be_prefixed_with_its_kind() {
+    fn name_accepts_kind_prefix() {
         let all = ObjectKind::ALL;
         assert_eq!(parse("a", all).unwrap(), (all.to_vec(), "a"));
         for (text, kind) in [
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_forbidden_or_missing_kind_is_skipped() {
+    async fn only_inaccessible_kinds_are_skipped() {
         for (code, is_found) in [(403, true), (404, true), (500, false)] {
             let connection = testing::connection_to(PERMISSIONS, move |_, request| {
                 if request.contains("/osartifacts/") {

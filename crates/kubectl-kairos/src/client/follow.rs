@@ -193,7 +193,7 @@ mod tests {
     use crate::testing::PERMISSIONS;
 
     #[tokio::test]
-    async fn a_controller_that_stops_during_an_upgrade_is_reported_until_the_upgrade_changes() {
+    async fn stopped_controller_is_reported_until_change() {
         let requests = AtomicUsize::new(0);
         let connection = testing::connection_to(PERMISSIONS, move |_, request| {
             let is_first_check = requests.fetch_add(1, Ordering::Relaxed) < 2;
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_error_of_the_first_read_is_final() {
+    async fn only_first_read_error_is_final() {
         let requests = AtomicUsize::new(0);
         let connection = testing::connection_to(PERMISSIONS, move |_, _| {
             match requests.fetch_add(1, Ordering::Relaxed) {

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_logs_are_those_of_the_jobs_that_the_status_names() {
+    fn logs_come_from_jobs_in_status() {
         let mut worker = node("Completed", "");
         worker.job_name = Some("op-1".to_owned());
         let nodes = [
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_builder_pod_that_is_replaced_under_its_name_has_new_logs() {
+    fn replaced_builder_pod_has_new_logs() {
         let [first, second] = ["1", "2"].map(|uid| {
             artifact_sources(&artifact(&json!({
                 "phase": "Building", "builderPod": "my-abc", "builderPodUID": uid,

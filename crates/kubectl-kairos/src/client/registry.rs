@@ -258,7 +258,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn all_pages_are_read_with_one_anonymous_token() {
+    async fn pagination_reuses_anonymous_token() {
         let (address, requests) = registry(&["v1", "v2", "v3"]).await;
         let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
         assert_eq!(registry.tags("hadron").await.unwrap(), ["v1", "v2", "v3"]);
@@ -274,7 +274,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_credential_helper_that_fails_differs_from_one_without_an_entry() {
+    fn helper_failure_differs_from_missing_entry() {
         let login = |stdout: &str| {
             Login::from_lookup(Err(CredentialRetrievalError::HelperFailure {
                 helper: "docker-credential-pass".to_owned(),
@@ -289,7 +289,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_required_login_and_a_missing_repository_have_different_remedies() {
+    async fn required_login_differs_from_missing_repository() {
         for (head, expected) in [
             (
                 "401 -\r\nwww-authenticate: Basic realm=\"a\"",

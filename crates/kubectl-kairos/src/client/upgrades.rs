@@ -95,7 +95,7 @@ mod tests {
     use crate::testing::{PERMISSIONS, connection_to};
 
     #[tokio::test]
-    async fn only_a_missing_permission_confines_the_search_to_the_namespace() {
+    async fn forbidden_list_falls_back_to_namespace() {
         for (code, expected) in [(200, Some("ops")), (403, Some("default")), (500, None)] {
             let connection = connection_to(PERMISSIONS, move |_, request| {
                 let (code, namespace) = if request.contains("/namespaces/default/") {

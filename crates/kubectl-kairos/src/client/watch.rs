@@ -209,7 +209,7 @@ mod tests {
     use crate::testing::{PERMISSIONS, connection_to, operation};
 
     #[tokio::test]
-    async fn the_log_of_an_upgrade_ends_with_an_omitted_control_plane_if_nodes_can_be_listed() {
+    async fn summary_names_omitted_control_plane() {
         let workers = r#"{"metadata": {}, "items": [{"metadata": {"name": "worker"}}]}"#;
         for (status, is_named) in [("200 OK", true), ("403 Forbidden", false)] {
             let response = (status.to_owned(), workers.to_owned());

@@ -161,7 +161,7 @@ mod tests {
     use crate::testing::artifact;
 
     #[test]
-    fn files_are_selected_by_name_and_an_unknown_name_lists_the_others() {
+    fn files_are_selected_by_name() {
         let built = artifact(&json!({"artifacts": [{"file": "my.iso"}, {"file": "my-uki/"}]}));
         assert_eq!(select(&built, &[]).unwrap().len(), 2);
         let selected = select(&built, &["my-uki".to_owned()]).unwrap();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_name_that_is_a_path_is_rejected() {
+    fn path_as_file_name_is_rejected() {
         for name in ["../my.iso", "/etc/passwd", "a/b", "..", "../", ".", "", "/"] {
             let forged = artifact(&json!({"artifacts": [{"file": name}]}));
             assert!(select(&forged, &[]).is_err(), "{name}");

@@ -151,7 +151,7 @@ mod tests {
     use crate::client::registry::tests::registry;
 
     #[tokio::test]
-    async fn each_kind_of_node_gets_its_newest_images_and_the_others_are_named() {
+    async fn search_finds_newest_images_per_system() {
         let (address, _) = registry(&[
             "v0.6.3-standard-amd64-generic-v4.4.0-k3s-v1.37.1-k3s1",
             "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_empty_result_always_has_a_reason() {
+    async fn empty_result_has_reason() {
         let (address, _) = registry(&[]).await;
         let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
         let node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");

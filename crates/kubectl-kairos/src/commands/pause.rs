@@ -106,7 +106,7 @@ mod tests {
     use crate::testing::operation;
 
     #[test]
-    fn the_output_says_what_has_changed() {
+    fn output_describes_change() {
         let mut running = operation("Running", &[]);
         assert!(describe(&running, Action::Pause).contains("No further node"));
         assert_eq!(describe(&running, Action::Resume), "is not paused");
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_without_effect_is_rejected() {
+    fn ineffective_pause_is_rejected() {
         let mut finished = operation("Completed", &[]);
         assert!(check(&finished).is_err());
         let mut following = finished.clone();

@@ -157,7 +157,7 @@ mod tests {
     use crate::testing::{at, node, operation};
 
     #[test]
-    fn only_a_finished_operation_with_unsuccessful_nodes_is_retried() {
+    fn retry_requires_finished_unsuccessful_operation() {
         let retried = |phase, state| {
             let nodes = [("worker-1".to_owned(), node(state, ""))];
             check(&operation(phase, &nodes)).map_err(|error| error.to_string())
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_op_of_an_upgrade_is_retried_by_its_upgrade() {
+    fn owned_node_op_refers_to_upgrade() {
         let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
         let label = (LABEL_NODEOPUPGRADE.to_owned(), "to-v2".to_owned());
         failed.metadata.labels = Some([label].into());
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_operation_is_retried_only_if_it_is_an_upgrade() {
+    fn restored_operation_must_be_upgrade() {
         for (kind, phase, is_retried) in [
             (Kind::NodeOp, "Failed", false),
             (Kind::Upgrade, "Completed", true),
@@ -194,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn a_completed_upgrade_is_retried_if_an_edit_waits_for_that() {
+    fn deferred_edit_permits_retry() {
         let mut completed = operation("Completed", &[]);
         completed.status.accepted = serde_saphyr::from_str("deferral: Finished").unwrap();
         check(&completed).unwrap();
     }
 
     #[test]
-    fn two_requests_give_an_upgrade_one_retry() {
+    fn repeated_request_retries_once() {
         let mut failed = operation("Failed", &[("worker-1".to_owned(), node("Failed", ""))]);
         let first = annotation(&failed);
         assert_eq!(annotation(&failed), first);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_keeps_the_digest_once_a_node_has_succeeded_with_it() {
+    fn digest_is_kept_after_success() {
         for (phase, expected) in [("Completed", "tool:1@sha256:a"), ("Failed", "tool:1")] {
             let mut previous = operation("Failed", &[("worker-1".to_owned(), node(phase, ""))]);
             previous.spec = json!({"command": ["run"], "image": "tool:1"});
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retried_node_op_runs_where_the_previous_one_did_not_succeed() {
+    fn new_node_op_selects_remaining_nodes() {
         let nodes = [
             ("worker-1".to_owned(), node("Completed", "")),
             ("worker-2".to_owned(), node("Failed", "")),

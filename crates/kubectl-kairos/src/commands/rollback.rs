@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_op_cordons_drains_and_reboots_one_node_at_a_time() {
+    fn node_op_reboots_one_node_at_a_time() {
         let names = ["worker-1", "worker-2"];
         let image = AgentImage::without_secrets("localhost/nodeop-controller:0.1.0");
         let manifest = node_op(&names, None, &image);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn the_agent_image_is_that_of_the_last_upgrade_that_changed_the_node() {
+    fn agent_image_comes_from_last_upgrade() {
         let upgrade = |day: u8, nodes: Value| -> NodeOp {
             let metadata = json!({"creationTimestamp": format!("2026-12-0{day}T00:00:00Z")});
             let spec = json!({"command": [], "advanced": {"agentImage": format!("agent:{day}")}});
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rollback_has_the_pull_secrets_of_the_upgrade() {
+    fn pull_secrets_come_from_upgrade() {
         let secrets = json!([{"name": "registry"}]);
         let spec = json!({"command": [], "advanced": {"agentImage": "agent"},
             "imagePullSecrets": secrets});
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_without_the_image_gets_the_console_commands_of_the_docs() {
+    fn pull_failure_prints_documented_console_commands() {
         for (trusted_boot, expected) in [("false", "grub2-editenv"), ("true", "bootentry")] {
             let mut node = ready_node("a", "True");
             let label = "kairos.io/trusted-boot".to_owned();
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_agent_comes_from_the_image_of_the_nodeop_controller() {
+    fn agent_image_comes_from_controller_deployment() {
         let containers = json!([
             {"name": "proxy", "image": "p"},
             {"name": "nodeop-controller", "image": "i"},
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn for_a_node_that_is_down_the_rollback_starts_at_its_console() {
+    fn unready_or_unknown_node_is_rejected() {
         let known = [
             ready_node("worker-1", "True"),
             ready_node("worker-2", "Unknown"),
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_control_plane_node_that_is_down_is_told_about_its_datastore() {
+    fn unready_control_plane_gets_datastore_warning() {
         let mut node = ready_node("a", "False");
         let rejection = |node: &Node| {
             check(slice::from_ref(node), &["a"])

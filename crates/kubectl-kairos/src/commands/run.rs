@@ -263,19 +263,19 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_passed_unchanged() {
+    fn command_is_passed_unchanged() {
         insta::assert_snapshot!(render("", &["cat", "/host/etc/os-release"]));
     }
 
     #[test]
-    fn a_single_string_runs_in_a_shell_and_flags_map_to_fields() {
+    fn shell_string_and_flags_map_to_fields() {
         let args = "-l role=worker --chroot --concurrency 25% --stop-on-failure --retries 2 \
                     --image tools:1 --image-pull-secret login --name check";
         insta::assert_snapshot!(render(args, &["systemctl is-active k3s || true"]));
     }
 
     #[test]
-    fn a_reboot_drains_like_an_upgrade() {
+    fn reboot_drains_like_upgrade() {
         let node_op: NodeOp = serde_json::from_value(build("--reboot", &[]).unwrap()).unwrap();
         assert_eq!(
             json!(node_op.spec.drain_options),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_reboots_is_rejected_with_the_flag_to_use() {
+    fn rebooting_command_is_rejected() {
         for args in ["", "--chroot", "--reboot"] {
             for command in [
                 &["reboot"][..],

@@ -569,13 +569,14 @@ mod tests {
         serde_saphyr::to_string(&manifest).unwrap()
     }
 
+    /// The defaults of the CRD then upgrade one node at a time until a node fails.
     #[test]
-    fn by_default_nodes_are_upgraded_one_by_one_until_one_fails() {
+    fn default_manifest_sets_only_image() {
         insta::assert_snapshot!(render("quay.io/kairos/opensuse:v3.6.0"));
     }
 
     #[test]
-    fn a_preview_is_a_paused_upgrade_with_a_distinct_name() {
+    fn preview_is_paused_with_generated_name() {
         let yaml = render("image:1 --preview");
         let upgrade: Value = serde_saphyr::from_str(&yaml).unwrap();
         assert_eq!(upgrade["spec"]["paused"], true);
@@ -597,7 +598,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_preview_behind_another_upgrade_ends_at_once_and_names_it() {
+    async fn queued_preview_fails_immediately() {
         let message = "waiting for nodeopupgrade/other";
         let condition = json!({"type": "Progressing", "status": "True", "reason": "OtherUpgrade",
             "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"});
@@ -615,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_keyboard_is_no_image() {
+    fn typos_are_rejected_as_images() {
         let is_accepted = |text| Cli::try_parse_from(["kubectl-kairos", "upgrade", text]).is_ok();
         for slip in [
             "status",

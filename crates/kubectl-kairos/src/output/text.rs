@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_columns_of_a_table_are_aligned_although_cells_have_colors() {
+    fn colored_cells_stay_aligned() {
         let failed = Severity::Error.paint("Failed");
         assert_eq!(failed, "\u{1b}[31mFailed\u{1b}[0m");
         let rows = [["worker-1", &failed, "all is lost"], ["w", "Running", ""]]
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_wider_than_its_column_moves_below_the_row() {
+    fn wide_word_moves_below_row() {
         let checksum = "a".repeat(64);
         let wrap = Wrap {
             width: 66,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_wrapped_between_words_and_never_within_a_command() {
+    fn wrapping_keeps_commands_whole() {
         let wrap = Wrap {
             width: 24,
             max_lines: None,

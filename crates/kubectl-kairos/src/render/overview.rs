@@ -115,7 +115,7 @@ mod tests {
     use crate::testing::{artifact, at, cluster_node, operation, plain};
 
     #[test]
-    fn each_operation_and_build_has_one_row() {
+    fn each_object_has_one_row() {
         let mut upgrade = operation("Running", &[]);
         upgrade.kind = Kind::Upgrade;
         upgrade.status.summary.get_or_insert_default().done = "1/3".to_owned();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_grouped_by_version_and_cordoned_ones_stand_out() {
+    fn nodes_are_grouped_by_version_and_status() {
         let mut nodes = [("a", "v1"), ("b", "v2"), ("c", "v2"), ("d", "v2")]
             .map(|(name, version)| cluster_node(name, version).1);
         nodes[3].spec.get_or_insert_default().unschedulable = Some(true);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_fallen_back_stands_out() {
+    fn fallback_shows_boot_state() {
         let nodes = [("a", "active"), ("b", "passive")].map(|(name, state)| {
             let mut node = cluster_node(name, "v1").1;
             node.labels_mut()
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_boots_a_cancelled_image_next_is_named() {
+    fn unverified_next_boot_is_named() {
         let mut nodes = ["a", "b"].map(|name| cluster_node(name, "v1").1);
         let next_boot = json!({"image": "os:v2", "bootID": "", "upgrade": "team/to-v2",
             "installation": "Finished"});

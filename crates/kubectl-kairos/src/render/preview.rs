@@ -158,7 +158,7 @@ mod tests {
     use crate::testing::{node, operation, plain};
 
     #[test]
-    fn a_preview_shows_the_order_of_nodes_the_blockers_and_the_warnings() {
+    fn shows_order_blockers_and_warnings() {
         let workers: Vec<String> = (1..21).map(|index| format!("w-{index}")).collect();
         let stored = json!({
             "nodes": 100,
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn each_checked_node_has_a_line_with_its_result() {
+    fn results_list_each_checked_node() {
         let mut good = node("Completed", "Skipped: The node can be upgraded.");
         good.reason = Some(NodeReason::Skipped);
         let nodes = [
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_keeps_waiting_while_any_node_may_still_pull_the_image() {
+    fn pull_failure_requires_all_unfinished_nodes() {
         let running = ("worker-1".to_owned(), node("Preflight", ""));
         let mut entry = node("Preflight", "ErrImagePull: not found");
         entry.reason = Some(NodeReason::ImagePullFailed);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_of_each_group_runs_the_preflight_and_nothing_else() {
+    fn preflight_runs_on_one_node_per_group() {
         let planned: NodeOp = serde_json::from_value(json!({
             "metadata": {"name": "upgrade-1"},
             "spec": {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preflight_knows_whether_the_upgrade_drains_nodes() {
+    fn script_exports_drain_assumption() {
         for (assumptions, expected) in [(&[][..], "no\n"), (&[Assumption::Drained], "yes\n")] {
             let output = Command::new("sh")
                 .args(["-c", &script(assumptions), "preview"])
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_ignore_the_api_server_version_if_the_control_plane_is_upgraded_first() {
+    fn script_assumes_upgraded_control_plane_for_workers() {
         let version = |assumptions: &[Assumption], role| {
             let output = Command::new("sh")
                 .args(["-c", &script(assumptions), "preview"])

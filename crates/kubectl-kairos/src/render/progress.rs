@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_shows_each_change_once() {
+    fn each_change_is_logged_once() {
         let before = running_operation();
         let mut after = before.clone();
         let nodes = &mut after.status.node_statuses;
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_of_a_command_says_why_no_node_has_started() {
+    fn problems_explain_why_no_node_started() {
         let before = operation("Pending", &[]);
         let mut after = before.clone();
         let name = types::PROGRESSING;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_shows_the_remaining_time_when_a_node_is_done() {
+    fn finished_node_logs_remaining_time() {
         let before = running_operation();
         let mut after = before.clone();
         let nodes = &mut after.status.node_statuses;
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn skipped_nodes_took_no_time() {
+    fn estimate_ignores_skipped_nodes() {
         let mut operation = running_operation();
         let mut skipped = node("Completed", "");
         skipped.reason = Some(NodeReason::Skipped);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_omits_routine_waits() {
+    fn routine_waits_are_omitted() {
         let before = running_operation();
         let mut after = before.clone();
         after.status.message = Some("1 of 20 nodes completed".to_owned());
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_writes_no_status_is_named() {
+    fn missing_status_names_controller() {
         let object = |status| Object::Artifact(Box::new(artifact(&status)));
         let pending = object(serde_json::json!({"phase": "Pending"}));
         assert_eq!(missing_status(&pending, 60), None);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn each_step_of_a_build_is_logged_once_with_a_timestamp() {
+    fn build_steps_are_logged_once() {
         let building = |step| artifact(&serde_json::json!({"phase": "Building", "step": step}));
         let first = building("1/6 prepare");
         let second = building("2/6 pull");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_shows_each_warning_once_and_no_queued_node() {
+    fn warnings_are_logged_once_without_queued_nodes() {
         let nodes = [
             ("worker-1".to_owned(), node_with_warning()),
             ("worker-2".to_owned(), node("Waiting", "")),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_of_a_command_announces_a_pause_once() {
+    fn pause_is_announced_once() {
         let before = running_operation();
         let mut paused = before.clone();
         paused.spec["paused"] = true.into();

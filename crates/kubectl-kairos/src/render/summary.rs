@@ -97,7 +97,7 @@ mod tests {
     use crate::testing::{cluster_node, node, node_with_warning, operation, plain};
 
     #[test]
-    fn nodes_with_the_same_result_share_a_line_and_failures_come_first() {
+    fn groups_by_result_with_failures_first() {
         let mut nodes: Vec<_> = (0..12)
             .map(|index| (format!("worker-{index:02}"), node("Completed", "")))
             .collect();
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_were_not_started_are_counted() {
+    fn unstarted_nodes_are_counted() {
         let failed = [("worker-1".to_owned(), node("Failed", ""))];
         let mut stopped = operation("Failed", &failed);
         stopped.status.summary.get_or_insert_default().total = 3;
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_systems_are_counted_even_if_their_nodes_were_skipped() {
+    fn written_recovery_systems_are_counted() {
         let mut done = operation("Completed", &[]);
         let nodes = serde_json::json!({"nodes": {
             "a": {"phase": "Completed"}, "b": {"phase": "Completed", "reason": "Skipped"},
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_upgrade_names_a_control_plane_without_nodes() {
+    fn omitted_control_plane_is_named() {
         for (kind, phase, roles, is_named) in [
             (Kind::Upgrade, "Completed", &["worker"][..], true),
             (Kind::Upgrade, "Completed", &["worker", "master"], false),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_follow_the_results() {
+    fn warnings_follow_results() {
         let nodes = ["a", "b"].map(|name| (name.to_owned(), node_with_warning()));
         assert_eq!(
             plain(&groups(&operation("Completed", &nodes))),

@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_fell_back_keeps_its_warning_and_its_cordon_in_a_later_attempt() {
+    fn fallback_warning_persists_in_later_attempt() {
         let next_boot = NextBoot {
             image: "os:v2".to_owned(),
             boot_id: "boot-3".to_owned(),
@@ -565,18 +565,18 @@ mod tests {
     }
 
     #[test]
-    fn every_node_is_listed_with_its_version_and_failures_come_first() {
+    fn lists_all_nodes_with_failures_first() {
         insta::assert_snapshot!(show(&running(5), Viewport::Pipe));
     }
 
     #[test]
-    fn messages_wrap_in_their_column_or_move_below_it_on_a_narrow_terminal() {
+    fn messages_wrap_to_terminal_width() {
         let [narrow, wide] = [80, 120].map(|width| show(&running(5), Viewport::Terminal { width }));
         insta::assert_snapshot!(format!("{narrow}\n\n{wide}"));
     }
 
     #[test]
-    fn a_large_cluster_collapses_to_failed_nodes_and_those_in_progress() {
+    fn large_cluster_collapses_table() {
         let width = 160;
         let height = 500;
         insta::assert_snapshot!(show(&running(300), Viewport::Live { width, height }));
@@ -584,8 +584,9 @@ mod tests {
         assert!(listed.contains("worker-299"), "{listed}");
     }
 
+    /// The final view is not clipped, so it must still show every failure.
     #[test]
-    fn a_frame_fits_any_terminal_and_the_final_one_has_every_failure() {
+    fn frame_fits_any_terminal() {
         let states = [[("Failed", BLOCKED); 30], [("Draining", BLOCKED); 30]].concat();
         let many = cluster("Running", &states, 100);
         for (operation, inventory) in [&many, &running(5)] {
@@ -608,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_in_the_footer_is_not_clipped() {
+    fn footer_command_is_not_clipped() {
         let (operation, inventory) = running(5);
         let object = Object::Operation(Box::new(operation));
         let command = "`kubectl kairos pause to-v4.1.2 --context production --namespace upgrades`";
@@ -625,7 +626,7 @@ mod tests {
     }
 
     #[test]
-    fn without_permission_to_list_nodes_those_that_have_not_started_are_counted() {
+    fn unstarted_nodes_are_counted_without_inventory() {
         let shown = show(&(running(5).0, Inventory::default()), Viewport::Pipe);
         assert!(
             shown.ends_with("2 nodes not shown: 2 not started"),
@@ -634,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_not_started_says_what_it_is_waiting_for() {
+    fn unstarted_node_shows_blocker() {
         let (mut waiting, _) = cluster("Pending", &[], 1);
         let (_, mut node) = cluster_node("worker-0", "v4.1.2");
         assert_eq!(why_not_started(&waiting, Some(&node)), "queued");
@@ -669,7 +670,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_shows_the_warnings_of_a_node_and_when_its_wait_times_out() {
+    fn row_shows_warnings_and_deadline() {
         let mut status = node("Rebooting", "waiting for the node");
         status.deadline = Some(Time(at(190)));
         let warning = json!([{"reason": "RebootForced", "message": "the host was reset"}]);
@@ -681,7 +682,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_operation_shows_each_message_once() {
+    fn failure_message_appears_once() {
         let mut failed = cluster("Failed", &[("Failed", "it did not boot")], 3);
         failed.0.status.message = Some("worker-0: it did not boot".to_owned());
         let shown = show(&failed, Viewport::Pipe);
@@ -698,7 +699,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recovery_stage_has_its_own_progress() {
+    fn recovery_stage_has_own_progress() {
         let mut upgrade = cluster("Running", &[("Completed", ""); 2], 2);
         let recovery = |phase| {
             let nodes = json!({"worker-0": {"phase": "Completed"}, "worker-1": {"phase": phase}});
@@ -719,7 +720,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_without_a_status_names_no_number_of_nodes() {
+    fn missing_status_shows_no_node_count() {
         let mut new = running(5);
         new.0.status = NodeOpUpgradeStatus::default();
         assert_eq!(
@@ -729,7 +730,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_build_leads_with_its_cause_and_marks_the_step() {
+    fn failed_build_shows_cause_and_step() {
         let [start, middle, end] = [0, 5, 70].map(|seconds| at(seconds).to_string());
         let failed = artifact(&json!({
             "phase": "Error", "step": "2/6 build-image", "message": "no such package: vim",
@@ -752,7 +753,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collapsed_table_prefers_the_working_node_and_omits_queued_ones() {
+    fn collapsed_table_prefers_active_nodes() {
         let mut states = [[("Waiting", ""); 30], [("Preflight", ""); 30]].concat();
         states.push(("Rebooting", ""));
         let width = 160;
@@ -766,7 +767,7 @@ mod tests {
     }
 
     #[test]
-    fn no_part_of_a_message_is_printed_as_a_manifest() {
+    fn message_cannot_inject_manifest() {
         use crate::state::object::{Object, ObjectKind};
 
         let (known, inventory) = cluster("Pending", &[], 1);
@@ -785,7 +786,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collapsed_table_keeps_nodes_with_warnings() {
+    fn collapsed_table_keeps_warnings() {
         let mut done = cluster("Completed", &[("Completed", ""); 30], 30);
         let nodes = &mut done.0.status.node_statuses;
         nodes.insert("worker-7".to_owned(), node_with_warning());
@@ -795,7 +796,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bar_and_its_percentage_show_the_nodes_that_are_done() {
+    fn progress_bar_counts_completed_nodes() {
         for (states, expected) in [
             ([("Running", ""), ("Running", "")], "░░░░░░░░   0%"),
             ([("Completed", ""), ("Failed", "")], "██░░░░░░  25%"),

@@ -149,7 +149,7 @@ mod tests {
     use crate::testing::{artifact, at};
 
     #[test]
-    fn the_result_of_the_previous_build_does_not_count_after_an_edit() {
+    fn edit_supersedes_previous_result() {
         let mut edited = artifact(&json!({"phase": "Error", "observedGeneration": 1}));
         assert!(edited.is_finished());
         edited.metadata.generation = Some(2);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_result_of_the_previous_build_does_not_count_after_a_retry_or_a_rebuild() {
+    fn retry_or_rebuild_supersedes_previous_result() {
         let invalid = json!([{
             "type": "Ready", "status": "False", "reason": "InvalidSpec", "message": "",
             "lastTransitionTime": at(0).to_string(),

@@ -97,7 +97,7 @@ mod tests {
     use crate::testing::{artifact, operation};
 
     #[test]
-    fn an_upgrade_awaits_its_own_controller_and_then_that_of_its_node_op() {
+    fn awaited_controller_follows_phase() {
         let mut upgrade = operation("Running", &[]);
         upgrade.kind = Kind::Upgrade;
         for (phase, expected) in [
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_has_the_value_that_installs_each_controller() {
+    fn helm_keys_exist_in_chart() {
         let values = include_str!("../../../../charts/kairos-operator/values.yaml");
         let values: Value = serde_saphyr::from_str(values).unwrap();
         for controller in [

@@ -72,7 +72,7 @@ mod tests {
     use crate::testing::operation;
 
     #[test]
-    fn an_upgrade_from_git_is_not_edited() {
+    fn managed_upgrade_is_rejected() {
         for (metadata, is_permitted) in [
             ("labels: {kustomize.toolkit.fluxcd.io/name: apps}", false),
             ("annotations: {argocd.argoproj.io/tracking-id: a}", false),

@@ -139,7 +139,7 @@ mod tests {
     use crate::testing::{at, cluster_node, node, operation};
 
     #[test]
-    fn nodes_that_have_not_started_are_named_only_if_the_status_agrees_on_their_number() {
+    fn unstarted_nodes_require_matching_count() {
         let names = [
             "started", "selected", "included", "excluded", "other", "late",
         ];
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_joined_later_are_named_unless_the_operation_includes_them() {
+    fn late_nodes_are_named_unless_included() {
         let mut nodes: BTreeMap<_, _> = [("old", "v1"), ("late", "v1"), ("other", "v2")]
             .map(|(name, version)| cluster_node(name, version))
             .into();

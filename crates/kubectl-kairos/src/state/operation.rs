@@ -352,7 +352,7 @@ mod tests {
     use crate::testing::{at, node, operation};
 
     #[test]
-    fn an_invalid_edit_blocks_an_operation_only_when_no_node_is_in_progress() {
+    fn invalid_edit_blocks_only_when_not_progressing() {
         let nodes = [("worker-1".to_owned(), node("Draining", ""))];
         let mut edited = operation("Running", &nodes);
         let name = types::PROGRESSING;
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_retried_does_not_look_like_one_that_runs() {
+    fn retrying_node_shows_warning() {
         let mut retried = node("Running", "a Pod of the Job failed: exited with 3");
         retried.reason = Some(NodeReason::Retrying);
         let expected = (Severity::Warning, "Retrying");
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn the_output_of_a_failed_command_becomes_one_plain_line() {
+    fn command_output_becomes_one_plain_line() {
         let worker = node("Failed", "\u{1b}[31mall is\nlost\u{1b}[0m");
         let failed = operation("Failed", &[("worker-1".to_owned(), worker)]);
         let node = &failed.status.node_statuses["worker-1"];
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_counts_down_until_the_current_node_is_overdue() {
+    fn estimate_counts_down_until_overdue() {
         let running = after_one_node("Completed");
         for (now, expected) in [(60, "3m0s"), (90, "2m30s"), (500, "2m0s")] {
             let expected = [format!("about {expected} left"), "1m0s per node".to_owned()];
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_estimate_before_a_node_has_succeeded_or_while_the_operation_waits() {
+    fn no_estimate_before_success_or_while_waiting() {
         assert_eq!(after_one_node("Failed").progress(at(204)), ["3m24s"]);
         let mut paused = after_one_node("Completed");
         let known = &mut paused.status.conditions;
@@ -464,14 +464,14 @@ mod tests {
     const TWO_NODES_LEFT: [&str; 2] = ["about 10m0s left", "5m0s per node"];
 
     #[test]
-    fn the_nodes_of_an_earlier_attempt_do_not_count_for_the_estimate() {
+    fn estimate_ignores_earlier_attempts() {
         assert_eq!(with_results(&[-900, -600], 0).progress(at(10)), ["10s"]);
         let retried = with_results(&[-900, -600, 300], 0);
         assert_eq!(retried.progress(at(300))[1..], TWO_NODES_LEFT);
     }
 
     #[test]
-    fn the_time_in_which_an_operation_waits_does_not_count_for_the_estimate() {
+    fn estimate_ignores_waiting_time() {
         for (case, times, resumed, now) in [
             ("before the first node", &[9300][..], 9000, 9300),
             ("just resumed", &[300], 9000, 9000),
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_nodes_share_their_time_also_after_status_compaction() {
+    fn estimate_handles_concurrency_and_compaction() {
         let mut running = with_results(&[600, 600, 1199, 1200], 0);
         assert_eq!(running.progress(at(1200))[1..], TWO_NODES_LEFT);
         for node in running.status.node_statuses.values_mut() {
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_that_needs_a_person_does_not_look_like_progress() {
+    fn blocked_node_shows_warning() {
         for reason in [NodeReason::PodRejected, NodeReason::ControlPlaneNodeLost] {
             let mut blocked = node("Rebooting", "");
             blocked.reason = Some(reason);
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn the_result_of_an_upgrade_does_not_count_until_an_edit_or_a_retry_is_seen() {
+    fn edit_or_retry_supersedes_upgrade_result() {
         let mut upgrade = failed_upgrade();
         assert!(upgrade.is_finished());
         let retry = (ANNOTATION_RETRY_NODES.to_owned(), "1".to_owned());
@@ -538,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocker_does_not_count_until_an_edit_is_seen() {
+    fn edit_supersedes_blocker() {
         let mut edited = operation("Running", &[]);
         edited.metadata.generation = Some(2);
         edited.status.observed_generation = Some(1);
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_is_advised_only_if_it_can_help() {
+    fn retry_is_advised_only_if_retryable() {
         let mut upgrade = failed_upgrade();
         assert!(upgrade.advice("COMMAND").unwrap().ends_with("run COMMAND."));
         let node = upgrade.status.node_statuses.get_mut("worker-1").unwrap();

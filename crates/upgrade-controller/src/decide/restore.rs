@@ -92,7 +92,7 @@ mod tests {
 
     /// If this fails, the upgrades in existing backups would run again.
     #[test]
-    fn the_hash_of_a_request_never_changes() {
+    fn request_hash_is_stable() {
         let spec = "image: i\nnodeSelector: {matchLabels: {b: x, a: z}}\npaused: true";
         assert_eq!(request(&upgrade(spec)), "8b9629d09f");
     }

@@ -209,7 +209,7 @@ const REPLACED: [&str; 2] = ["Failed", "Replaced"];
 const ONE_DONE_ONE_FAILED: &str = "a: {phase: Completed}, b: {phase: Failed, reason: VerifyFailed}";
 
 #[test]
-fn a_new_upgrade_gets_a_node_op_and_shows_its_status() {
+fn new_upgrade_creates_and_mirrors_node_op() {
     let mut fixture = Fixture::new("image: i");
     assert_eq!(fixture.reconcile(), "create");
     assert_eq!(fixture.state(), ["Pending", "Reconciling"]);
@@ -253,7 +253,7 @@ const IN_PLACE_FIELDS: [(&str, &str); 9] = [
 ];
 
 #[test]
-fn in_place_updates_are_copied_to_a_running_node_op_and_do_not_restart_a_finished_one() {
+fn in_place_edits_patch_only_running_node_op() {
     for (field, copied) in IN_PLACE_FIELDS {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.edit(&format!("image: i\n{field}"));
@@ -272,7 +272,7 @@ fn in_place_updates_are_copied_to_a_running_node_op_and_do_not_restart_a_finishe
 }
 
 #[test]
-fn a_manually_paused_node_op_stays_paused() {
+fn manual_pause_of_node_op_is_kept() {
     let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
     fixture.node_op.as_mut().unwrap().spec.paused = true;
     assert_eq!(fixture.reconcile(), "");
@@ -280,7 +280,7 @@ fn a_manually_paused_node_op_stays_paused() {
 }
 
 #[test]
-fn any_other_edit_replaces_the_node_op_after_it_has_finished() {
+fn other_edits_replace_stopped_node_op() {
     for field in [
         "image: other",
         "image: i\nimagePullSecrets: [{name: x}]",
@@ -313,7 +313,7 @@ fn any_other_edit_replaces_the_node_op_after_it_has_finished() {
 
 /// The NodeOp stops early, although the upgrade's request is the same as before.
 #[test]
-fn an_upgrade_continues_after_an_edit_is_reverted_immediately() {
+fn upgrade_continues_after_reverted_edit() {
     let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
     fixture.edit("image: other");
     assert_eq!(fixture.reconcile(), "replaced");
@@ -329,7 +329,7 @@ fn an_upgrade_continues_after_an_edit_is_reverted_immediately() {
 }
 
 #[test]
-fn an_edit_restarts_a_finished_upgrade_and_discards_its_node_results() {
+fn new_image_restarts_finished_upgrade() {
     let mut fixture = Fixture::with_status("image: v1", COMPLETED, "a: {phase: Completed}");
     fixture.reconcile();
     fixture.edit("image: v2");
@@ -344,7 +344,7 @@ fn an_edit_restarts_a_finished_upgrade_and_discards_its_node_results() {
 }
 
 #[test]
-fn a_finished_upgrade_stays_finished_whatever_happens_to_its_node_op() {
+fn finished_upgrade_ignores_node_op_changes() {
     for end in [COMPLETED, FAILED] {
         let mut fixture = Fixture::with_status("image: i", end, ONE_DONE_ONE_FAILED);
         fixture.reconcile();
@@ -362,7 +362,7 @@ fn a_finished_upgrade_stays_finished_whatever_happens_to_its_node_op() {
 
 /// A later release compares with a spec that does not have its new fields.
 #[test]
-fn a_field_that_the_accepted_spec_lacks_is_no_edit() {
+fn field_missing_from_accepted_spec_is_no_edit() {
     let mut fixture = Fixture::with_status("image: i", COMPLETED, "a: {phase: Completed}");
     fixture.reconcile();
     let accepted = fixture.upgrade.status.as_mut().unwrap().accepted.as_mut();
@@ -373,70 +373,7 @@ fn a_field_that_the_accepted_spec_lacks_is_no_edit() {
 }
 
 #[test]
-fn a_retry_excludes_completed_nodes_and_includes_the_others_by_name() {
-    for field in ["", "force: true", "upgradeRecovery: true"] {
-        let spec = format!("image: i\n{field}");
-        let mut fixture = Fixture::with_status(&spec, FAILED, ONE_DONE_ONE_FAILED);
-        fixture.reconcile();
-        for (value, restarts) in [("monday", true), ("monday", false), ("tuesday", true)] {
-            fixture.retry(value);
-            let requests = if restarts { "delete, create" } else { "" };
-            assert_eq!(fixture.reconcile(), requests, "{value}, {field}");
-            assert_eq!(fixture.listed_nodes(), ["b", "a"], "{field}");
-            assert_eq!(
-                fixture.status().node_statuses["a"].phase,
-                NodePhase::Completed
-            );
-            let state = if restarts { "Reconciling" } else { "Stalled" };
-            assert_eq!(fixture.state()[1], state);
-            fixture.report(FAILED, "b: {phase: Failed, reason: DrainTimedOut}");
-            fixture.reconcile();
-            assert_eq!(fixture.status().summary.as_ref().unwrap().done, "2/2");
-        }
-        // Removing the annotation does not request a retry.
-        fixture.upgrade.metadata.annotations = None;
-        assert_eq!(fixture.reconcile(), "");
-    }
-}
-
-#[test]
-fn a_retry_annotation_that_is_set_at_creation_requests_no_retry() {
-    let mut fixture = Fixture::new("image: i");
-    fixture.retry("exported");
-    assert_eq!(fixture.reconcile(), "create");
-    fixture.report(FAILED, ONE_DONE_ONE_FAILED);
-    assert_eq!(fixture.reconcile(), "");
-}
-
-#[test]
-fn included_nodes_are_remembered_until_the_node_op_starts_them() {
-    let mut fixture = Fixture::with_status(
-        "image: i",
-        FAILED,
-        "b: {phase: Failed, reason: VerifyFailed}",
-    );
-    fixture.reconcile();
-    fixture.retry("monday");
-    fixture.reconcile();
-    fixture.report(RUNNING, "a: {phase: Running}");
-    fixture.reconcile();
-    assert_eq!(
-        fixture.status().node_statuses["b"].phase,
-        NodePhase::Pending
-    );
-    fixture.edit("image: other");
-    fixture.reconcile();
-    fixture.report(REPLACED, "a: {phase: Failed, reason: Replaced}");
-    assert_eq!(fixture.reconcile(), "delete, create");
-    assert_eq!(fixture.listed_nodes(), ["a b", ""]);
-    // Node b no longer exists.
-    fixture.report(COMPLETED, "a: {phase: Completed}");
-    fixture.reconcile();
-    assert_eq!(fixture.status().node_statuses.len(), 1);
-}
-
-#[test]
-fn a_new_selector_carries_over_only_interrupted_nodes() {
+fn new_selector_carries_over_only_interrupted_nodes() {
     let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
     fixture.edit("image: i\nnodeSelector: {matchLabels: {a: b}}");
     fixture.reconcile();
@@ -449,7 +386,7 @@ fn a_new_selector_carries_over_only_interrupted_nodes() {
 
 /// The preflight would not skip a node with `force`, or one that was rolled back.
 #[test]
-fn an_edit_of_how_nodes_are_drained_does_not_repeat_the_upgrade_of_a_node() {
+fn completed_nodes_stay_excluded_unless_installation_changes() {
     for (before, after, excluded) in [
         (
             "force: true",
@@ -470,7 +407,7 @@ fn an_edit_of_how_nodes_are_drained_does_not_repeat_the_upgrade_of_a_node() {
 }
 
 #[test]
-fn the_history_has_the_last_ten_images_with_result_time_and_failed_nodes() {
+fn history_keeps_last_ten_images() {
     let mut fixture = Fixture::with_status("image: v0", FAILED, ONE_DONE_ONE_FAILED);
     fixture.reconcile();
     fixture.retry("again");
@@ -504,7 +441,7 @@ fn the_history_has_the_last_ten_images_with_result_time_and_failed_nodes() {
 
 /// Without this, Flux would keep reporting a validation error after the spec was corrected.
 #[test]
-fn a_report_from_before_an_edit_does_not_count_for_the_edit() {
+fn stale_report_does_not_advance_observed_generation() {
     let mut fixture = Fixture::with_status("image: i", RUNNING, "");
     fixture.reconcile();
     fixture.edit("image: i\npaused: true");
@@ -524,7 +461,7 @@ fn a_report_from_before_an_edit_does_not_count_for_the_edit() {
 }
 
 #[test]
-fn a_node_op_without_a_status_for_a_minute_means_that_the_controller_is_missing() {
+fn missing_status_reports_missing_controller() {
     let mut fixture = Fixture::new("image: i");
     fixture.reconcile();
     assert_eq!(fixture.poll_delay(), Some(SignedDuration::from_secs(60)));
@@ -539,7 +476,7 @@ fn a_node_op_without_a_status_for_a_minute_means_that_the_controller_is_missing(
 }
 
 #[test]
-fn a_rejected_request_is_reported_and_retried() {
+fn rejected_request_is_reported_and_retried() {
     let mut fixture = Fixture::new("image: i");
     fixture.rejection = Some("quota");
     fixture.reconcile();
@@ -563,7 +500,7 @@ fn a_rejected_request_is_reported_and_retried() {
 }
 
 #[test]
-fn deleting_the_node_op_fails_the_upgrade_until_a_retry() {
+fn deleted_node_op_fails_upgrade_until_retry() {
     let mut fixture = Fixture::with_status(
         "image: i",
         RUNNING,
@@ -579,77 +516,16 @@ fn deleting_the_node_op_fails_the_upgrade_until_a_retry() {
 }
 
 #[test]
-fn a_foreign_node_op_with_the_name_of_the_upgrade_fails_it_and_is_left_alone() {
-    let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
-    fixture.upgrade = upgrade("image: i");
-    fixture.node_op.as_mut().unwrap().metadata.owner_references = None;
-    fixture.node_op.as_mut().unwrap().metadata.labels = None;
-    assert_eq!(fixture.reconcile(), "");
-    assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
-    assert_eq!(
-        fixture.status().node_statuses.len(),
-        0,
-        "they are not its nodes"
-    );
-    // Deleting the other NodeOp must not start the upgrade.
-    fixture.node_op = None;
-    assert_eq!(fixture.reconcile(), "");
-    fixture.retry("now");
-    assert_eq!(fixture.reconcile(), "create");
-}
-
-#[test]
-fn an_upgrade_waits_until_the_node_op_of_an_earlier_upgrade_is_gone() {
-    let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
-    fixture.upgrade = upgrade("image: i");
-    fixture.upgrade.metadata.uid = Some("uid-2".to_owned());
-    assert_eq!(fixture.reconcile(), "");
-    assert_eq!(fixture.state(), ["Pending", "Reconciling"]);
-    assert_eq!(fixture.poll_delay(), Some(DELETION_POLL));
-    fixture.node_op = None;
-    assert_eq!(fixture.reconcile(), "create");
-}
-
-#[test]
-fn an_upgrade_that_is_being_deleted_gets_no_node_op() {
+fn terminating_upgrade_creates_no_node_op() {
     let mut fixture = Fixture::new("image: i");
     fixture.upgrade.metadata.deletion_timestamp = Some(Time(at(0)));
     assert_eq!(fixture.reconcile(), "");
     assert_eq!(fixture.upgrade.status, None);
 }
 
-/// There is often one object per version. Rerunning them all would reinstall the first version.
-#[test]
-fn an_upgrade_that_the_go_operator_has_finished_stays_finished_until_an_edit() {
-    for (phase, state) in [
-        ("Completed", ["Completed", "Ready"]),
-        ("Failed", ["Adopted", "Stalled"]),
-    ] {
-        let mut fixture = Fixture::new("image: i");
-        let status = json!({"phase": phase, "nodeOpName": "to-v2", "observedGeneration": -1});
-        fixture.upgrade.status = serde_json::from_value(status).unwrap();
-        assert_eq!(fixture.reconcile(), "");
-        assert_eq!(fixture.state(), state);
-        assert_eq!(fixture.reconcile(), "");
-        fixture.edit("image: other");
-        assert_eq!(fixture.reconcile(), "create");
-    }
-}
-
-#[test]
-fn an_upgrade_that_the_go_operator_has_finished_stays_finished_after_an_invalid_spec() {
-    let mut fixture = Fixture::new("image: i");
-    let rejected = json!({"type": "Progressing", "status": "False", "reason": "InvalidSpec",
-        "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
-    let status = json!({"phase": "Completed", "nodeOpName": "to-v2", "conditions": [rejected]});
-    fixture.upgrade.status = serde_json::from_value(status).unwrap();
-    assert_eq!(fixture.reconcile(), "");
-    assert_eq!(fixture.state()[1], "Ready");
-}
-
 /// The controller may be killed between any two requests.
 #[test]
-fn a_crash_between_two_requests_loses_no_node() {
+fn crash_between_requests_loses_no_node() {
     for crash in 0..8 {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.edit("image: other");
@@ -673,17 +549,7 @@ fn a_crash_between_two_requests_loses_no_node() {
 }
 
 #[test]
-fn a_node_op_of_the_same_name_that_another_upgrade_owns_is_not_waited_for() {
-    let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
-    fixture.upgrade = upgrade("image: i");
-    let owner = &mut fixture.node_op.as_mut().unwrap().owner_references_mut()[0];
-    (owner.name, owner.uid) = ("other".to_owned(), "other".to_owned());
-    fixture.reconcile();
-    assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
-}
-
-#[test]
-fn a_node_op_without_a_phase_is_awaited_for_a_minute_and_not_created_again() {
+fn empty_status_is_awaited_without_recreating() {
     let mut fixture = Fixture::new("image: i");
     fixture.reconcile();
     fixture.node_op.as_mut().unwrap().status = Some(NodeOpStatus::default());
@@ -694,13 +560,160 @@ fn a_node_op_without_a_phase_is_awaited_for_a_minute_and_not_created_again() {
     assert_eq!(fixture.state(), ["NodeOpDeleted", "Stalled"]);
 }
 
-/// The Go operator writes no conditions.
-#[test]
-fn a_node_op_with_only_a_phase_has_started() {
-    let mut fixture = Fixture::new("image: i");
-    fixture.reconcile();
-    let status = node_op_status("phase: Running\nnodeStatuses: {a: {phase: Running}}");
-    fixture.node_op.as_mut().unwrap().status = Some(status);
-    fixture.reconcile();
-    assert_eq!(fixture.status().node_statuses.len(), 1);
+mod retries {
+    use super::*;
+
+    #[test]
+    fn retry_excludes_completed_nodes() {
+        for field in ["", "force: true", "upgradeRecovery: true"] {
+            let spec = format!("image: i\n{field}");
+            let mut fixture = Fixture::with_status(&spec, FAILED, ONE_DONE_ONE_FAILED);
+            fixture.reconcile();
+            for (value, restarts) in [("monday", true), ("monday", false), ("tuesday", true)] {
+                fixture.retry(value);
+                let requests = if restarts { "delete, create" } else { "" };
+                assert_eq!(fixture.reconcile(), requests, "{value}, {field}");
+                assert_eq!(fixture.listed_nodes(), ["b", "a"], "{field}");
+                assert_eq!(
+                    fixture.status().node_statuses["a"].phase,
+                    NodePhase::Completed
+                );
+                let state = if restarts { "Reconciling" } else { "Stalled" };
+                assert_eq!(fixture.state()[1], state);
+                fixture.report(FAILED, "b: {phase: Failed, reason: DrainTimedOut}");
+                fixture.reconcile();
+                assert_eq!(fixture.status().summary.as_ref().unwrap().done, "2/2");
+            }
+            // Removing the annotation does not request a retry.
+            fixture.upgrade.metadata.annotations = None;
+            assert_eq!(fixture.reconcile(), "");
+        }
+    }
+
+    #[test]
+    fn initial_retry_annotation_is_ignored() {
+        let mut fixture = Fixture::new("image: i");
+        fixture.retry("exported");
+        assert_eq!(fixture.reconcile(), "create");
+        fixture.report(FAILED, ONE_DONE_ONE_FAILED);
+        assert_eq!(fixture.reconcile(), "");
+    }
+
+    #[test]
+    fn included_nodes_are_remembered_until_started() {
+        let mut fixture = Fixture::with_status(
+            "image: i",
+            FAILED,
+            "b: {phase: Failed, reason: VerifyFailed}",
+        );
+        fixture.reconcile();
+        fixture.retry("monday");
+        fixture.reconcile();
+        fixture.report(RUNNING, "a: {phase: Running}");
+        fixture.reconcile();
+        assert_eq!(
+            fixture.status().node_statuses["b"].phase,
+            NodePhase::Pending
+        );
+        fixture.edit("image: other");
+        fixture.reconcile();
+        fixture.report(REPLACED, "a: {phase: Failed, reason: Replaced}");
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(fixture.listed_nodes(), ["a b", ""]);
+        // Node b no longer exists.
+        fixture.report(COMPLETED, "a: {phase: Completed}");
+        fixture.reconcile();
+        assert_eq!(fixture.status().node_statuses.len(), 1);
+    }
+}
+
+mod name_conflicts {
+    use super::*;
+
+    /// A NodeOp that another client has created must be neither edited nor deleted.
+    #[test]
+    fn name_conflict_fails_upgrade() {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.upgrade = upgrade("image: i");
+        fixture.node_op.as_mut().unwrap().metadata.owner_references = None;
+        fixture.node_op.as_mut().unwrap().metadata.labels = None;
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
+        assert_eq!(
+            fixture.status().node_statuses.len(),
+            0,
+            "they are not its nodes"
+        );
+        // Deleting the other NodeOp must not start the upgrade.
+        fixture.node_op = None;
+        assert_eq!(fixture.reconcile(), "");
+        fixture.retry("now");
+        assert_eq!(fixture.reconcile(), "create");
+    }
+
+    #[test]
+    fn waits_for_node_op_of_previous_owner() {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.upgrade = upgrade("image: i");
+        fixture.upgrade.metadata.uid = Some("uid-2".to_owned());
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["Pending", "Reconciling"]);
+        assert_eq!(fixture.poll_delay(), Some(DELETION_POLL));
+        fixture.node_op = None;
+        assert_eq!(fixture.reconcile(), "create");
+    }
+
+    #[test]
+    fn node_op_of_other_upgrade_fails_upgrade() {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.upgrade = upgrade("image: i");
+        let owner = &mut fixture.node_op.as_mut().unwrap().owner_references_mut()[0];
+        (owner.name, owner.uid) = ("other".to_owned(), "other".to_owned());
+        fixture.reconcile();
+        assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
+    }
+}
+
+mod go_operator {
+    use super::*;
+
+    /// There is often one object per version. Rerunning them all would reinstall the first version.
+    #[test]
+    fn finished_upgrade_stays_finished_until_edit() {
+        for (phase, state) in [
+            ("Completed", ["Completed", "Ready"]),
+            ("Failed", ["Adopted", "Stalled"]),
+        ] {
+            let mut fixture = Fixture::new("image: i");
+            let status = json!({"phase": phase, "nodeOpName": "to-v2", "observedGeneration": -1});
+            fixture.upgrade.status = serde_json::from_value(status).unwrap();
+            assert_eq!(fixture.reconcile(), "");
+            assert_eq!(fixture.state(), state);
+            assert_eq!(fixture.reconcile(), "");
+            fixture.edit("image: other");
+            assert_eq!(fixture.reconcile(), "create");
+        }
+    }
+
+    #[test]
+    fn finished_upgrade_survives_invalid_spec() {
+        let mut fixture = Fixture::new("image: i");
+        let rejected = json!({"type": "Progressing", "status": "False", "reason": "InvalidSpec",
+            "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let status = json!({"phase": "Completed", "nodeOpName": "to-v2", "conditions": [rejected]});
+        fixture.upgrade.status = serde_json::from_value(status).unwrap();
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state()[1], "Ready");
+    }
+
+    /// The Go operator writes no conditions.
+    #[test]
+    fn phase_without_conditions_is_mirrored() {
+        let mut fixture = Fixture::new("image: i");
+        fixture.reconcile();
+        let status = node_op_status("phase: Running\nnodeStatuses: {a: {phase: Running}}");
+        fixture.node_op.as_mut().unwrap().status = Some(status);
+        fixture.reconcile();
+        assert_eq!(fixture.status().node_statuses.len(), 1);
+    }
 }

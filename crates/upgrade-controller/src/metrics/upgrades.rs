@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_waiting_or_finished_upgrade_is_not_stalled() {
+    fn paused_waiting_or_finished_is_not_stalled() {
         let running = status("Running", "Progressing", "True", "Running");
         assert!(lines(&PROGRESS, "image: i", &running)[0].ends_with("} 120"));
         let waits = |reason| status("Running", "Progressing", "False", reason);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_requested_soak_and_a_pull_ahead_of_the_window_are_not_stalled() {
+    fn soak_and_early_pull_are_not_stalled() {
         let running = status("Running", "Progressing", "True", "Running");
         let soaking = running.replace("Draining", "Soaking");
         let progress = lines(&PROGRESS, "image: i\nminReadySeconds: 3600", &soaking);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_in_progress_in_the_recovery_stage_but_not_after_the_end() {
+    fn node_series_cover_recovery_until_finished() {
         let recovery = "recovery: {nodes: {b: {phase: Running}}}";
         assert!(lines(&NODE, "image: i", recovery)[0].contains(r#"node="b",phase="Running""#));
         let deleted = status("Failed", "Failed", "True", "NodeOpDeleted");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_is_not_completed_with_an_image_that_it_has_not_started() {
+    fn new_image_resets_completed_state() {
         let completed = status("Completed", "Complete", "True", "Completed");
         let status =
             format!("{completed}\naccepted: {{generation: 0, spec: '{{\"image\":\"a\"}}'}}");
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_covered_failure_is_repaired_and_has_no_nodes() {
+    fn covered_failure_is_repaired_without_nodes() {
         let failed = status("Failed", "Failed", "True", "Stopped").replace("Running", "Failed");
         let covered = format!("{failed}\nsummary: {{failed: 1}}\ncoveredBy: shop/later");
         assert!(lines(&INFO, "image: i", &covered)[0].contains("state=\"Repaired\""));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_node_has_its_most_precise_reason_also_in_the_recovery_stage() {
+    fn failed_node_has_most_specific_reason() {
         let status = "nodeStatuses:
   a: {phase: Failed, reason: VerifyFailed, report: FellBack v1}
   b: {phase: Completed}

@@ -81,7 +81,7 @@ fn watched(upgrade: &NodeOpUpgrade) -> WatchedUpgrade {
 }
 
 #[tokio::test]
-async fn after_an_edit_the_results_are_saved_before_the_old_node_op_is_deleted() {
+async fn results_are_saved_before_node_op_deletion() {
     let upgrade = upgrade("image: v1");
     let fixture = Fixture::with(std::slice::from_ref(&upgrade));
     let status = "PATCH nodeopupgrades/to-v2/status";
@@ -119,7 +119,7 @@ async fn after_an_edit_the_results_are_saved_before_the_old_node_op_is_deleted()
 }
 
 #[tokio::test]
-async fn an_upgrade_with_precedence_is_read_from_the_api_server_until_it_is_finished() {
+async fn blocking_upgrade_is_read_live_until_finished() {
     let younger = upgrade("image: v2");
     let mut older = upgrade("image: v3");
     older.metadata.name = Some("first".to_owned());
@@ -134,7 +134,7 @@ async fn an_upgrade_with_precedence_is_read_from_the_api_server_until_it_is_fini
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_patch_without_an_effect_is_not_sent_again_at_once() {
+async fn ineffective_patch_is_not_repeated_immediately() {
     let upgrade = upgrade("image: i\nincludeNewNodes: true");
     let fixture = Fixture::with(std::slice::from_ref(&upgrade));
     fixture.reconcile(&upgrade).await;
@@ -169,8 +169,9 @@ impl Fixture {
     }
 }
 
+/// Each upgrade may be large, so the result must not hold a copy of any.
 #[tokio::test]
-async fn other_upgrades_are_not_held_and_are_read_only_until_one_takes_precedence() {
+async fn reading_stops_at_first_blocking_upgrade() {
     for (prefix, expected_reads) in [("older", 1), ("younger", 10)] {
         let mut upgrades = vec![upgrade("image: v2")];
         let large = format!("image: v3\nexcludePaths: [/{}]", "x".repeat(10_000));
@@ -190,7 +191,7 @@ async fn other_upgrades_are_not_held_and_are_read_only_until_one_takes_precedenc
 }
 
 #[tokio::test]
-async fn an_unreadable_upgrade_blocks_unless_its_readable_fields_rule_out_a_conflict() {
+async fn unreadable_upgrade_blocks_unless_conflict_is_impossible() {
     let conditions = |name: &str, status: &str| json!([{"type": name, "status": status}]);
     let rejected = conditions("Progressing", "False");
     let restarted = conditions("Complete", "False");
@@ -237,7 +238,7 @@ async fn an_unreadable_upgrade_blocks_unless_its_readable_fields_rule_out_a_conf
 }
 
 #[tokio::test]
-async fn the_wait_for_an_unreadable_upgrade_names_remedies_that_end_it() {
+async fn fixing_or_deleting_unreadable_upgrade_ends_wait() {
     let corrected = json!({"spec": {"force": true}});
     for correction in [Some(corrected), None] {
         let own = upgrade("image: v2");
@@ -263,7 +264,7 @@ async fn the_wait_for_an_unreadable_upgrade_names_remedies_that_end_it() {
 }
 
 #[tokio::test]
-async fn a_later_upgrade_gets_the_new_nodes_even_if_it_is_unreadable() {
+async fn unreadable_later_upgrade_supersedes() {
     for (name, is_superseded) in [("older", false), ("younger", true)] {
         let own = upgrade("image: v2\nincludeNewNodes: true");
         let fixture = Fixture::with(&[own.clone(), named(name, "image: v3")]);
@@ -276,7 +277,7 @@ async fn a_later_upgrade_gets_the_new_nodes_even_if_it_is_unreadable() {
 }
 
 #[tokio::test]
-async fn the_node_ops_of_a_restored_upgrade_are_deleted_and_it_creates_its_own() {
+async fn restored_upgrade_replaces_orphaned_node_ops() {
     let upgrade = upgrade("image: v1");
     let mut fixture = Fixture::with(std::slice::from_ref(&upgrade));
     let restored = ["to-v2", "to-v2-recovery-12345"].map(|name| {

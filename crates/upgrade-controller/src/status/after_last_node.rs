@@ -55,7 +55,7 @@ mod tests {
     use crate::testing::upgrade;
 
     #[test]
-    fn the_job_stays_due_until_a_node_op_has_run_it() {
+    fn job_stays_pending_until_run() {
         const PENDING: &str = "rollout: {afterLastNode: Pending}";
         const SUCCEEDED: &str = "rollout: {afterLastNode: Succeeded}";
         const RECOVERED: &str = "recovery: {nodes: {a: {phase: Completed}}}";

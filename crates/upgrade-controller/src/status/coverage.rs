@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_later_successes_on_the_nodes_that_failed_or_never_started_cover_a_failure() {
+    fn later_successes_on_remaining_nodes_cover_failure() {
         let recovery = "upgradeActive: false\nupgradeRecovery: true";
         for (spec, nodes, second, is_covered) in [
             ("", "b c", 20, true),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_skipped_as_newer_is_not_repaired() {
+    fn node_skipped_as_newer_is_not_repaired() {
         for (report, is_covered) in [("UpToDate v1", true), ("NewerVersion v2", false)] {
             let entry = json!({"phase": "Completed", "report": report, "lastUpdated": at(20)});
             let other = results("", json!({"nodeStatuses": {"b": entry, "c": entry}}));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_completed_upgrade_is_covered_by_successes_on_all_of_its_nodes() {
+    fn covering_completed_upgrade_requires_all_nodes() {
         let first = succeeded("", "a b", 10);
         assert!(
             first
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn coverage_outlasts_the_later_upgrade_but_not_a_new_result() {
+    fn coverage_lasts_until_new_result() {
         let ended = |second| NodeOpUpgradeStatus {
             phase: Some(UpgradePhase::Failed),
             completion_time: Some(Time(at(second))),

@@ -33,7 +33,7 @@ conditions:
 }
 
 #[test]
-fn progress_is_written_after_a_delay_and_other_changes_at_once() {
+fn only_progress_writes_are_delayed() {
     let last_updated = Some(Time(at(0)));
     let before = NodeOpUpgradeStatus {
         last_updated,
@@ -65,7 +65,7 @@ fn progress_is_written_after_a_delay_and_other_changes_at_once() {
 }
 
 #[test]
-fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
+fn reboot_timeout_explains_fallback() {
     let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, message: x}, guarded: \
         {phase: Failed, reason: RebootTimedOut, report: WatchdogArmed, message: x}, alpine: \
         {phase: Failed, reason: RebootTimedOut, report: NoSystemd, message: x}, up: {phase: \
@@ -93,7 +93,7 @@ fn a_reboot_timeout_explains_how_to_boot_the_previous_image() {
 }
 
 #[test]
-fn a_reboot_timeout_after_a_change_of_kubernetes_names_the_snapshot_and_no_command() {
+fn reboot_timeout_after_kubernetes_change_names_snapshot() {
     let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, \
         report: KubernetesChange, message: x}}";
     let reported = serde_saphyr::from_str(entries).unwrap();
@@ -114,7 +114,7 @@ const NODE_RESULTS: &str = "
 ";
 
 #[test]
-fn each_result_of_a_node_has_an_event_and_is_counted() {
+fn node_results_have_events_and_metrics() {
     let table: Vec<(String, String, String)> = serde_saphyr::from_str(NODE_RESULTS).unwrap();
     for (after, event, result) in &table {
         let with_entry = |entry: &str| status(&format!("nodeStatuses: {{a: {entry}}}"));
@@ -153,7 +153,7 @@ const CHANGES: &str = "
 ";
 
 #[test]
-fn a_change_of_the_upgrade_has_an_event_unless_it_is_a_step_or_concerns_single_nodes() {
+fn upgrade_transitions_have_events() {
     type Row = (String, String, String, String, Option<String>, bool);
     let table: Vec<Row> = serde_saphyr::from_str(CHANGES).unwrap();
     for (phase, reason, new_phase, new_reason, event, warning) in table {
@@ -168,7 +168,7 @@ fn a_change_of_the_upgrade_has_an_event_unless_it_is_a_step_or_concerns_single_n
 }
 
 #[test]
-fn a_blocker_that_needs_an_administrator_is_reported_once() {
+fn blocker_is_reported_once() {
     let with_entry =
         |entry: &str| status(&format!("nodeStatuses: {{a: {{phase: Running, {entry}}}}}"));
     let drains = with_entry("step: Draining");
@@ -195,7 +195,7 @@ fn a_blocker_that_needs_an_administrator_is_reported_once() {
 }
 
 #[test]
-fn each_warning_of_a_node_is_reported_once() {
+fn node_warning_is_reported_once() {
     let with_entry = |entry: &str| status(&format!("nodeStatuses: {{a: {{{entry}}}}}"));
     let events = |before, after| -> Vec<_> {
         reports(before, after)
@@ -222,7 +222,7 @@ fn each_warning_of_a_node_is_reported_once() {
 }
 
 #[test]
-fn a_node_in_progress_without_a_watchdog_says_so_and_why() {
+fn missing_watchdog_is_explained() {
     let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
     let reported = crate::testing::node_op_status(
         "nodeStatuses:
@@ -241,7 +241,7 @@ fn a_node_in_progress_without_a_watchdog_says_so_and_why() {
 }
 
 #[test]
-fn a_node_of_an_earlier_attempt_that_fails_now_is_counted_once() {
+fn excluded_node_that_fails_is_counted_once() {
     let mut upgrade = upgrade("image: i");
     upgrade.status = Some(status("nodeStatuses: {a: {phase: Completed}}"));
     let mut node_op = NodeOp::new("to-v2", NodeOpSpec::default());

@@ -140,14 +140,14 @@ mod tests {
     use crate::testing::artifact;
 
     #[test]
-    fn the_pod_is_unprivileged_and_mounts_the_claim_read_only() {
+    fn pod_is_unprivileged_with_read_only_pvc() {
         let built = artifact(&json!({"builderNode": "worker-1"}));
         let pod = manifest(&built, "busybox:1").unwrap();
         insta::assert_snapshot!(serde_saphyr::to_string(&pod).unwrap());
     }
 
     #[test]
-    fn the_files_are_read_from_the_volume_that_the_spec_names() {
+    fn pod_mounts_volume_from_spec() {
         let nfs = json!({"server": "a", "path": "/b"});
         let mut built = artifact(&json!({}));
         built.spec = json!({

@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_download_resumes_after_broken_connections() {
+    async fn download_resumes_after_broken_connection() {
         let content: Vec<u8> = (0..2125_u32).flat_map(u32::to_be_bytes).collect();
         let directories = Directories::new(&[("my.iso", &content)]);
         let breaks = r#""$@" | head -c 1000; exit 1"#;
@@ -384,7 +384,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn the_empty_parts_of_a_disk_image_take_no_space() {
+    async fn disk_image_is_written_sparse() {
         use std::os::unix::fs::MetadataExt as _;
 
         let mut disk = vec![0; 16 << 20];
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_partial_download_of_an_earlier_build_is_discarded() {
+    async fn stale_partial_download_is_discarded() {
         let directories = Directories::new(&[("my.iso", b"hello")]);
         fs::write(directories.local.path().join("my.iso.part"), "old").unwrap();
         directories
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_with_another_checksum_is_not_kept() {
+    async fn checksum_mismatch_discards_file() {
         for remote in [&b"hallo"[..], &[0; 2000]] {
             let directories = Directories::new(&[("my.iso", remote)]);
             let result = directories
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_error_of_kubectl_is_reported_when_no_attempt_makes_progress() {
+    async fn kubectl_error_is_reported_without_progress() {
         let forbidden = "echo pods/exec is forbidden >&2; exit 1";
         let directories = Directories::new(&[]);
         let result = directories
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_is_copied_and_verified() {
+    async fn directory_is_copied_and_verified() {
         let directories = Directories::new(&[
             ("my-uki/EFI/BOOT/a.efi", b"a"),
             ("my-uki/loader/b.conf", b"bc"),
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_cannot_be_replaced_is_found_before_the_transfer() {
+    fn unreplaceable_target_fails_before_transfer() {
         let existing = Directories::new(&[("full/a", b"a"), ("file", b"a")]).remote;
         fs::create_dir(existing.path().join("empty")).unwrap();
         let is_ok = |name| ensure_replaceable(existing.path(), &file(name, b"")).is_ok();

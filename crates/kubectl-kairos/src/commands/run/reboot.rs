@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reboot_is_told_from_a_command_that_mentions_one() {
+    fn detects_reboots_but_not_mentions() {
         for (script, expected) in [
             ("reboot", true),
             ("sudo /sbin/reboot -f", true),

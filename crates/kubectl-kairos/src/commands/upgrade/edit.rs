@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_stays_unless_a_flag_replaces_it_except_force_and_allow() {
+    fn edit_keeps_settings_except_force_and_allow() {
         let before = json!({"image": "v:1", "force": true, "allow": ["NoFips"], "paused": true,
             "concurrency": 3, "maxFailures": 2, "upgradeRecovery": true, "ofALaterVersion": 1,
             "nodeSelector": {"matchLabels": {"a": "b", "c": "d"}}});
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_upgrade_is_not_taken_away_from_nodes_that_it_has_yet_to_upgrade() {
+    fn selector_cannot_abandon_pending_nodes() {
         let nodes = [cluster_node("a", "v1").1, cluster_node("b", "v2").1];
         for (phase, args, nodes, is_permitted) in [
             (
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_permits_the_return_to_an_image_as_the_edit_would() {
+    fn preview_allows_return_to_earlier_image() {
         let mut upgrade = operation("Failed", &[]);
         let history = "[{image: v2, result: Failed}, {image: v1, result: Installed}]";
         upgrade.status.history = serde_saphyr::from_str(history).unwrap();

@@ -85,7 +85,7 @@ mod tests {
     use crate::testing;
 
     #[test]
-    fn only_a_name_after_the_kind_is_an_artifact() {
+    fn artifact_name_requires_kind_prefix() {
         for argument in [
             "osartifact/a",
             "OSArtifacts/a",
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_image_of_the_current_successful_build_is_used() {
+    async fn image_requires_current_successful_build() {
         let status = |generation: i64, phase: &str, image: &str| {
             json!({
                 "observedGeneration": generation, "phase": phase, "image": image, "message": "why",

@@ -21,7 +21,7 @@ fn built(spec: &str) -> NodeOpSpec {
 }
 
 #[test]
-fn a_canary_upgrade_becomes_a_node_op_with_all_safety_steps() {
+fn canary_upgrade_gets_all_safety_steps() {
     let upgrade = upgrade(
         "image: quay.io/kairos/opensuse:leap-15.6-standard-amd64-generic-v3.4.2-k3sv1.30.11-k3s1
 imagePullSecrets: [{name: private-registry-secret}]
@@ -36,7 +36,7 @@ stopOnFailure: true",
 /// The NodeOp is read on every reconcile, rewritten on every status change, and printed by kubectl
 /// describe.
 #[test]
-fn the_spec_for_the_example_upgrade_is_smaller_than_4_kib() {
+fn example_spec_is_under_4_kib() {
     let example = include_str!("../../../../../deploy/examples/nodeopupgrade.yaml");
     let example: NodeOpUpgrade = serde_saphyr::from_str(example).unwrap();
     let spec = serde_json::to_string(&node_op(&example, &BuildSettings::default()).spec).unwrap();
@@ -45,7 +45,7 @@ fn the_spec_for_the_example_upgrade_is_smaller_than_4_kib() {
 
 /// The table in `docs/decisions/upgrades.md`.
 #[test]
-fn each_choice_of_systems_has_its_commands_and_only_the_active_system_disrupts_the_node() {
+fn stage_determines_commands_and_disruption() {
     let only_recovery = "upgradeActive: false\nupgradeRecovery: true";
     let both_forced = "force: true\nupgradeRecovery: true";
     let active = UpgradeStage::Active;
@@ -140,7 +140,7 @@ fn spec_of(input: &Value) -> Value {
 }
 
 #[test]
-fn every_field_of_the_spec_reaches_the_node_op() {
+fn every_field_reaches_node_op() {
     let table: Vec<(String, Value, String, Value)> = serde_saphyr::from_str(FIELDS).unwrap();
     let plain = upgrade_of_both_systems();
     for (field, value, arrival, expected) in &table {
@@ -167,7 +167,7 @@ fn every_field_of_the_spec_reaches_the_node_op() {
 }
 
 #[test]
-fn the_preflight_and_the_upgrade_have_deadlines() {
+fn preflight_and_command_have_deadlines() {
     let settings = BuildSettings {
         preflight_deadline_seconds: 60,
         agent_image: None,
@@ -178,7 +178,7 @@ fn the_preflight_and_the_upgrade_have_deadlines() {
 }
 
 #[test]
-fn the_reboot_timeout_leaves_time_for_the_automatic_fallback() {
+fn reboot_timeout_outlasts_automatic_fallback() {
     for (input, expected) in [
         ("", 1800 + 2 * 1800),
         ("fallbackAfterSeconds: 600", 1800 + 2 * 600),
@@ -196,7 +196,7 @@ fn the_reboot_timeout_leaves_time_for_the_automatic_fallback() {
 }
 
 #[test]
-fn an_upgrade_stops_at_its_first_failure_unless_it_says_otherwise() {
+fn stop_on_failure_defaults_to_true() {
     for (input, expected) in [
         ("", true),
         ("stopOnFailure: false", false),
@@ -210,7 +210,7 @@ fn an_upgrade_stops_at_its_first_failure_unless_it_says_otherwise() {
 }
 
 #[test]
-fn each_rejection_can_be_permitted() {
+fn every_check_can_be_overridden() {
     for code in OverridableCheck::iter() {
         let spec = built(&format!("image: i\nallow: [{code}]"));
         assert_eq!(options_in(&spec.preflight.unwrap().command).allow, [code]);
@@ -218,7 +218,7 @@ fn each_rejection_can_be_permitted() {
 }
 
 #[test]
-fn an_annotation_has_the_full_name_if_it_is_too_long_for_a_label() {
+fn long_name_is_kept_in_annotation() {
     let mut upgrade = upgrade("image: i");
     upgrade.metadata.name = Some("u".repeat(253));
     let node_op = node_op(&upgrade, &BuildSettings::default());

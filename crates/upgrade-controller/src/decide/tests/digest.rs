@@ -20,7 +20,7 @@ fn next_image(fixture: &mut Fixture) -> String {
 }
 
 #[test]
-fn a_retry_keeps_the_digest_once_a_node_has_succeeded_with_it() {
+fn retry_keeps_digest_after_success() {
     let mut fixture = failed_with(ONE_DONE_ONE_FAILED);
     let shown = fixture.status().image.as_ref().unwrap();
     assert_eq!(shown.digest.as_deref(), Some("sha256:a"));
@@ -38,14 +38,14 @@ fn a_retry_keeps_the_digest_once_a_node_has_succeeded_with_it() {
 }
 
 #[test]
-fn a_node_that_an_edit_has_interrupted_after_its_command_counts_as_having_the_image() {
+fn node_interrupted_after_command_pins_digest() {
     let mut fixture = failed_with("a: {phase: Failed, reason: Replaced, state: NotRebooted}");
     fixture.retry("1");
     assert_eq!(next_image(&mut fixture), "i:2@sha256:a");
 }
 
 #[test]
-fn a_retry_resolves_the_tag_again_if_no_node_has_got_the_image() {
+fn retry_resolves_tag_again_without_success() {
     let nodes = "a: {phase: Completed, reason: Skipped}, b: {phase: Failed, reason: VerifyFailed}";
     let mut fixture = failed_with(nodes);
     fixture.retry("1");
@@ -53,7 +53,7 @@ fn a_retry_resolves_the_tag_again_if_no_node_has_got_the_image() {
 }
 
 #[test]
-fn an_edit_keeps_the_digest_unless_it_forces_all_nodes() {
+fn edit_keeps_digest_unless_forced() {
     for (edit, expected) in [("upgradeRecovery", "i:2@sha256:a"), ("force", "i:2")] {
         let mut fixture = failed_with(ONE_DONE_ONE_FAILED);
         fixture.edit(&format!("image: 'i:2'\n{edit}: true"));
@@ -62,7 +62,7 @@ fn an_edit_keeps_the_digest_unless_it_forces_all_nodes() {
 }
 
 #[test]
-fn the_history_tells_an_installation_from_nothing_to_do_and_has_the_digest() {
+fn history_records_result_per_digest() {
     let installed = "a: {phase: Completed}";
     let skipped = "a: {phase: Completed, reason: Skipped}";
     let mut fixture = Fixture::new("image: 'i:2'");
@@ -89,7 +89,7 @@ fn the_history_tells_an_installation_from_nothing_to_do_and_has_the_digest() {
 }
 
 #[test]
-fn an_edit_that_is_reverted_keeps_the_digest() {
+fn reverted_edit_keeps_digest() {
     let mut fixture = Fixture::with_status("image: 'i:2'", RUNNING, "a: {phase: Completed}");
     fixture.edit("image: 'i:2'\ndebug: true");
     assert_eq!(fixture.reconcile(), "replaced");

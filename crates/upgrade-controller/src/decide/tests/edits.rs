@@ -18,7 +18,7 @@ fn assert_awaits_retry(fixture: &Fixture) {
 }
 
 #[test]
-fn a_longer_reboot_timeout_reaches_the_node_that_is_rebooting() {
+fn longer_reboot_timeout_reaches_rebooting_node() {
     for (other_edit, requests) in [
         ("", r#"{"rebootTimeoutSeconds":9000}"#),
         ("debug: true", r#"replaced, {"rebootTimeoutSeconds":9000}"#),
@@ -32,7 +32,7 @@ fn a_longer_reboot_timeout_reaches_the_node_that_is_rebooting() {
 }
 
 #[test]
-fn a_longer_drain_timeout_does_not_interrupt_the_drain() {
+fn longer_drain_timeout_does_not_interrupt_drain() {
     let blocked = "a: {phase: Running, step: Draining, reason: DrainBlocked}";
     let mut fixture = Fixture::with_status("image: i", RUNNING, blocked);
     fixture.edit("image: i\ndrainOptions: {timeoutSeconds: 9000}");
@@ -44,7 +44,7 @@ fn a_longer_drain_timeout_does_not_interrupt_the_drain() {
 }
 
 #[test]
-fn debug_on_a_failed_upgrade_keeps_the_logs_and_takes_effect_with_the_retry() {
+fn debug_after_failure_waits_for_retry() {
     let mut fixture = finished("image: i", FAILED, UNVERIFIED);
     let before = fixture.status().clone();
     fixture.edit("image: i\ndebug: true");
@@ -64,7 +64,7 @@ fn debug_on_a_failed_upgrade_keeps_the_logs_and_takes_effect_with_the_retry() {
 }
 
 #[test]
-fn an_edit_is_made_in_place_exactly_if_a_node_op_accepts_it() {
+fn in_place_edits_match_mutable_fields() {
     for field in [
         "drainOptions: {enabled: false}",
         "rebootTimeoutSeconds: 4000",
@@ -97,7 +97,7 @@ fn an_edit_is_made_in_place_exactly_if_a_node_op_accepts_it() {
 }
 
 #[test]
-fn a_correction_continues_an_upgrade_that_has_failed_before_any_command() {
+fn correction_restarts_only_failure_before_command() {
     for field in [
         "allow: [KubernetesSkew]",
         "imagePullSecrets: [{name: x}]",
@@ -114,8 +114,9 @@ fn a_correction_continues_an_upgrade_that_has_failed_before_any_command() {
     }
 }
 
+/// `maxFailures` tolerates the failure, but further nodes would run with outdated settings.
 #[test]
-fn after_a_tolerated_failure_nodes_finish_but_none_starts_with_outdated_settings() {
+fn held_edit_starts_no_further_node() {
     let spec = "image: i\nmaxFailures: 2\nincludeNewNodes: true";
     let mut fixture = Fixture::with_status(spec, RUNNING, &format!("{UNVERIFIED}, {REBOOTING}"));
     fixture.edit(&format!("{spec}\ndebug: true"));
@@ -135,7 +136,7 @@ fn after_a_tolerated_failure_nodes_finish_but_none_starts_with_outdated_settings
 }
 
 #[test]
-fn a_failure_outlasts_a_reverted_edit_and_the_deletion_of_the_node_op() {
+fn failure_outlasts_revert_and_node_op_deletion() {
     let mut reverted = Fixture::with_status("image: i", RUNNING, REBOOTING);
     reverted.edit("image: i\ndebug: true");
     reverted.reconcile();
@@ -151,8 +152,9 @@ fn a_failure_outlasts_a_reverted_edit_and_the_deletion_of_the_node_op() {
     }
 }
 
+/// A restart would delete the logs of the failed recovery NodeOp.
 #[test]
-fn the_logs_of_a_failed_recovery_system_are_kept_too() {
+fn failed_recovery_holds_edit() {
     let spec = "image: 'i:2'\nupgradeRecovery: true";
     for (state, end, requests) in [
         (FAILED, FAILED, ""),

@@ -10,7 +10,7 @@ fn current_condition(fixture: &Fixture) -> Option<&str> {
 }
 
 #[test]
-fn an_edited_upgrade_is_reconciling_until_it_finishes_again() {
+fn edited_upgrade_is_reconciling_until_finished() {
     let mut fixture = Fixture::with_status("image: v1", FAILED, ONE_DONE_ONE_FAILED);
     fixture.reconcile();
     assert_eq!(current_condition(&fixture), Some("Stalled"));

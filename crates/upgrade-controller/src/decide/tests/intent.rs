@@ -42,7 +42,7 @@ pub(super) fn restore(fixture: &mut Fixture) {
 }
 
 #[test]
-fn a_failure_after_the_command_counts_until_a_retry_or_another_image() {
+fn failure_after_command_needs_retry_or_new_image() {
     for (edit, counts) in [
         ("image: i\ndebug: true", true),
         ("image: i\nforce: true", true),
@@ -68,7 +68,7 @@ fn a_failure_after_the_command_counts_until_a_retry_or_another_image() {
 }
 
 #[test]
-fn a_retry_does_not_accept_a_failure_that_comes_after_it() {
+fn retry_does_not_accept_later_failure() {
     let known = "b: {phase: Failed, reason: VerifyFailed, state: Unverified}";
     let nodes = format!("a: {{phase: Running}}, {known}");
     let mut fixture = Fixture::with_status("image: i", RUNNING, &nodes);
@@ -83,7 +83,7 @@ fn a_retry_does_not_accept_a_failure_that_comes_after_it() {
 }
 
 #[test]
-fn a_watched_node_is_handed_over_unless_the_installation_changes() {
+fn watched_node_is_inherited_unless_installation_changes() {
     for (edit, expected) in [("image: i\ndebug: true", &["a"][..]), ("image: other", &[])] {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.edit(edit);
@@ -97,7 +97,7 @@ fn a_watched_node_is_handed_over_unless_the_installation_changes() {
 }
 
 #[test]
-fn a_completed_upgrade_restarts_only_for_an_edit_of_what_is_installed_where() {
+fn completed_upgrade_restarts_for_installation_or_selector() {
     for (field, requests) in [
         ("imagePullSecrets: [{name: x}]", ""),
         ("debug: true", ""),
@@ -113,7 +113,7 @@ fn a_completed_upgrade_restarts_only_for_an_edit_of_what_is_installed_where() {
 }
 
 #[test]
-fn new_nodes_get_an_edit_that_was_made_after_the_end() {
+fn including_new_nodes_applies_deferred_edit() {
     let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
     let spec = "image: i\nimagePullSecrets: [{name: x}]";
     fixture.edit(spec);
@@ -125,7 +125,7 @@ fn new_nodes_get_an_edit_that_was_made_after_the_end() {
 }
 
 #[test]
-fn a_superseded_upgrade_acts_again_only_for_another_image_or_a_retry() {
+fn superseded_upgrade_needs_retry_or_new_image() {
     for (end, field) in [(COMPLETED, "force: true"), (FAILED, "debug: true")] {
         for image in ["v2", "v4"] {
             let mut fixture = finished("image: v2", end, "a: {phase: Completed}");
@@ -153,7 +153,7 @@ fn a_superseded_upgrade_acts_again_only_for_another_image_or_a_retry() {
 }
 
 #[test]
-fn a_restored_upgrade_stays_finished_until_it_is_retried_or_asks_for_something_else() {
+fn restored_upgrade_stays_finished_until_new_request() {
     for (end, state) in [(COMPLETED, "Ready"), (FAILED, "Stalled")] {
         let spec = "image: v2\nincludeNewNodes: true";
         let mut fixture = finished(spec, end, "a: {phase: Completed}");
@@ -184,7 +184,7 @@ fn a_restored_upgrade_stays_finished_until_it_is_retried_or_asks_for_something_e
 }
 
 #[test]
-fn an_upgrade_that_is_being_deleted_deletes_its_node_op() {
+fn terminating_upgrade_deletes_node_op() {
     for (finalizer, requests) in [("example.com/hold", "delete"), ("orphan", "")] {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.reconcile();
@@ -196,7 +196,7 @@ fn an_upgrade_that_is_being_deleted_deletes_its_node_op() {
 }
 
 #[test]
-fn a_return_to_an_earlier_image_permits_a_downgrade() {
+fn earlier_image_permits_downgrade() {
     let mut fixture = finished("image: v2", COMPLETED, "a: {phase: Completed}");
     for (spec, expected) in [
         ("image: v3", false),
@@ -229,7 +229,7 @@ fn permits_downgrade(fixture: &Fixture) -> bool {
 }
 
 #[test]
-fn a_rejected_downgrade_does_not_permit_itself_when_it_is_requested_again() {
+fn rejected_downgrade_stays_rejected() {
     let mut fixture = finished("image: v3", COMPLETED, "a: {phase: Completed}");
     for (spec, end, node) in [
         (
@@ -254,7 +254,7 @@ fn a_rejected_downgrade_does_not_permit_itself_when_it_is_requested_again() {
 }
 
 #[test]
-fn the_failures_of_deleted_nodes_count_until_a_retry_or_another_image() {
+fn deleted_node_failures_need_retry_or_new_image() {
     for (edit, expected) in [
         ("image: i\ndebug: true", ""),
         ("image: other", "delete, create"),
@@ -269,7 +269,7 @@ fn the_failures_of_deleted_nodes_count_until_a_retry_or_another_image() {
 }
 
 #[test]
-fn an_upgrade_that_is_being_deleted_deletes_no_foreign_node_op_and_none_twice() {
+fn deletion_skips_foreign_and_terminating_node_ops() {
     let changes: [fn(&mut NodeOp); 2] = [
         |node_op| node_op.metadata.owner_references = None,
         |node_op| node_op.metadata.deletion_timestamp = Some(Time(at(0))),
@@ -283,7 +283,7 @@ fn an_upgrade_that_is_being_deleted_deletes_no_foreign_node_op_and_none_twice() 
 }
 
 #[test]
-fn the_digest_of_the_previous_image_leaves_the_status_with_an_edit() {
+fn new_image_clears_previous_digest() {
     let mut fixture = Fixture::with_status("image: v2", COMPLETED, "a: {phase: Completed}");
     let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
     status.image = serde_json::from_value(json!({"name": "v2", "digest": "a"})).unwrap();
@@ -294,7 +294,7 @@ fn the_digest_of_the_previous_image_leaves_the_status_with_an_edit() {
 }
 
 #[test]
-fn with_a_new_selector_only_a_preflight_says_that_an_active_system_is_done() {
+fn new_selector_rechecks_only_active_systems() {
     let recovery = "image: i\nupgradeActive: false\nupgradeRecovery: true";
     for (spec, excluded) in [("image: i", ""), (recovery, "a")] {
         let mut fixture = finished(spec, COMPLETED, "a: {phase: Completed}");
@@ -305,7 +305,7 @@ fn with_a_new_selector_only_a_preflight_says_that_an_active_system_is_done() {
 }
 
 #[test]
-fn a_node_that_fails_under_a_new_selector_is_retried_by_name() {
+fn failure_under_new_selector_is_retried_by_name() {
     let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
     fixture.edit("image: i\nnodeSelector: {matchLabels: {b: c}}");
     fixture.reconcile();
@@ -318,7 +318,7 @@ fn a_node_that_fails_under_a_new_selector_is_retried_by_name() {
 
 /// The other upgrades are only read if they can matter.
 #[test]
-fn later_upgrades_matter_for_new_nodes_and_for_an_edit_after_the_end() {
+fn yields_for_new_nodes_or_edit_after_finish() {
     let mut fixture = finished("image: i", FAILED, "a: {phase: Failed}");
     assert!(!yields_to_later_upgrades(&fixture.upgrade));
     fixture.edit("image: i\ndebug: true");

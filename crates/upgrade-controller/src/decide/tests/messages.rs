@@ -79,7 +79,7 @@ const SITUATIONS: &[Situation] = &[
 ];
 
 #[test]
-fn every_wait_and_failure_has_a_short_message() {
+fn waits_and_failures_have_short_messages() {
     let mut text = String::new();
     for (situation, bring_about) in SITUATIONS {
         let mut fixture = bring_about();

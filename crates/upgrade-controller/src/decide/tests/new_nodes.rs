@@ -21,7 +21,7 @@ fn exclusion(fixture: &Fixture) -> Option<String> {
 }
 
 #[test]
-fn a_finished_upgrade_shows_the_progress_of_a_new_node() {
+fn finished_upgrade_shows_new_node_progress() {
     let mut fixture = completed(FOLLOWING);
     fixture.report(RUNNING, "a: {phase: Completed}, b: {phase: Running}");
     assert_eq!(fixture.reconcile(), "");
@@ -33,7 +33,7 @@ fn a_finished_upgrade_shows_the_progress_of_a_new_node() {
 }
 
 #[test]
-fn the_field_and_the_limits_are_updated_in_place_after_the_end() {
+fn in_place_edits_apply_after_completion() {
     let mut fixture = completed("image: v2");
     fixture.edit("image: v2\npaused: true");
     assert_eq!(fixture.reconcile(), "");
@@ -53,7 +53,7 @@ fn the_field_and_the_limits_are_updated_in_place_after_the_end() {
 }
 
 #[test]
-fn only_the_latest_of_overlapping_upgrades_includes_new_nodes() {
+fn only_latest_overlapping_upgrade_includes_new_nodes() {
     let in_zone = |zone| format!("nodeSelector: {{matchLabels: {{zone: {zone}}}}}");
     for (spec, created, is_superseded) in [
         ("image: v3".to_owned(), 11, true),
@@ -82,7 +82,7 @@ fn only_the_latest_of_overlapping_upgrades_includes_new_nodes() {
 }
 
 #[test]
-fn a_later_upgrade_to_another_digest_of_the_same_tag_gets_the_new_nodes() {
+fn later_digest_of_same_tag_supersedes() {
     let resolved = |digest: &str| {
         let mut fixture = completed(FOLLOWING);
         let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
@@ -100,7 +100,7 @@ fn a_later_upgrade_to_another_digest_of_the_same_tag_gets_the_new_nodes() {
 }
 
 #[test]
-fn nodes_stay_new_through_a_retry_but_not_for_another_image() {
+fn new_nodes_since_resets_only_for_new_image() {
     let since = |fixture: &Fixture| {
         let command = &fixture.node_op.as_ref().unwrap().spec.command;
         let options = command[3].strip_prefix("--options=").unwrap();
@@ -124,7 +124,7 @@ fn nodes_stay_new_through_a_retry_but_not_for_another_image() {
 }
 
 #[test]
-fn deleting_the_node_op_does_not_go_unnoticed() {
+fn deleted_node_op_reports_exclusion() {
     let mut fixture = completed(FOLLOWING);
     fixture.node_op = None;
     assert_eq!(fixture.reconcile(), "");
@@ -133,7 +133,7 @@ fn deleting_the_node_op_does_not_go_unnoticed() {
 }
 
 #[test]
-fn a_rejected_patch_is_reported_and_leaves_the_result_as_it_is() {
+fn rejected_patch_keeps_result() {
     let mut fixture = completed(FOLLOWING);
     fixture.edit(&format!("{FOLLOWING}\npaused: true"));
     fixture.rejection = Some("policy");
@@ -146,7 +146,7 @@ fn a_rejected_patch_is_reported_and_leaves_the_result_as_it_is() {
 }
 
 #[test]
-fn a_rejected_patch_does_not_hide_that_a_new_node_is_in_progress() {
+fn rejected_patch_does_not_hide_running_node() {
     let mut fixture = completed(FOLLOWING);
     fixture.report(RUNNING, "a: {phase: Completed}, b: {phase: Running}");
     fixture.edit(&format!("{FOLLOWING}\npaused: true"));
@@ -156,7 +156,7 @@ fn a_rejected_patch_does_not_hide_that_a_new_node_is_in_progress() {
 }
 
 #[test]
-fn a_node_op_that_the_go_operator_has_finished_includes_no_new_nodes() {
+fn adopted_node_op_includes_no_new_nodes() {
     let mut fixture = completed(FOLLOWING);
     fixture.report(["Complete", "Adopted"], "a: {phase: Completed}");
     fixture.reconcile();
@@ -164,7 +164,7 @@ fn a_node_op_that_the_go_operator_has_finished_includes_no_new_nodes() {
 }
 
 #[test]
-fn an_older_upgrade_that_was_edited_later_gets_the_new_nodes() {
+fn older_upgrade_edited_later_supersedes() {
     let mut older = super::intent::finished("image: v1", COMPLETED, "a: {phase: Completed}");
     older.edit("image: v3");
     older.reconcile();
@@ -175,7 +175,7 @@ fn an_older_upgrade_that_was_edited_later_gets_the_new_nodes() {
 }
 
 #[test]
-fn a_later_upgrade_that_is_running_or_unreadable_is_compared_by_its_digest() {
+fn running_or_unreadable_upgrade_is_compared_by_digest() {
     let resolved = |state, digest: &str| {
         let mut fixture = Fixture::with_status(FOLLOWING, state, "a: {phase: Completed}");
         let status = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();

@@ -29,7 +29,7 @@ fn skip_policy(fixture: &Fixture) -> SkipPolicy {
 }
 
 #[test]
-fn of_two_unfinished_upgrades_the_younger_one_waits_and_names_the_other() {
+fn younger_upgrade_waits_for_older() {
     for (second, name, waits) in [
         (9, "b", true),
         (11, "b", false),
@@ -59,7 +59,7 @@ fn of_two_unfinished_upgrades_the_younger_one_waits_and_names_the_other() {
 }
 
 #[test]
-fn an_upgrade_that_had_to_wait_skips_newer_versions_until_its_image_changes() {
+fn upgrade_that_waited_skips_newer_versions() {
     let mut fixture = beside(other("first", "image: v3", 0), "image: v2");
     fixture.reconcile();
     fixture.others.clear();
@@ -78,7 +78,7 @@ fn an_upgrade_that_had_to_wait_skips_newer_versions_until_its_image_changes() {
 }
 
 #[test]
-fn a_started_upgrade_takes_precedence_and_a_finished_one_blocks_nothing() {
+fn started_upgrade_blocks_until_finished() {
     let mut running = Fixture::with_status("image: v3", RUNNING, "a: {phase: Running}");
     running.reconcile();
     running.upgrade.metadata = other("running", "image: v3", 99).metadata;
@@ -97,8 +97,9 @@ fn a_started_upgrade_takes_precedence_and_a_finished_one_blocks_nothing() {
     }
 }
 
+/// Deleting the NodeOp would uncordon its nodes.
 #[test]
-fn an_edited_upgrade_keeps_its_node_op_and_so_the_cordons_while_it_waits() {
+fn edited_upgrade_keeps_node_op_while_waiting() {
     let mut fixture = Fixture::with_status("image: v1", RUNNING, "a: {phase: Running}");
     fixture.upgrade.metadata.creation_timestamp = Some(Time(at(10)));
     fixture.others = vec![other("first", "image: v3", 0)];
@@ -119,7 +120,7 @@ fn an_edited_upgrade_keeps_its_node_op_and_so_the_cordons_while_it_waits() {
 }
 
 #[test]
-fn upgrades_for_other_nodes_or_to_the_same_image_do_not_wait() {
+fn disjoint_selectors_or_same_image_do_not_wait() {
     for (one, two, waits) in [
         ("", "", true),
         ("matchLabels: {a: b}", "", true),
@@ -156,7 +157,7 @@ fn upgrades_for_other_nodes_or_to_the_same_image_do_not_wait() {
 }
 
 #[test]
-fn the_status_is_not_written_again_while_an_edited_upgrade_waits() {
+fn status_is_stable_while_waiting() {
     let mut fixture = beside(other("b", "image: v3", 9), "image: v2");
     let others = std::mem::take(&mut fixture.others);
     fixture.reconcile();
@@ -172,8 +173,9 @@ fn the_status_is_not_written_again_while_an_edited_upgrade_waits() {
     assert_eq!(*fixture.status(), waiting);
 }
 
+/// The other upgrade is waiting for this upgrade, which therefore must not wait in turn.
 #[test]
-fn after_a_reverted_edit_an_upgrade_does_not_wait_for_one_that_waits_for_it() {
+fn reverted_edit_does_not_deadlock() {
     let mut fixture = beside(other("b", "image: v3", 9), "image: v2");
     let others = std::mem::take(&mut fixture.others);
     fixture.reconcile();
@@ -187,7 +189,7 @@ fn after_a_reverted_edit_an_upgrade_does_not_wait_for_one_that_waits_for_it() {
 }
 
 #[test]
-fn the_preview_of_an_edit_never_starts_and_is_independent_of_its_upgrade() {
+fn edit_preview_is_paused_and_independent() {
     let owner = other("kairos", "image: v2", 0);
     let mut preview = beside(owner.clone(), "image: v3");
     preview

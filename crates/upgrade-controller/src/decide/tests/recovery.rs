@@ -30,7 +30,7 @@ pub(super) fn started(spec: &str) -> Fixture {
 }
 
 #[test]
-fn no_recovery_system_is_written_unless_all_active_systems_are_verified() {
+fn recovery_waits_for_all_active_systems() {
     for state in [RUNNING, FAILED] {
         let mut fixture = Fixture::with_status(BOTH, state, ONE_DONE_ONE_FAILED);
         assert_eq!(fixture.reconcile(), "");
@@ -39,7 +39,7 @@ fn no_recovery_system_is_written_unless_all_active_systems_are_verified() {
 }
 
 #[test]
-fn the_upgrade_is_complete_only_with_the_recovery_systems_of_the_nodes_that_run_the_image() {
+fn upgrade_completes_only_after_recovery() {
     let mut fixture = started(&format!("{BOTH}\nbeforeFirstNode: {{cronJob: backup}}"));
     let spec = fixture.recovery_spec();
     assert_eq!(spec.include_nodes, ["a", "b"]);
@@ -65,7 +65,7 @@ fn the_upgrade_is_complete_only_with_the_recovery_systems_of_the_nodes_that_run_
 }
 
 #[test]
-fn a_failure_says_that_the_active_system_is_fine_and_a_retry_repeats_only_the_recovery() {
+fn retry_after_failure_repeats_only_recovery() {
     let mut fixture = started(&format!("{BOTH}\nforce: true"));
     fixture.report_recovery(FAILED, ONE_DONE_ONE_FAILED);
     assert_eq!(fixture.state(), ["RecoveryFailed", "Stalled"]);
@@ -92,7 +92,7 @@ fn a_failure_says_that_the_active_system_is_fine_and_a_retry_repeats_only_the_re
 }
 
 #[test]
-fn a_node_whose_recovery_system_has_failed_counts_as_failed() {
+fn failed_recovery_counts_node_as_failed() {
     let mut fixture = started(BOTH);
     let counts = |counts| serde_json::from_value(counts).unwrap();
     let active = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
@@ -109,7 +109,7 @@ fn a_node_whose_recovery_system_has_failed_counts_as_failed() {
 }
 
 #[test]
-fn a_pause_reaches_the_second_node_op_and_shows_in_the_status() {
+fn pause_reaches_recovery_node_op() {
     let mut fixture = started(BOTH);
     fixture.edit(&format!("{BOTH}\npaused: true"));
     assert_eq!(fixture.reconcile(), r#"{"paused":true} recovery"#);
@@ -118,7 +118,7 @@ fn a_pause_reaches_the_second_node_op_and_shows_in_the_status() {
 }
 
 #[test]
-fn another_image_waits_for_the_recovery_system_that_is_being_written() {
+fn new_image_waits_for_running_recovery() {
     let mut fixture = started(BOTH);
     fixture.report_recovery(RUNNING, "a: {phase: Running}");
     fixture.edit("image: 'i:3'");
@@ -135,7 +135,7 @@ fn another_image_waits_for_the_recovery_system_that_is_being_written() {
 }
 
 #[test]
-fn no_new_node_starts_after_a_failure_or_while_the_upgrade_restarts() {
+fn failure_or_restart_excludes_new_nodes() {
     let spec = format!("{BOTH}\nincludeNewNodes: true");
     let requests = started(&spec).report_recovery(FAILED, ONE_DONE_ONE_FAILED);
     assert_eq!(requests, r#"{"includeNewNodes":null}"#);
@@ -147,7 +147,7 @@ fn no_new_node_starts_after_a_failure_or_while_the_upgrade_restarts() {
 
 /// The registry may be back, and have another image than the one that the nodes have booted.
 #[test]
-fn after_an_upgrade_from_local_copies_a_node_without_a_digest_gets_no_pulled_image() {
+fn local_copies_require_known_digest() {
     let mut fixture = Fixture::with_status(BOTH, COMPLETED, NODES);
     fixture.reconcile();
     let is_strict =
@@ -156,7 +156,7 @@ fn after_an_upgrade_from_local_copies_a_node_without_a_digest_gets_no_pulled_ima
 }
 
 #[test]
-fn the_recovery_continues_after_an_edit_is_reverted() {
+fn recovery_continues_after_reverted_edit() {
     let mut fixture = started(BOTH);
     fixture.report_recovery(RUNNING, "a: {phase: Running}");
     fixture.edit("image: 'i:3'");
@@ -168,7 +168,7 @@ fn the_recovery_continues_after_an_edit_is_reverted() {
 }
 
 #[test]
-fn deleting_the_second_node_op_fails_the_upgrade_until_a_retry() {
+fn deleted_recovery_node_op_fails_upgrade() {
     let mut fixture = started(&format!("{BOTH}\nincludeNewNodes: true"));
     fixture.recovery_op = None;
     assert_eq!(fixture.reconcile(), r#"{"includeNewNodes":null}"#);
@@ -179,8 +179,9 @@ fn deleting_the_second_node_op_fails_the_upgrade_until_a_retry() {
     assert_eq!(*fixture.status(), before);
 }
 
+/// A new Node has the name of a Node whose recovery system was already written.
 #[test]
-fn a_new_node_gets_its_recovery_system_even_if_it_has_the_name_of_an_old_one() {
+fn replaced_node_gets_recovery_system() {
     let mut fixture = started(&format!("{BOTH}\nincludeNewNodes: true"));
     fixture.report_recovery(COMPLETED, "a: {phase: Completed}, b: {phase: Completed}");
     fixture.report(RUNNING, "a: {phase: Running, nodeUID: a-2}");
@@ -192,7 +193,7 @@ fn a_new_node_gets_its_recovery_system_even_if_it_has_the_name_of_an_old_one() {
 }
 
 #[test]
-fn the_second_node_op_takes_only_its_listed_nodes_and_has_no_soak_or_post_rollout_job() {
+fn recovery_node_op_omits_rollout_settings() {
     let fields = "includeNewNodes: true\nminReadySeconds: 60\nafterLastNode: {cronJob: notify}";
     let fixture = started(&format!("{BOTH}\n{fields}"));
     let spec = fixture.recovery_spec();
@@ -203,7 +204,7 @@ fn the_second_node_op_takes_only_its_listed_nodes_and_has_no_soak_or_post_rollou
 }
 
 #[test]
-fn a_retry_repeats_the_recovery_systems_that_were_skipped() {
+fn retry_repeats_skipped_recovery_systems() {
     let mut fixture = started(BOTH);
     let nodes = "a: {phase: Failed}, b: {phase: Completed, reason: Skipped}";
     fixture.report_recovery(FAILED, nodes);

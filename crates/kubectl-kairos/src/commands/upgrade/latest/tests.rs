@@ -93,8 +93,9 @@ fn check(outcome: &str, verb: &str, part: &str) {
     );
 }
 
+/// If updates would stop until an administrator chooses an image, `--latest` fails.
 #[tokio::test]
-async fn the_newest_untried_release_of_the_series_is_taken_and_a_dead_end_is_an_error() {
+async fn picks_newest_untried_release_of_series() {
     let failed = format!("quay.io/kairos/hadron:{}@sha256:bad", tag("4.8.0/1.36.5"));
     let upgrade = completed(&image("4.7.0/1.36.5"), &[&failed]);
     let nodes = [hadron("a", "4.3.0/1.35.8"), Node::default()];
@@ -124,7 +125,7 @@ async fn the_newest_untried_release_of_the_series_is_taken_and_a_dead_end_is_an_
 }
 
 #[tokio::test]
-async fn the_release_has_to_fit_every_selected_node() {
+async fn release_must_fit_every_selected_node() {
     let upgrade = completed(&image("4.6.0/1.36.5"), &[]);
     let mut arm = hadron("b", "4.6.0/1.36.5");
     arm.labels_mut()
@@ -155,7 +156,7 @@ async fn the_release_has_to_fit_every_selected_node() {
 }
 
 #[tokio::test]
-async fn a_new_upgrade_starts_from_the_oldest_node() {
+async fn new_upgrade_starts_from_oldest_node() {
     for (second, verb, part) in [
         ("4.6.0/1.36.5", "set", "v4.7.0-k3s-v1.36.5"),
         ("4.7.0/1.36.5", "keep", "no newer"),
@@ -172,7 +173,7 @@ async fn a_new_upgrade_starts_from_the_oldest_node() {
 }
 
 #[test]
-fn the_end_of_the_images_of_kairos_3_is_an_error() {
+fn end_of_kairos_3_images_fails() {
     let nodes = [node("a", ["ubuntu", "24.04"], "v3.4.2", "v1.33.1-k3s1")];
     let selection = Selection::new(&nodes, &Value::Null).unwrap();
     let last = "24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3";
@@ -192,7 +193,7 @@ fn the_end_of_the_images_of_kairos_3_is_an_error() {
 }
 
 #[tokio::test]
-async fn the_form_of_the_image_decides_what_is_followed() {
+async fn image_reference_decides_what_is_followed() {
     let nodes = [hadron("a", "4.6.0/1.36.5")];
     let pinned = format!("{}@sha256:old", image("4.6.0/1.36.5"));
     for (image, verb, part) in [
@@ -218,7 +219,7 @@ async fn the_form_of_the_image_decides_what_is_followed() {
 }
 
 #[test]
-fn a_digest_that_the_upgrade_has_or_had_is_not_set() {
+fn known_digest_is_not_set() {
     for (status, part) in [
         (
             "image: {name: 'os:stable', digest: 'sha256:new'}",
@@ -244,7 +245,7 @@ fn a_digest_that_the_upgrade_has_or_had_is_not_set() {
 }
 
 #[test]
-fn a_tag_that_moves_back_while_the_upgrade_waits_is_reported() {
+fn withdrawn_image_fails_waiting_upgrade() {
     let history = "[{image: 'os:stable@sha256:new', result: Installed}, \
                    {image: 'os:stable@sha256:old', result: Installed}]";
     for (phase, digest, verb, part) in [
@@ -260,8 +261,9 @@ fn a_tag_that_moves_back_while_the_upgrade_waits_is_reported() {
     }
 }
 
+/// The pause stops all further updates, so an unattended run has to report it.
 #[tokio::test]
-async fn a_pause_in_the_middle_of_a_rollout_is_reported_because_it_stops_all_updates() {
+async fn pause_during_rollout_fails() {
     for (state, verb, part) in [("Completed", "fail", "resume"), ("Waiting", "set", DIGEST)] {
         let mut upgrade = operation("Running", &[("a".to_owned(), testing::node(state, ""))]);
         upgrade.spec = json!({"image": "os:stable", "paused": true});
@@ -269,8 +271,9 @@ async fn a_pause_in_the_middle_of_a_rollout_is_reported_because_it_stops_all_upd
     }
 }
 
+/// The history is lost, so the newest image may have failed before.
 #[tokio::test]
-async fn a_restored_upgrade_gets_no_image_because_its_history_is_lost() {
+async fn restored_upgrade_gets_no_image() {
     let mut upgrade = completed("os:stable", &[]);
     let conditions = json!([{"type": "Complete", "status": "True", "message": "",
         "reason": "Restored", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
@@ -279,7 +282,7 @@ async fn a_restored_upgrade_gets_no_image_because_its_history_is_lost() {
 }
 
 #[tokio::test]
-async fn an_upgrade_that_has_failed_or_is_under_way_is_left_alone() {
+async fn failed_or_started_upgrade_is_unchanged() {
     let entry = |state| testing::node(state, "");
     let mut skipped = entry("Completed");
     skipped.reason = Some(NodeReason::Skipped);
@@ -306,7 +309,7 @@ async fn an_upgrade_that_has_failed_or_is_under_way_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_conflict_is_retried_only_if_the_upgrade_still_waits_unedited() {
+async fn conflict_is_retried_only_while_unchanged() {
     for (generation, phase, state, is_patched) in [
         (1, "Running", "Waiting", true),
         (2, "Running", "Waiting", false),
