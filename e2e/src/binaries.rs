@@ -34,7 +34,9 @@ pub(crate) fn directory() -> anyhow::Result<PathBuf> {
     let directory = own
         .parent()
         .context("the running binary has no directory")?;
-    let is_test = directory.ends_with("deps");
-    let above = directory.parent().filter(|_| is_test);
-    Ok(above.unwrap_or(directory).to_owned())
+    // Cargo puts test binaries into `deps`, one level below the other binaries.
+    if directory.ends_with("deps") {
+        return Ok(directory.parent().unwrap_or(directory).to_owned());
+    }
+    Ok(directory.to_owned())
 }

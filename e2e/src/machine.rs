@@ -271,7 +271,7 @@ impl Fixture {
         Ok(entry)
     }
 
-    /// Sets an upgrade's image to this version, and reports whether the API server responded.
+    /// Sets an upgrade's image to this version, and returns `true` if the API server responded.
     async fn edit(&self, upgrade: &Upgrade, version: &str) -> bool {
         let spec = json!({"image": image(version), "upgradeRecovery": upgrade.with_recovery});
         let patch = Patch::Merge(json!({"spec": spec}));

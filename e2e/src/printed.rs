@@ -17,7 +17,7 @@ pub fn text(output: &Output) -> String {
     text
 }
 
-/// Reports whether the line starts as an error of klog does: with `E`, the month and the day.
+/// Returns `true` if the line starts as an error of klog does: with `E`, the month and the day.
 fn is_logged_error(line: &str) -> bool {
     matches!(
         line.as_bytes().get(..6),

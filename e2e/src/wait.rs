@@ -14,7 +14,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_INTERVAL: Duration = Duration::from_millis(500);
 const PART: u32 = 20;
 
-/// Polls until `holds` is true. Reports whether this happened before the timeout, so that the
+/// Polls until `holds` is true. Returns `false` at the timeout instead of failing, so that the
 /// caller can report the last observed state.
 pub async fn until(holds: impl AsyncFnMut() -> bool) -> bool {
     within(TIMEOUT, holds).await

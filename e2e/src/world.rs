@@ -101,7 +101,7 @@ pub fn condition<'a>(status: &'a impl Status, name: &str) -> &'a Condition {
         .unwrap_or_else(|| panic!("no condition {name} in {status:?}"))
 }
 
-/// Reports whether a NodeOp or NodeOpUpgrade is finished, according to its conditions.
+/// Returns `true` if a NodeOp or NodeOpUpgrade is finished, according to its conditions.
 pub fn has_finished(status: &impl Status) -> bool {
     status
         .conditions()
@@ -109,10 +109,9 @@ pub fn has_finished(status: &impl Status) -> bool {
         .any(|found| ["Complete", "Failed"].contains(&&*found.type_) && found.status == "True")
 }
 
-/// Reports whether the node is unschedulable.
+/// Returns `true` if the node is unschedulable.
 pub fn is_cordoned(node: &Node) -> bool {
-    let spec = node.spec.as_ref();
-    spec.and_then(|spec| spec.unschedulable) == Some(true)
+    node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
 }
 
 /// A namespace for one test. `K` is the custom resource that the test is about.

@@ -170,7 +170,7 @@ async fn extend_verification(members: &Members) {
     members.request(raise).await.unwrap();
 }
 
-/// Reports whether something listens on 127.0.0.1:10257 of the node.
+/// Returns `true` if something listens on 127.0.0.1:10257 of the node.
 fn has_controller_manager(member: &Member) -> bool {
     let sockets = member.node.seen_file("/proc/1/net/tcp").unwrap();
     sockets.contains("0100007F:2811 00000000:0000 0A")
@@ -251,7 +251,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Reports whether the member is on, and has confirmed a write since it booted.
+    /// Returns `true` if the member is on, and has confirmed a write since it booted.
     fn is_up(&self) -> bool {
         self.confirmed
             .borrow()

@@ -114,7 +114,7 @@ impl Fixture {
         assert!(self.try_break_network(node));
     }
 
-    /// Reports whether the node is running and had a network plugin.
+    /// Returns `true` if the node is running and had a network plugin.
     fn try_break_network(&self, node: &str) -> bool {
         self.set_plugin(node, "ptp", BROKEN)
     }

@@ -196,8 +196,14 @@ fn has_one_image(status: &NodeOpUpgradeStatus, published: &[Option<String>], rec
     assert_eq!(status.phase, Some(UpgradePhase::Completed), "{status:#?}");
     let digest = &status.image.as_ref().unwrap().digest;
     assert!(digest.is_some());
-    assert!(published.iter().all(|it| it == digest), "{published:?}");
-    assert!(recovery.iter().all(|it| it.contains(NEXT)), "{recovery:?}");
+    assert!(
+        published.iter().all(|found| found == digest),
+        "{published:?}"
+    );
+    assert!(
+        recovery.iter().all(|system| system.contains(NEXT)),
+        "{recovery:?}"
+    );
 }
 
 /// The state of the controllers' Pods.

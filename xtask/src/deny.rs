@@ -27,7 +27,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     })
 }
 
-/// Runs cargo-deny, which prints its findings. Returns true if there are none.
+/// Runs cargo-deny, which prints its findings. Returns `true` if there are none.
 fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<bool> {
     let binary = assets::conda_binary("cargo-deny", VERSION, "cargo-deny")?;
     let mut command = Command::new(&binary);

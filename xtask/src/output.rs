@@ -51,7 +51,7 @@ pub(crate) fn capture(
     run().context(failed)
 }
 
-/// Runs a command, and reports whether it has succeeded. Prints its output if it has not.
+/// Runs a command, and returns `true` if it has succeeded. Prints its output if it has not.
 pub(crate) fn passes(command: Command) -> anyhow::Result<bool> {
     let (has_passed, output) = capture(command, |_| {})?;
     if (!has_passed || is_verbose()) && !output.is_empty() {

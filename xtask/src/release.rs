@@ -145,7 +145,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reports whether a tag names this version, or a pre-release of it.
+/// Returns `true` if a tag names this version, or a pre-release of it.
 fn is_tag_of(tag: &str, version: &str) -> bool {
     match tag.strip_prefix(&format!("v{version}-")) {
         Some(suffix) => Prerelease::new(suffix).is_ok_and(|suffix| !suffix.is_empty()),

@@ -88,12 +88,12 @@ impl Suite {
     pub(crate) const DEFAULT: [Self; 5] =
         [Self::Unit, Self::Model, Self::Api, Self::Kwok, Self::Nodes];
 
-    /// Reports whether the suite starts an API server and other downloaded binaries.
+    /// Returns `true` if the suite starts an API server and other downloaded binaries.
     pub(crate) fn needs_cluster(self) -> bool {
         !matches!(self, Self::Unit | Self::Model)
     }
 
-    /// Reports whether the suite starts kubelets, which not every machine allows.
+    /// Returns `true` if the suite starts kubelets, which not every machine allows.
     pub(crate) fn needs_real_nodes(self) -> bool {
         matches!(self, Self::Nodes | Self::Vm)
     }
@@ -111,7 +111,7 @@ impl Suite {
     }
 }
 
-/// Reports whether a test file never runs by default.
+/// Returns `true` if a test file never runs by default.
 pub(crate) fn is_on_request(file: &str) -> bool {
     ON_REQUEST.contains(&file) || Suite::for_file("e2e", file) == Some(Suite::Vm)
 }

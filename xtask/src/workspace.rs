@@ -215,7 +215,7 @@ impl Workspace {
     }
 }
 
-/// Runs a build by cargo, and reports whether it succeeded.
+/// Runs a build by cargo, and returns `true` if it succeeded.
 pub(crate) fn compile(what: &str, mut cargo: Command) -> anyhow::Result<bool> {
     if !output::is_verbose() {
         // Otherwise an error would follow a line for each of some hundred crates.

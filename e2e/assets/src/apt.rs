@@ -8,7 +8,7 @@ use crate::cache::{self, cache_directory};
 use crate::host::{installed_binary, is_root};
 use crate::progress::with_progress;
 
-/// Reports whether this machine can download and unpack Debian packages.
+/// Returns `true` if this machine can download and unpack Debian packages.
 pub fn has_apt() -> bool {
     installed_binary("apt-get").is_some() && installed_binary("dpkg-deb").is_some()
 }

@@ -41,7 +41,7 @@ impl Module {
         }
     }
 
-    /// Reports whether the tool is one of the binaries in `main.go`, which dispatches on its file
+    /// Returns `true` if the tool is one of the binaries in `main.go`, which dispatches on its file
     /// name.
     fn is_one_binary(&self, tool: Tool) -> bool {
         // kubectl starts often, so it stays small. The API server is needed first.
@@ -163,7 +163,7 @@ fn go_binary() -> anyhow::Result<PathBuf> {
     conda::file("go", CONDA_GO_VERSION, "go/bin/go")
 }
 
-/// Reports whether a Go of this version, such as `go1.26.8`, builds our tools.
+/// Returns `true` if a Go of this version, such as `go1.26.8`, builds our tools.
 fn is_new_enough(version: &str) -> bool {
     version
         .strip_prefix("go1.")

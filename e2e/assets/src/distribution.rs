@@ -43,8 +43,10 @@ pub struct Release {
 impl Distribution {
     /// Returns the release that [`Self::variable`] names, or `None` if the variable is unset.
     pub fn supplied(self) -> anyhow::Result<Option<Release>> {
-        let binary = std::env::var_os(self.variable).filter(|path| !path.is_empty());
-        binary.map(|path| self.inspect(path.into())).transpose()
+        std::env::var_os(self.variable)
+            .filter(|path| !path.is_empty())
+            .map(|path| self.inspect(path.into()))
+            .transpose()
     }
 
     /// Runs the binary to read its version. Fails if it is no executable of this distribution.

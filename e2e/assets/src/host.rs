@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// Reports whether this process runs as root.
+/// Returns `true` if this process runs as root.
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }

@@ -39,7 +39,7 @@ impl KairosTools {
         }
     }
 
-    /// Reports whether this source has the binary, such as `kairos-agent`.
+    /// Returns `true` if this source has the binary, such as `kairos-agent`.
     pub fn provides(&self, name: &str) -> bool {
         match self {
             Self::Directory(directory) => find_file(directory, name).is_some(),

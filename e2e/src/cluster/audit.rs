@@ -77,7 +77,7 @@ impl AuditEvent {
             .map_or(0, |status| status.code)
     }
 
-    /// Reports whether this event represents a request: a completed request, or the start of a
+    /// Returns `true` if this event represents a request: a completed request, or the start of a
     /// watch. Including the end of a watch would count it twice.
     fn counts(&self) -> bool {
         (self.verb == "watch") == (self.stage == "ResponseStarted")

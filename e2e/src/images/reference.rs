@@ -42,12 +42,12 @@ impl Reference {
     }
 }
 
-/// Reports whether every component of a repository is safe as a directory name.
+/// Returns `true` if every component of a repository is safe as a directory name.
 pub(super) fn is_safe_path(repository: &str) -> bool {
     repository.split('/').all(is_safe)
 }
 
-/// Reports whether `part` is safe as a file name, meaning that it cannot escape its directory.
+/// Returns `true` if `part` is safe as a file name, meaning that it cannot escape its directory.
 pub(super) fn is_safe(part: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | ':');
     !part.is_empty() && part.len() <= 128 && !part.starts_with('.') && part.chars().all(allowed)

@@ -582,9 +582,11 @@ impl Machine {
 }
 
 fn boot_id(node: &KubernetesNode) -> String {
-    let status = node.status.as_ref();
-    let info = status.and_then(|status| status.node_info.as_ref());
-    info.map(|info| info.boot_id.clone()).unwrap_or_default()
+    node.status
+        .as_ref()
+        .and_then(|status| status.node_info.as_ref())
+        .map(|info| info.boot_id.clone())
+        .unwrap_or_default()
 }
 
 /// Returns the QEMU command line. It emulates an old CPU model, because emulating newer
@@ -618,7 +620,7 @@ fn qemu(distribution: &Distribution, firmware: &str, disk: &Path, console: &Path
     .collect()
 }
 
-/// Reports whether KVM uses hardware virtualization. Other kinds of KVM run only guests built for
+/// Returns `true` if KVM uses hardware virtualization. Other kinds of KVM run only guests built for
 /// them.
 fn has_hardware_virtualization() -> bool {
     let is_loaded = |module: &&str| Path::new("/sys/module").join(module).exists();

@@ -19,7 +19,7 @@ impl World<NodeOp> {
         status.node_info.unwrap().boot_id
     }
 
-    /// Reports whether a reboot Pod is allowed to end the node's current boot.
+    /// Returns `true` if a reboot Pod is allowed to end the node's current boot.
     pub async fn may_reboot(&self, node: &str) -> bool {
         let boot = self.boot_id(node).await;
         let pods = self.reboot_pods(node).await;

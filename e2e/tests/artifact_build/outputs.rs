@@ -219,7 +219,7 @@ fn assert_fails_in(status: &OSArtifactStatus, step: &str) {
     assert_eq!(status.image, None);
 }
 
-/// Reports whether a build that has succeeded says that it has reused an image.
+/// Returns `true` if the status of a successful build says that it reused an image.
 pub(crate) fn is_reused(status: &OSArtifactStatus) -> bool {
     assert_eq!(status.phase, Some(ArtifactPhase::Ready), "{status:#?}");
     status

@@ -155,14 +155,18 @@ async fn what_the_readme_s_exporter_uploads_is_downloaded_unchanged(server: &Ser
 }
 
 fn iso_checksum(status: &OSArtifactStatus) -> String {
-    let files = status.artifacts.iter();
-    let extension = |name: &str| {
+    let is_iso = |name: &str| {
         Path::new(name)
             .extension()
             .is_some_and(|found| found == "iso")
     };
-    let mut isos = files.filter(|file| extension(&file.file));
-    isos.next().unwrap().sha256.clone()
+    status
+        .artifacts
+        .iter()
+        .find(|file| is_iso(&file.file))
+        .unwrap()
+        .sha256
+        .clone()
 }
 
 /// Anyone who reaches a node could otherwise replace the images that others boot.

@@ -165,7 +165,7 @@ impl Fixture {
         self.cluster.apply_yaml(yaml).await.unwrap();
     }
 
-    /// Reports whether the CRD of NodeOps has a field that the older version lacks.
+    /// Returns `true` if the CRD of NodeOps has a field that the older version lacks.
     pub(crate) async fn knows_verify(&self) -> bool {
         let path = "-o=jsonpath={.spec.versions[0].schema.openAPIV3Schema\
                     .properties.spec.properties.verify.type}";

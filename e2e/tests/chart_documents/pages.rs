@@ -58,8 +58,9 @@ fn piece(language: &str, text: &str) -> Piece {
 }
 
 fn within_sentence(line: &str) -> impl Iterator<Item = Piece> {
-    let spans = line.split('`').skip(1).step_by(2);
-    spans
+    line.split('`')
+        .skip(1)
+        .step_by(2)
         .filter(|span| COMMANDS.iter().any(|command| span.starts_with(command)))
         .filter(|span| span.split_whitespace().count() > 2 && !span.ends_with("--help"))
         .map(|span| Piece::Commands(format!("{span}\n")))

@@ -121,7 +121,7 @@ fn put_binaries(store: &Store, tools: Image) -> String {
     kairos_init.display().to_string()
 }
 
-/// Reports whether the vfat driver is built in, loaded, or available as a module.
+/// Returns `true` if the vfat driver is built in, loaded, or available as a module.
 fn kernel_has_vfat() -> bool {
     let is_loaded = fs::read_to_string("/proc/filesystems")
         .unwrap()

@@ -56,7 +56,10 @@ impl Victim {
 /// Kills the process once the API server has applied the last write, and withholds the response.
 fn kill_in_time(target: &mut Target, method: &Method, path: &str) -> bool {
     let is_work = method != Method::GET && !path.contains("/leases") && !path.contains("/events");
-    let Some((writes, process)) = target.as_mut().filter(|_| is_work) else {
+    if !is_work {
+        return false;
+    }
+    let Some((writes, process)) = target.as_mut() else {
         return false;
     };
     *writes -= 1;
@@ -71,8 +74,7 @@ fn kill_in_time(target: &mut Target, method: &Method, path: &str) -> bool {
 fn created(cluster: &Cluster) -> [usize; 3] {
     ONCE.map(|(controller, resource, _)| {
         let audit = cluster.audit_of(&operator::user(controller)).unwrap();
-        let created = audit.verb("create").resource(resource).succeeded();
-        created.count()
+        audit.verb("create").resource(resource).succeeded().count()
     })
 }
 
@@ -129,8 +131,9 @@ async fn killing_a_controller_between_two_writes_does_not_change_the_result() {
         }
         let alive = victims
             .iter()
-            .filter(|victim| victim.target.lock().unwrap().take().is_some());
-        let killed = victims.len() - alive.count();
+            .filter(|victim| victim.target.lock().unwrap().take().is_some())
+            .count();
+        let killed = victims.len() - alive;
         eprintln!("{killed} controllers were killed after {writes} writes");
         if killed == 0 {
             assert!(writes > 5, "no controller writes more than {writes} times");

@@ -257,8 +257,9 @@ fn node(index: usize) -> Node {
 
 /// Returns the page's code blocks that start with this prefix, without the prefix.
 fn blocks(prefix: &str) -> Vec<&'static str> {
-    let blocks = PAGE.split("```").skip(1).step_by(2);
-    blocks
+    PAGE.split("```")
+        .skip(1)
+        .step_by(2)
         .filter_map(|block| block.strip_prefix(prefix))
         .collect()
 }

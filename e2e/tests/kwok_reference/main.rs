@@ -149,7 +149,7 @@ async fn the_real_kubectl_drain_gets_as_far_as_that_of_the_model() {
     for (name, text) in CLUSTERS {
         let modeled: cluster_model::Cluster = text.parse().unwrap();
         let mut items = modeled.manifests();
-        for node in items.iter_mut().filter(|it| it["kind"] == "Node") {
+        for node in items.iter_mut().filter(|item| item["kind"] == "Node") {
             node["metadata"]["annotations"] = json!({SIMULATED_ANNOTATION: "fake"});
         }
         let list = json!({"apiVersion": "v1", "kind": "List", "items": items});

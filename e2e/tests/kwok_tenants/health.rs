@@ -33,12 +33,13 @@ fn check(name: Option<&str>, expression: &str) -> Value {
 /// Returns the IDs of the controller's child processes.
 fn children(controller: &ProcessHandle) -> Vec<String> {
     let parent = format!("\nPPid:\t{}\n", controller.pid());
-    let processes = fs::read_dir("/proc").unwrap().map(Result::unwrap);
-    let children = processes.filter(|process| {
-        let status = fs::read_to_string(process.path().join("status"));
-        status.is_ok_and(|status| status.contains(&parent))
-    });
-    children
+    fs::read_dir("/proc")
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|process| {
+            let status = fs::read_to_string(process.path().join("status"));
+            status.is_ok_and(|status| status.contains(&parent))
+        })
         .map(|child| child.file_name().into_string().unwrap())
         .collect()
 }

@@ -23,7 +23,7 @@ pub(crate) fn node() -> NodeSpec {
         .kairos_release("KAIROS_VERSION=v3.4.2\n")
 }
 
-/// Reports whether the message has the cause of a failed pull of the image.
+/// Returns `true` if the message has the cause of a failed pull of the image.
 fn reports_failed_pull(entry: &NodeStatus) -> bool {
     let message = entry.message.as_deref().unwrap_or_default();
     message.contains(&format!("Cannot pull {IMAGE}: ")) && message.contains("authorization")

@@ -112,12 +112,11 @@ async fn watch(pods: Api<Pod>, fewest: Arc<AtomicUsize>) {
 }
 
 fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod
-        .status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
-        && conditions
+        && pod
+            .status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten())
             .filter(|condition| condition.type_ == "Ready")
             .any(|condition| condition.status == "True")
 }

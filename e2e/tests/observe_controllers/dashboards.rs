@@ -78,22 +78,23 @@ impl Panel {
                     row.insert(format!("{VALUE} #{id}"), value);
                 }
                 let same = merged.iter_mut().find(|known| key(known) == key(&row));
-                match same.filter(|_| id != 'A') {
-                    Some(known) => known.extend(row),
-                    None => merged.push(row),
+                match same {
+                    Some(known) if id != 'A' => known.extend(row),
+                    _ => merged.push(row),
                 }
             }
         }
         let organize = self.0["transformations"]
             .as_array()
-            .and_then(|it| it.last());
+            .and_then(|transformations| transformations.last());
         let header = |name: String| {
-            let renamed = organize.and_then(|it| it["options"]["renameByName"][&name].as_str());
+            let renamed =
+                organize.and_then(|organize| organize["options"]["renameByName"][&name].as_str());
             renamed.map_or(name, str::to_owned)
         };
         let rename = |row: Row| {
             row.into_iter()
-                .map(|(name, it)| (header(name), it))
+                .map(|(name, value)| (header(name), value))
                 .collect()
         };
         Rows(merged.into_iter().map(rename).collect())

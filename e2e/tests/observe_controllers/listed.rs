@@ -15,7 +15,7 @@ struct Metric {
 }
 
 impl Metric {
-    /// Reports whether it is about the process. Such a metric exists from the start.
+    /// Returns `true` if the metric is about the process. Such a metric exists from the start.
     fn is_process_metric(&self) -> bool {
         self.labels.contains_key("controller")
     }
@@ -128,7 +128,10 @@ pub(crate) fn check_at_the_start(controller: &str, text: &str) {
         let family = shown.get(name);
         let series = &family.unwrap_or_else(|| panic!("no {name}")).series;
         assert_eq!(!series.is_empty(), metric.is_process_metric(), "{name}");
-        for (label, values) in metric.labels.iter().filter(|_| metric.is_process_metric()) {
+        if !metric.is_process_metric() {
+            continue;
+        }
+        for (label, values) in &metric.labels {
             for value in values.iter().flatten() {
                 let exists = series.iter().any(|(labels, _)| labels[*label] == *value);
                 assert!(exists, "{controller}: {name} lacks {label}={value}");

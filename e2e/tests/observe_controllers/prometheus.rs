@@ -136,7 +136,10 @@ impl Prometheus {
         let data = self.get("/api/v1/rules").await;
         let groups = data["groups"].as_array().unwrap();
         assert_eq!(groups.len(), rule_files().len());
-        for rule in groups.iter().flat_map(|it| it["rules"].as_array().unwrap()) {
+        for rule in groups
+            .iter()
+            .flat_map(|group| group["rules"].as_array().unwrap())
+        {
             assert_eq!(rule["health"], "ok", "{rule:#}");
         }
         // A controller that responds late is missing for a moment.

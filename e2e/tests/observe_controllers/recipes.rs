@@ -29,7 +29,9 @@ exec "$@""#;
 /// Returns the command of a `CronJob` in a manifest.
 fn command(manifest: &str, name: &str) -> Command {
     let objects: Vec<Value> = serde_saphyr::from_multiple(manifest).unwrap();
-    let cron_job = objects.iter().find(|it| it["metadata"]["name"] == name);
+    let cron_job = objects
+        .iter()
+        .find(|object| object["metadata"]["name"] == name);
     let pod = &cron_job.unwrap()["spec"]["jobTemplate"]["spec"]["template"]["spec"];
     let argv: Vec<String> =
         serde_json::from_value(pod["containers"][0]["command"].clone()).unwrap();

@@ -158,7 +158,7 @@ fn kind(field: &Value) -> (String, Option<(&'static str, &Value)>) {
     }
 }
 
-/// Reports whether the fields of an object have descriptions. Those of Kubernetes' own types have
+/// Returns `true` if the fields of an object have descriptions. Those of Kubernetes' own types have
 /// none.
 fn has_descriptions(fields: &Map<String, Value>) -> bool {
     fields

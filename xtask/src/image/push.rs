@@ -18,16 +18,18 @@ pub(crate) struct Connection {
 
 /// Fails if skopeo is missing, before the release build instead of after it.
 fn check_skopeo() -> anyhow::Result<()> {
-    let version = Command::new("skopeo").arg("--version").output();
-    version
+    Command::new("skopeo")
+        .arg("--version")
+        .output()
         .map(drop)
         .context("--push needs skopeo; install it, for example with `sudo apt-get install skopeo`")
 }
 
 /// Fails if helm is missing.
 pub(crate) fn check_helm() -> anyhow::Result<()> {
-    let version = Command::new("helm").arg("version").output();
-    version
+    Command::new("helm")
+        .arg("version")
+        .output()
         .map(drop)
         .context("--push needs helm; install it from https://helm.sh/docs/intro/install/")
 }

@@ -33,7 +33,10 @@ pub(super) fn for_checkout(
     platforms: &[Platform],
 ) -> anyhow::Result<String> {
     let commit = git(root, "rev-parse HEAD")?;
-    let architectures: Vec<&str> = platforms.iter().map(|it| it.architecture()).collect();
+    let architectures: Vec<&str> = platforms
+        .iter()
+        .map(|platform| platform.architecture())
+        .collect();
     let tag = format!("{version}-g{commit:.12}-{}", architectures.join("-"));
     let status = git(
         root,

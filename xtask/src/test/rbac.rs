@@ -202,7 +202,7 @@ fn request(event: &Value) -> Option<String> {
     let mut line = format!("{controller} {verb} {resource}");
     for (separator, field) in [("/", "subresource"), (".", "apiGroup"), (" ", "name")] {
         let is_needed = field != "name" || NAMED.contains(&resource);
-        if let Some(part) = object[field].as_str().filter(|_| is_needed) {
+        if is_needed && let Some(part) = object[field].as_str() {
             line.extend([separator, part]);
         }
     }

@@ -88,7 +88,7 @@ impl Plan<'_> {
     }
 }
 
-/// Builds all tests and the binaries that tests start. Returns true if they compile. With several
+/// Builds all tests and the binaries that tests start. Returns `true` if they compile. With several
 /// calls, cargo would compile most dependencies twice.
 pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
     let cargo = workspace.cargo(["build", "--workspace", "--bins", "--tests"]);
@@ -227,7 +227,7 @@ fn run(
     Ok((counts, text))
 }
 
-/// Reports whether this is the first line of a test binary: `running 3 tests`.
+/// Returns `true` if this is the first line of a test binary: `running 3 tests`.
 fn is_header(line: &str) -> bool {
     let count = line.strip_prefix("running ").and_then(|rest| {
         let number = rest.strip_suffix(" tests").or(rest.strip_suffix(" test"))?;

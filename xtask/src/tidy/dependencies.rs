@@ -49,13 +49,16 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
         .collect()
 }
 
-/// Reports whether a crate needs at most the wire names and crates without any dependency in this
+/// Returns `true` if a crate needs at most the wire names and crates without any dependency in this
 /// workspace, such as node-agent and kairos-host. Every crate outside the foundation can use it.
 fn is_leaf(layers: &[Layer], name: &str) -> bool {
     let dependencies = |name: &str| {
-        let found = layers.iter().find(|layer| layer.name == name);
-        found
-            .filter(|_| ![FAKE_API_SERVER, MODEL].contains(&name))
+        if [FAKE_API_SERVER, MODEL].contains(&name) {
+            return None;
+        }
+        layers
+            .iter()
+            .find(|layer| layer.name == name)
             .map(|layer| &layer.depends_on)
     };
     let is_allowed = |name: &String| {

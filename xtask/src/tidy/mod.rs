@@ -90,7 +90,7 @@ fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<Outcome
     Ok(outcome)
 }
 
-/// Prints findings. Returns true if there are none.
+/// Prints findings. Returns `true` if there are none.
 fn print(findings: &[String]) -> bool {
     for finding in findings {
         assets::print(finding);

@@ -63,7 +63,7 @@ fn module(path: &str) -> &str {
     path.trim_end_matches(".rs").trim_end_matches("/mod")
 }
 
-/// Reports whether the file is one of these modules or a submodule, and not a test.
+/// Returns `true` if the file is one of these modules or a submodule, and not a test.
 fn is_pure(path: &str, pure_modules: &[&str]) -> bool {
     let path = Path::new(module(path));
     pure_modules.iter().any(|pure| path.starts_with(pure))

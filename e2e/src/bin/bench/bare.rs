@@ -51,8 +51,9 @@ impl Created {
     }
 
     fn is_on(&self, node: &str) -> bool {
-        let labels = self.metadata().labels.as_ref();
-        labels
+        self.metadata()
+            .labels
+            .as_ref()
             .and_then(|labels| labels.get(LABEL_NODE))
             .is_some_and(|name| name == node)
     }

@@ -311,7 +311,7 @@ async fn fail_and_repair(shell: &Shell, recording: Option<&Path>) -> anyhow::Res
     Ok(())
 }
 
-/// Reports whether a text has the lines of [`FALLBACK`].
+/// Returns `true` if a text has the lines of [`FALLBACK`].
 fn shows_fallback(text: &str) -> bool {
     FALLBACK.iter().all(|parts| {
         text.lines()
@@ -434,7 +434,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Shows a command and its output, and reports whether the command has succeeded.
+    /// Shows a command and its output, and returns `true` if the command has succeeded.
     async fn show(&self, command: &str) -> anyhow::Result<bool> {
         self.prompt(command);
         let status = self.command(command).status().await;

@@ -109,7 +109,7 @@ async fn finish_jobs(client: &Client) -> anyhow::Result<()> {
         if job
             .status
             .as_ref()
-            .is_some_and(|it| it.start_time.is_some())
+            .is_some_and(|status| status.start_time.is_some())
         {
             continue;
         }
