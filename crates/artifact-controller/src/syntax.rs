@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_of_all_shapes_are_accepted_and_get_their_registry() {
+    fn valid_references_get_their_registry() {
         for (text, whole) in [
             ("debian", "docker.io/library/debian"),
             ("docker:27", "docker.io/library/docker:27"),
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_a_tool_or_a_dockerfile_would_misread_is_not_a_reference() {
+    fn ambiguous_references_are_rejected() {
         for text in [
             "",
             "--insecure",
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_versions_are_accepted_as_by_kairos_init() {
+    fn version_syntax_matches_kairos_init() {
         for text in [
             "v3.6.0",
             "3.6",
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_become_whole_mebibytes_rounded_up() {
+    fn sizes_round_up_to_mebibytes() {
         for (text, expected) in [
             ("16000", 16_000),
             ("1M", 1),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_of_a_release_file_is_read_with_and_without_quotes() {
+    fn release_value_may_be_quoted() {
         for text in [
             "A=b\nKAIROS_VERSION=\"v3.6.0\"\n",
             "KAIROS_VERSION=v3.6.0",

@@ -35,7 +35,7 @@ fn render(values: Option<&str>, dockerfile: &[u8]) -> (Option<i32>, Vec<u8>, Str
 }
 
 #[test]
-fn the_rendered_text_is_alone_on_stdout() {
+fn stdout_has_only_rendered_text() {
     let values = "BaseImage: opensuse/leap:15.6\nVersion: '2.0'\n";
     let (code, text, message) = render(
         Some(values),
@@ -47,7 +47,7 @@ fn the_rendered_text_is_alone_on_stdout() {
 }
 
 #[test]
-fn values_can_be_left_out_or_empty() {
+fn values_are_optional() {
     for values in [None, Some(""), Some("{}"), Some("# none\n")] {
         let (code, text, message) = render(values, "FROM a{{ .B }}é".as_bytes());
         assert_eq!(code, Some(0), "{values:?}");
@@ -57,7 +57,7 @@ fn values_can_be_left_out_or_empty() {
 }
 
 #[test]
-fn a_bad_template_is_explained_on_standard_error_with_exit_code_1() {
+fn bad_template_fails_with_message() {
     let (code, text, message) = render(None, b"FROM a\nRUN {{ .A.B }}\n");
     assert_eq!((code, text.as_slice()), (Some(1), &b""[..]));
     assert_eq!(
@@ -67,7 +67,7 @@ fn a_bad_template_is_explained_on_standard_error_with_exit_code_1() {
 }
 
 #[test]
-fn a_value_that_is_not_a_string_is_rejected_by_name() {
+fn non_string_value_is_rejected() {
     for (value, kind) in [
         ("3", "a number"),
         ("1.5", "a number"),
@@ -90,7 +90,7 @@ fn a_value_that_is_not_a_string_is_rejected_by_name() {
 }
 
 #[test]
-fn values_that_are_not_a_map_and_files_that_do_not_exist_are_explained() {
+fn bad_values_and_missing_file_are_explained() {
     let (code, _, message) = render(Some("- a\n- b\n"), b"");
     assert_eq!(code, Some(1));
     assert!(
@@ -112,7 +112,7 @@ fn values_that_are_not_a_map_and_files_that_do_not_exist_are_explained() {
 }
 
 #[test]
-fn a_key_given_twice_is_rejected() {
+fn duplicate_key_is_rejected() {
     let (code, _, message) = render(Some("A: one\nA: two\n"), b"{{ .A }}");
     assert_eq!(code, Some(1), "{message}");
 }

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent_and_each_flag_has_help() {
+    fn flags_are_consistent_and_documented() {
         let command = Args::command();
         command.clone().debug_assert();
         for argument in command.get_arguments() {

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_are_those_of_the_release_file() {
+    fn values_come_from_release_file() {
         let release = "# made by a builder\nKAIROS_ID=\"kairos\"\r\n\
             export KAIROS_MODEL='rpi 4' # yes\n\
             KAIROS_ARCH=\nKAIROS_FLAVOR_RELEASE=24.04\nKAIROS_MANAGED=false\n\
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_is_that_of_the_running_system() {
+    fn digest_comes_from_running_system() {
         let release = ("etc/kairos-release", "KAIROS_ID=x");
         let (values, _) = detected(&[release, (digest::FILE, "sha256:a\n")]).unwrap();
         assert_eq!(values[IMAGE_DIGEST], "sha256:a");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn other_systems_have_no_values_and_no_symlink_escapes_the_host() {
+    fn other_systems_and_escaping_symlinks_yield_nothing() {
         for file in [
             ("etc/os-release", "ID=ubuntu"),
             ("etc/kairos-release", "-> ../../../secret"),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_release_file_is_a_failure_unless_os_release_has_the_keys() {
+    fn empty_release_file_needs_os_release_keys() {
         let empty = ("etc/kairos-release", "");
         let error = detected(&[empty, ("etc/os-release", "ID=ubuntu")]).unwrap_err();
         assert!(error.to_string().contains("no KAIROS_ keys"), "{error}");
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_boot_state_is_that_of_the_command_line_or_else_of_the_marker() {
+    fn boot_state_prefers_command_line_over_marker() {
         for (command_line, marker, expected) in [
             ("root=LABEL=COS_ACTIVE ro", "passive", "active"),
             ("root=LABEL=COS_PASSIVE", "active", "passive"),

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_free_slot_goes_to_the_oldest_detection_that_is_still_queued() {
+    async fn free_slot_goes_to_oldest_queued_detection() {
         let detections = saturated();
         detections.enqueue(&node(0));
         detections.remove(&node(MAX_SLOTS));

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scrape_of_5000_nodes_is_complete_and_below_3_mb() {
+    fn scrape_of_5000_nodes_fits_3_mb() {
         let text = scrape((0..5000).map(|number| node(number, VALUE_TRUE)));
         println!("{} bytes", text.len());
         assert!(text.len() < 3_000_000);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_excluded_from_labeling_has_no_series() {
+    fn disabled_node_has_no_series() {
         assert!(!scrape([node(0, "false")]).contains("{node="));
     }
 }

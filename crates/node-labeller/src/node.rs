@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_detection_is_repeated_after_a_day_a_reboot_a_failure_and_the_loss_of_the_label() {
+    fn repeat_delay_depends_on_last_detection() {
         let new = node("first", &json!({}));
         assert_eq!(due(&new), Due::Now);
         let managed = json!("true");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_are_not_ready_or_run_windows_get_no_pod() {
+    fn unready_and_windows_nodes_get_no_pod() {
         let mut other = node("first", &json!({}));
         other.status.as_mut().unwrap().conditions = None;
         assert_eq!(due(&other), Due::Never);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_on_a_node_of_another_architecture_names_the_platform() {
+    fn failure_names_foreign_architecture() {
         let mut node = node("first", &json!({}));
         let system = node.status.as_mut().unwrap().node_info.as_mut().unwrap();
         "arm64".clone_into(&mut system.architecture);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_gets_exactly_the_labels_that_were_detected() {
+    fn patch_sets_exactly_detected_labels() {
         let reported = [
             ("id", "$(reboot) --x"),
             ("release", "v3.5.0"),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_becomes_a_valid_label_value() {
+    fn label_values_are_sanitized() {
         assert_eq!(label_value("v1.32.4+k3s1"), "v1.32.4-k3s1");
         assert_eq!(label_value(" Räspberry Pi 4/B. "), "R-spberry-Pi-4-B");
         assert_eq!(

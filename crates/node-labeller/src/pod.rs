@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pod_reads_files_of_the_host_and_can_do_nothing_else() {
+    fn pod_only_reads_host_files() {
         let metadata = json!({"name": "worker.example", "uid": "uid"});
         let node = serde_json::from_value(json!({"metadata": metadata})).unwrap();
         let args = [
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_reports_its_values_or_why_it_has_failed() {
+    fn pod_reports_values_or_failure() {
         let status = |name: &str, state: &Value| {
             json!({"name": name, "image": "", "imageID": "", "ready": false,
             "restartCount": 0, "state": state})

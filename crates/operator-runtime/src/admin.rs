@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_connections_are_closed_to_make_room_for_a_probe() {
+    async fn probe_displaces_idle_connection() {
         let address = start();
         let mut idle = VecDeque::new();
         for _ in 0..MAX_CONNECTIONS {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_header_is_rejected() {
+    async fn long_header_is_rejected() {
         let request = format!("{UNFINISHED}{}", "x".repeat(2 * MAX_HEADER_BYTES));
         let stream = send(start(), &request).await;
         let text = response(stream, CONNECTION_TIMEOUT / 2).await;
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_idle_connection_times_out() {
+    async fn idle_connection_times_out() {
         let address = start();
         let idle = send(address, UNFINISHED).await;
         // Once a later request is answered, the idle connection has been accepted.

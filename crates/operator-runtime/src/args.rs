@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_is_an_environment_variable_too() {
+    fn every_flag_has_environment_variable() {
         use clap::CommandFactory as _;
         let command = Command::command();
         // `KUBECONFIG` may name several files, so the client reads it, not this flag.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn yield_to_lease_replaces_the_default_leases() {
+    fn yield_to_lease_replaces_defaults() {
         let assert_yields = |flags: &[&str], leases: &[(&str, &str)]| {
             let command = Command::parse_from([&["controller"], flags].concat());
             assert_eq!(command.runtime.yields_to("own"), leases);

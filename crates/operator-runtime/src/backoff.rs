@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_delay_doubles_up_to_a_limit_until_the_object_succeeds() {
+    async fn delay_doubles_to_limit_and_resets() {
         let mut backoff = Backoff::default();
         for seconds in [1, 2, 4, 8, 16, 32].into_iter().chain([60; 100]) {
             let longest = Duration::from_secs(seconds);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn objects_that_fail_together_retry_at_different_times_and_are_forgotten() {
+    async fn failures_are_jittered_and_expire() {
         let mut backoff = Backoff::default();
         assert!(
             (0..100)

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_usual_client_repeats_a_throttled_request() {
+    async fn only_retrying_client_repeats_throttled_request() {
         let (clients, seen) = throttling_server().await;
         let limit = Duration::from_secs(20);
         let once = deadline(limit, "ask", clients.without_retry.apiserver_version()).await;
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_error_names_the_call_that_got_no_response() {
+    async fn timeout_error_names_request() {
         let call = std::future::pending::<Result<(), kube::Error>>();
         let error = deadline(Duration::from_secs(30), "create job team/first", call)
             .await
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_kubeconfig_that_does_not_exist_is_named() {
+    async fn missing_kubeconfig_is_named() {
         let clients = Clients::new(Some(Path::new("/does/not/exist"))).await;
         let error = clients.err().unwrap().to_string();
         assert!(

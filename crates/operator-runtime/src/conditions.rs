@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_a_transition_changes_only_with_the_status() {
+    fn transition_time_changes_only_with_status() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let mut conditions = Vec::new();
         let slow = Update {

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn repeats_become_a_series_with_few_requests() {
+    async fn repeats_become_series() {
         let objects = Arc::new(std::sync::Mutex::new(Objects::default()));
         let server = ApiServer::with(&objects);
         let count = || objects.lock().unwrap().get(PATH).unwrap()["series"]["count"].as_i64();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_api_server_that_does_not_respond_delays_nothing_and_the_queue_is_bounded() {
+    async fn unresponsive_server_blocks_nothing_and_queue_is_bounded() {
         let server = ApiServer::start(|_| Reply::Never);
         let recorder = recorder(&server);
         let start = Instant::now();

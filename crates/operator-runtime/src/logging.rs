@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_json_line_is_flat_and_has_each_key_once() {
+    fn json_line_is_flat_without_duplicate_keys() {
         let mut file = tempfile::tempfile().unwrap();
         let subscriber = tracing_subscriber::fmt()
             .with_writer(file.try_clone().unwrap())

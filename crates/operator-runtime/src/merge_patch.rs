@@ -52,7 +52,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn applying_the_patch_yields_the_new_value(before in tree(), after in tree()) {
+        fn applying_patch_yields_new_value(before in tree(), after in tree()) {
             let mut merged = before.clone();
             if let Some(patch) = difference(&before, &after) {
                 merge(&mut merged, &patch);

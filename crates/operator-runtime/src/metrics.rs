@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_age_of_the_oldest_reconcile_in_progress_is_exported() {
+    async fn oldest_running_reconcile_age_is_exported() {
         let metrics = Metrics::new("c", "1");
         let assert_age = |seconds: u32| {
             let line = format!("reconcile_longest_running_seconds{{controller=\"c\"}} {seconds}\n");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metrics_of_the_runtime_exist_before_their_first_event() {
+    fn runtime_metrics_exist_from_start() {
         let text = Metrics::new("sample", "1.2.3").encode().unwrap();
         for line in [
             "kairos_build_info{controller=\"sample\",version=\"1.2.3\"} 1",

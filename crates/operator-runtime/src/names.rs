@@ -56,7 +56,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_text_that_would_change_the_path_of_a_request_is_not_an_object_name() {
+    fn object_name_rejects_path_characters() {
         for name in ["a", "node-1.example.com", "0"] {
             assert!(is_object_name(name), "{name}");
         }
@@ -76,24 +76,24 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_depends_on_where_each_part_ends() {
+    fn hash_depends_on_part_boundaries() {
         assert_ne!(short_hash(&["a", "bc"]), short_hash(&["ab", "c"]));
         assert_ne!(short_hash(&["a", ""]), short_hash(&["a"]));
     }
 
     #[test]
-    fn a_hash_never_changes_between_releases() {
+    fn hash_is_stable_across_releases() {
         // Names of running objects contain the hash. Another value would start work twice.
         assert_eq!(short_hash(&["kairos", "node-1"]), "bde0946757");
     }
 
     #[test]
-    fn a_fitting_text_stays_as_it_is() {
+    fn short_text_is_unchanged() {
         assert_eq!(cut_with_hash("node-1.example", 14), "node-1.example");
     }
 
     #[test]
-    fn a_cut_head_loses_its_trailing_punctuation() {
+    fn cut_drops_trailing_punctuation() {
         let cut = cut_with_hash("abc.-_defghijklmnopq", 17);
         assert_eq!(
             cut,
@@ -102,21 +102,21 @@ mod tests {
     }
 
     #[test]
-    fn texts_with_one_beginning_stay_different() {
+    fn cut_texts_with_same_prefix_differ() {
         let first = "a".repeat(70) + "1";
         let second = "a".repeat(70) + "2";
         assert_ne!(cut_with_hash(&first, 63), cut_with_hash(&second, 63));
     }
 
     #[test]
-    fn a_cut_text_is_marked() {
+    fn truncate_appends_ellipsis() {
         assert_eq!(truncate("häuser", 5), "h…");
         assert_eq!(truncate("häuser", 7), "häuser");
     }
 
     proptest! {
         #[test]
-        fn a_cut_label_is_a_label(text in "[a-z0-9]([-a-z0-9._]{0,120}[a-z0-9])?", max in 12_usize..100) {
+        fn cut_label_stays_valid(text in "[a-z0-9]([-a-z0-9._]{0,120}[a-z0-9])?", max in 12_usize..100) {
             let cut = cut_with_hash(&text, max);
             prop_assert!(cut.len() <= max);
             prop_assert!(cut.starts_with(|c: char| c.is_ascii_alphanumeric()));
@@ -124,7 +124,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_cut_without_panic(text in ".{0,80}", max in 12_usize..90) {
+        fn cutting_never_panics(text in ".{0,80}", max in 12_usize..90) {
             prop_assert!(cut_with_hash(&text, max).len() <= max);
             prop_assert!(truncate(&text, max).len() <= max);
         }

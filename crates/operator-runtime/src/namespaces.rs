@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_objects_in_the_given_namespaces_are_shown() {
+    async fn watch_filters_by_namespace() {
         let jobs = ["a", "b", "c", "d"]
             .map(|namespace| json!({"metadata": {"name": "job", "namespace": namespace}}));
         let list = json!({"metadata": {"resourceVersion": "9"}, "items": jobs});

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_counts_only_if_namespace_kind_name_and_uid_match() {
+    fn reference_must_match_in_every_part() {
         let job: Job = owner(Some("shop"));
         assert!(is_controlled_by(&pod(GENUINE, Some(true)), &job));
         for part in 0..GENUINE.len() {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_the_controller_only_if_the_reference_says_so() {
+    fn controller_requires_controller_flag() {
         let job: Job = owner(Some("shop"));
         for controller in [None, Some(false)] {
             assert!(is_owned_by(&pod(GENUINE, controller), &job));
@@ -83,13 +83,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_scoped_owner_has_dependents_in_any_namespace() {
+    fn cluster_scoped_owner_matches_any_namespace() {
         let pod = pod(["shop", "Node", "backup", "uid-1"], Some(true));
         assert!(is_controlled_by(&pod, &owner::<Node>(None)));
     }
 
     #[test]
-    fn the_metadata_of_an_owner_has_the_kind_of_the_owner() {
+    fn partial_metadata_counts_as_owner() {
         let job: PartialObjectMeta<Job> = owner(Some("shop"));
         assert!(is_controlled_by(&pod(GENUINE, Some(true)), &job));
     }

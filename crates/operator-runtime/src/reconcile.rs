@@ -120,7 +120,7 @@ mod tests {
     use crate::metrics::Metrics;
 
     #[tokio::test(start_paused = true)]
-    async fn failures_back_off_until_a_success_and_honor_retry_after() {
+    async fn failures_back_off_and_honor_retry_after() {
         let client = ApiServer::with(&Arc::default()).client();
         let runtime = Runtime {
             requests: Requests::for_tests(client, RETRY),

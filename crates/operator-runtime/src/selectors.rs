@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_selector_is_folded_into_one_pair_of_sets() {
+    fn largest_selector_folds_into_one_constraint() {
         let allow = ("In", (0..1024).collect());
         let forbid = ("NotIn", (1..1025).collect());
         let largest = selector(&[vec![allow; 32], vec![forbid; 32]].concat());
@@ -131,7 +131,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn selectors_overlap_if_a_label_matches_both(one in expressions(), other in expressions()) {
+        fn selectors_overlap_if_label_matches_both(one in expressions(), other in expressions()) {
             let labels = [None, Some(0), Some(1), Some(2), Some(3)];
             let is_satisfiable =
                 |all: &Expressions| labels.iter().any(|label| matches(all, *label));

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shortened_error_keeps_its_cause() {
+    fn shortened_error_keeps_cause() {
         let error = format!("Cannot pull: {}not found", "failed to resolve: ".repeat(50));
         let line = one_line(&error, 60);
         assert!(
@@ -105,7 +105,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_line_is_bounded_and_stays_as_it_is(text in "(?s).{0,80}", max in 3_usize..90) {
+        fn one_line_is_bounded_and_idempotent(text in "(?s).{0,80}", max in 3_usize..90) {
             let line = one_line(&text, max);
             prop_assert!(line.len() <= max && !line.contains(char::is_control));
             prop_assert_eq!(one_line(&line, max), line);

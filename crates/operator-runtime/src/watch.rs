@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_resumes_soon_after_a_long_outage_and_returns_no_error() {
+    async fn resumes_soon_after_long_outage() {
         let started_at = tokio::time::Instant::now();
         let outage = Duration::from_mins(10);
         let server = ApiServer::start(move |_| {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_resumes_after_each_event_and_lists_again_when_it_is_too_old() {
+    async fn resumes_from_last_event_or_relists() {
         let job = |version: &str| {
             let time = "9999-12-31T23:59:59Z";
             json!({"metadata": {"name": "a", "resourceVersion": version,
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_object_that_is_created_during_a_slow_relist_is_reconciled() {
+    async fn object_created_during_relist_is_reconciled() {
         let job = |name: &str| {
             let job = json!({"metadata": {"name": name, "namespace": "shop"}});
             Event::InitApply(serde_json::from_value::<Job>(job).unwrap())

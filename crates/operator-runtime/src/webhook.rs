@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_webhook_that_is_down_is_named_and_what_a_webhook_denies_is_not() {
+    fn only_unreachable_webhook_is_explained() {
         let down = "Internal error occurred: failed calling webhook \
                     \"validate.kyverno.svc-fail\": failed to call webhook: \
                     Post \"https://kyverno-svc.kyverno.svc:443/validate/fail?timeout=10s\": dial \

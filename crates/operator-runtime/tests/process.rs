@@ -256,7 +256,7 @@ fn admin_address(line: &str) -> String {
 }
 
 #[test]
-fn a_controller_that_has_lost_its_lease_leads_again_as_a_new_one_in_the_same_process() {
+fn controller_leads_again_after_losing_lease() {
     let server = Server::start();
     let file = kubeconfig(&server);
     let mut controller = Controller::start(&format!(
@@ -295,7 +295,7 @@ fn a_controller_that_has_lost_its_lease_leads_again_as_a_new_one_in_the_same_pro
 }
 
 #[test]
-fn a_controller_that_waits_for_the_api_server_can_be_stopped() {
+fn controller_stops_while_api_server_is_down() {
     let file = kubeconfig(&Server::start());
     let mut controller = Controller::start(&format!(
         "--log-format=json --admin-address=127.0.0.1:0 --lease-namespace=system --identity=a \
@@ -308,7 +308,7 @@ fn a_controller_that_waits_for_the_api_server_can_be_stopped() {
 }
 
 #[test]
-fn no_response_body_is_logged_at_any_level() {
+fn response_bodies_are_never_logged() {
     let server = Server::start();
     server.set_up(true);
     let file = kubeconfig(&server);
@@ -327,7 +327,7 @@ fn no_response_body_is_logged_at_any_level() {
 }
 
 #[test]
-fn without_leader_election_and_identity_a_controller_works_without_a_lease() {
+fn controller_runs_without_leader_election() {
     // This server fails every request, so no Lease can be acquired.
     let file = kubeconfig(&Server::start());
     let mut controller = Controller::start(&format!(
@@ -341,7 +341,7 @@ fn without_leader_election_and_identity_a_controller_works_without_a_lease() {
 }
 
 #[test]
-fn an_invalid_argument_ends_the_process_with_a_message() {
+fn invalid_argument_exits_with_message() {
     let mut controller =
         Controller::start("--log-level=loud,,= --lease-namespace=system --identity=a");
     let line = controller.line_with("error: ");
@@ -350,7 +350,7 @@ fn an_invalid_argument_ends_the_process_with_a_message() {
 }
 
 #[test]
-fn a_flood_of_scrapes_of_5000_nodes_takes_little_memory() {
+fn scrape_flood_takes_little_memory() {
     let server = Server::start();
     let file = kubeconfig(&server);
     let controller = Controller::start(&format!(

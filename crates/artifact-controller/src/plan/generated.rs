@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn the_conversion_calls_kairos_init_without_a_shell_and_removes_it() {
+    fn conversion_runs_and_removes_kairos_init() {
         let text = convert_dockerfile("opensuse/leap:15.6", &options(), None);
         insta::assert_snapshot!(text.unwrap());
     }
 
     #[test]
-    fn instructions_run_between_the_base_image_and_its_conversion_and_see_the_options() {
+    fn instructions_run_before_conversion() {
         let options = BuildOptions {
             model: Some("rpi4".into()),
             trusted_boot: true,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_name_that_would_be_another_instruction_is_rejected() {
+    fn injection_through_image_name_is_rejected() {
         for base in ["a\nRUN reboot", "$HOME", "--platform=x a", "a b"] {
             let error = convert_dockerfile(base, &options(), None).unwrap_err();
             let message = error.to_string();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ipxe_script_has_the_url_of_each_file() {
+    fn ipxe_script_has_all_urls() {
         insta::assert_snapshot!(ipxe("http://example.com/netboot", "net"));
     }
 }

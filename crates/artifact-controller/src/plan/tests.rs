@@ -21,7 +21,7 @@ fn names(plan: &Plan) -> String {
 }
 
 #[test]
-fn each_source_has_its_steps_in_both_forms() {
+fn source_determines_steps() {
     let unpack = "unpack-image convert-image unpack-converted";
     for (spec, steps) in [
         ("{imageName: a, iso: true}", format!("{unpack} build-iso")),
@@ -65,7 +65,7 @@ fn each_source_has_its_steps_in_both_forms() {
 }
 
 #[test]
-fn the_push_comes_after_everything_else_and_the_bundles_before() {
+fn bundles_come_first_and_push_last() {
     let push = "push: true, buildImage: {registry: r.io, repository: a, tag: b}";
     let base = "buildOptions: {version: v1, baseImage: a}";
     for (source, files, steps) in [
@@ -88,7 +88,7 @@ fn the_push_comes_after_everything_else_and_the_bundles_before() {
 }
 
 #[test]
-fn a_kubernetes_version_needs_the_suffix_of_its_distribution() {
+fn kubernetes_version_needs_distribution_suffix() {
     for (distro, version, advice) in [
         ("k3s", "v1.34.3", Some("v1.34.3+k3s1")),
         ("k0s", "v1.34.3", Some("v1.34.3+k0s.0")),
@@ -108,7 +108,7 @@ fn a_kubernetes_version_needs_the_suffix_of_its_distribution() {
 }
 
 #[test]
-fn an_exporter_cannot_name_its_node_if_the_nodes_that_build_are_restricted() {
+fn restricted_nodes_forbid_exporter_node_name() {
     let artifact = artifact(
         "my",
         "{imageName: a, exporters: [{template: {spec: {nodeName: control, containers: []}}}]}",
@@ -121,7 +121,7 @@ fn an_exporter_cannot_name_its_node_if_the_nodes_that_build_are_restricted() {
 }
 
 #[test]
-fn the_legacy_form_names_the_built_image_by_image_name() {
+fn legacy_image_name_names_built_image() {
     for (spec, name) in [
         (
             "imageName: quay.io/kairos/opensuse:v3.6.0",
@@ -142,8 +142,9 @@ fn the_legacy_form_names_the_built_image_by_image_name() {
     }
 }
 
+// The builder Pod would wait for a Secret that it mounts, so the plan drops an unused one.
 #[test]
-fn secrets_have_default_keys_and_unused_ones_are_not_waited_for() {
+fn secrets_get_default_keys_or_are_dropped() {
     let plan = planned(
         "{baseImageDockerfile: {name: d}, iso: true, cloudConfigRef: {name: c, key: ''}, \
          imagePullSecrets: [{name: s}]}",
@@ -159,7 +160,7 @@ fn secrets_have_default_keys_and_unused_ones_are_not_waited_for() {
 }
 
 #[test]
-fn the_version_comes_from_the_options_then_from_the_release_file_then_from_the_settings() {
+fn version_precedence_is_options_release_settings() {
     for (spec, version) in [
         ("{baseImageName: a}", "v9.9.9"),
         ("{baseImageName: a, kairosRelease: v3.5.1}", "v3.5.1"),
@@ -187,7 +188,7 @@ fn the_version_comes_from_the_options_then_from_the_release_file_then_from_the_s
 }
 
 #[test]
-fn each_validation_error_says_what_to_write() {
+fn validation_errors_suggest_fix() {
     let base = "image: {buildOptions: {version: v1, baseImage: a";
     let files = "artifacts: {iso: true";
     for (spec, expected) in [
@@ -290,8 +291,9 @@ fn each_validation_error_says_what_to_write() {
     }
 }
 
+// The Go operator ignores the other sources too.
 #[test]
-fn other_sources_next_to_an_existing_image_are_ignored_as_by_the_go_operator() {
+fn image_ref_overrides_other_sources() {
     let others = "push: true, buildOptions: {version: v1}, ociSpec: {ref: {name: d}}";
     let plan = planned(&format!(
         "{{image: {{ref: a, {others}}}, artifacts: {{iso: true}}}}"
@@ -301,7 +303,7 @@ fn other_sources_next_to_an_existing_image_are_ignored_as_by_the_go_operator() {
 }
 
 #[test]
-fn a_system_for_trusted_boot_has_only_signed_images() {
+fn trusted_boot_allows_only_signed_formats() {
     let signed = "uki: {iso: true, keysVolume: k}";
     let spec = |boot: bool, files: &str| {
         let options = format!("buildOptions: {{version: v1, baseImage: a, trustedBoot: {boot}}}");
@@ -325,7 +327,7 @@ fn a_system_for_trusted_boot_has_only_signed_images() {
 }
 
 #[test]
-fn keys_of_the_settings_sign_images_whose_spec_names_none() {
+fn signing_keys_default_to_settings() {
     let artifact = artifact(
         "my",
         "{image: {ref: a}, artifacts: {uki: {iso: true, keysVolume: ''}}}",
@@ -337,14 +339,14 @@ fn keys_of_the_settings_sign_images_whose_spec_names_none() {
 }
 
 #[test]
-fn a_board_model_defaults_to_arm64() {
+fn board_model_defaults_to_arm64() {
     let plan = planned("{image: {buildOptions: {version: v1, baseImage: a, model: rpi4}}}");
     assert_eq!(plan.arch(), Some("arm64"));
     assert_eq!(planned("baseImageName: a").arch(), None);
 }
 
 #[test]
-fn the_api_lists_every_format_and_one_build_can_have_them_all() {
+fn one_build_can_have_every_format() {
     let wanted = |field: &str| format!("{field}: true");
     let formats = FORMATS.map(wanted).join(", ");
     let signed = UKI_FORMATS.map(wanted).join(", ");
@@ -356,7 +358,7 @@ fn the_api_lists_every_format_and_one_build_can_have_them_all() {
 }
 
 #[test]
-fn the_settings_for_raw_disks_are_validated() {
+fn disk_settings_are_validated() {
     let mut artifact = artifact("my", "{imageName: a, cloudImage: true, diskSize: 10G}");
     for (name, value, is_known) in [
         ("boot_active", "true", true),
@@ -374,7 +376,7 @@ fn the_settings_for_raw_disks_are_validated() {
 }
 
 #[test]
-fn build_arguments_need_a_dockerfile_and_plain_names() {
+fn build_args_need_dockerfile_and_plain_names() {
     for (fields, expected) in [
         ("buildArgs: {A: b}", "but no Dockerfile"),
         (

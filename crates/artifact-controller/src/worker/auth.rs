@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn pull_secrets_are_merged_and_the_first_has_priority() {
+    fn first_pull_secret_wins() {
         let first = r#"{"auths": {"a": {"auth": "1"}}, "credHelpers": {}}"#;
         let second = r#"{"auths": {"a": {"auth": "2"}, "docker.io": {"auth": "3"}}}"#;
         let (missing, merged) = merged(&[first, second, ""]).unwrap();
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn registry_credentials_are_stored_under_the_address_that_the_tools_look_up() {
+    fn docker_hub_addresses_are_normalized() {
         for address in ["docker.io", "https://registry-1.docker.io/v2/", DOCKER_HUB] {
             assert_eq!(key(address), DOCKER_HUB);
         }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_of_another_format_is_named_and_not_shown() {
+    fn malformed_secret_is_named_but_not_quoted() {
         let error = merged(&["password"]).unwrap_err().to_string();
         assert!(error.contains("\"one\""), "{error}");
         assert!(!error.contains("password"), "{error}");

@@ -131,7 +131,7 @@ mod tests {
 
     /// The commands have printed this on a full disk.
     #[test]
-    fn the_errors_of_mksquashfs_and_xorriso_are_found() {
+    fn finds_mksquashfs_and_xorriso_errors() {
         let mksquashfs = "04:00 DBG [7] Error running squashfs creation, stdout: Write failed \
             because No space left on device\nFATAL ERROR: Failed to write to output filesystem\n\
             Parallel mksquashfs: Using 2 processors\n\n04:00 ERR [7] exit status 1";
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_output_of_the_first_failed_step_counts() {
+    fn only_first_failed_step_counts() {
         let succeeds = "04:00 DBG Command output: E: harmless\n";
         let next = "04:00 INF Processing stage step\n";
         let fails = "04:00 ERR Error on file stages:\n  - echo ERROR: in the configuration\n";

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_has_four_times_the_recovery_partition_and_one_gibibyte() {
+    fn size_follows_recovery_partition() {
         // 2.7 GiB, as in an image of a Debian system.
         let recovery = 2_700 * 2048;
         let disk = table(&[("efi", 131_072), ("oem", 131_072), ("recovery", recovery)]);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_boots_the_active_system_at_once_has_one_gibibyte_for_the_persistent_partition() {
+    fn size_follows_existing_state_partition() {
         let gibibyte = 1 << 21;
         let state = ("state", 8 * gibibyte);
         assert_eq!(
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_readable_recovery_partition_gives_no_size() {
+    fn unreadable_partition_table_gives_no_size() {
         let mut broken = table(&[("recovery", 1)]);
         broken[1024 + 32..1024 + 40].fill(0xff);
         for content in [

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_for_qemu_stores_only_the_clusters_that_are_not_empty() {
+    fn qcow2_omits_empty_clusters() {
         const CLUSTER: usize = 1 << 16;
         let (content, _) = encoded(|disk, target| encode(Encoding::Qcow2, disk, target));
         // Header, list, counts, directory, table, and one cluster of the disk.
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_for_azure_has_whole_mebibytes_and_the_footer_of_a_fixed_vhd() {
+    fn vhd_is_padded_and_has_footer() {
         let (content, taken) = encoded(|disk, target| encode(Encoding::Vhd, disk, target));
         assert_eq!(content.len(), (6 << 20) + 512);
         assert_eq!(content[..5 << 20], disk()[..5 << 20]);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_geometry_of_a_vhd_disk_follows_the_specification() {
+    fn vhd_geometry_follows_specification() {
         // Computed by hand.
         for (mebibytes, expected) in [(1024, (2080, 16, 63)), (130_048, (65_278, 16, 255))] {
             let [high, low, heads, per_track] = geometry(mebibytes << 11);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_for_google_cloud_is_an_archive_with_the_padded_disk() {
+    fn gce_archive_has_padded_disk() {
         let (content, _) = encoded(|disk, target| google_cloud(disk, 8 << 20, target));
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&*content));
         let mut entries = archive.entries().unwrap();

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_line_that_says_anything_is_the_error() {
+    fn error_is_last_informative_line() {
         let step = "Error: building at STEP \"RUN false\": exit status 1";
         for output in [
             format!("STEP 2/2: RUN false\n{step}\n\n"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_output_of_a_command_that_has_failed_within_auroraboot_is_part_of_the_cause() {
+    fn cause_includes_auroraboot_subcommand_output() {
         for error in [
             "2 errors occurred:\n\t* exit status 11\n\t* 'gen-iso' deps dump-source failed\n\n",
             "1 error occurred:\n\t* exit status 1\n",
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_error_keeps_its_action_and_its_cause() {
+    fn long_error_keeps_both_ends() {
         let error = last_error(&format!("writing {}: no space left", "é".repeat(3000))).unwrap();
         assert!(error.starts_with("writing é") && error.ends_with("é: no space left"));
         assert!(error.len() <= MAX_BYTES);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn long_output_of_an_instruction_loses_its_beginning_and_passes_the_controller_unchanged() {
+    fn long_output_is_truncated_only_once() {
         let error = format!(
             "Error: building at STEP \"RUN {}\": exit status 9",
             "é".repeat(900)

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_replaced_in_every_encoding_and_line_by_line() {
+    fn value_is_redacted_in_every_encoding() {
         let mut redactor = Redactor::default();
         redactor.add_value("Password", "p@ss \"<word>\"\n");
         redactor.add_value("Key", "first line \\\n  second line\n}");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_overlap_leave_nothing_of_either() {
+    fn overlapping_values_are_fully_redacted() {
         let mut redactor = Redactor::default();
         for (name, value) in [("A", "abcdef"), ("B", "defghi"), ("C", "value")] {
             redactor.add_value(name, value);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_quote_the_cloud_config_are_left_out() {
+    fn lines_quoting_cloud_config_are_dropped() {
         let mut redactor = Redactor::default();
         redactor.add_file("install:\npassword: correct-horse\n  pin: 1234\n");
         let output = "begin install:\nmsg=\"password: correct-horse\"\n pin: 1234\nend";

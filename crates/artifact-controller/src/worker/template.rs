@@ -405,14 +405,14 @@ mod tests {
     ];
 
     #[test]
-    fn typical_templates_have_the_same_output_as_in_go() {
+    fn output_matches_go() {
         for (source, expected) in SAME_AS_GO {
             assert_eq!(rendered(source).as_deref(), Ok(*expected), "{source}");
         }
     }
 
     #[test]
-    fn an_error_names_the_line_and_the_reason() {
+    fn error_names_line_and_reason() {
         for (source, expected) in [
             (
                 "a\n{{ .A.B }}",
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_without_end_and_ends_without_block_are_unsupported() {
+    fn unbalanced_blocks_are_rejected() {
         for (source, line) in [
             ("a\n{{ if .A }}b", 2),
             ("a\n{{ if .Empty }}b", 2),
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn other_templates_cannot_be_used() {
+    fn nested_templates_are_rejected() {
         for source in [
             "\n{{ define \"x\" }}a{{ end }}",
             "\n{{- block \"x\" . }}a{{ end }}",

@@ -150,7 +150,7 @@ fn serve(call: &Call, objects: &mut Objects) -> Reply {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_labeled_from_one_pod_and_then_causes_no_request() {
+async fn node_is_labeled_once_then_idle() {
     let fixture = Fixture::with_pod().await;
     let stale = fixture.node();
     fixture.report(KAIROS);
@@ -169,7 +169,7 @@ async fn a_node_is_labeled_from_one_pod_and_then_causes_no_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_boot_state_causes_one_more_pod_that_mounts_the_markers() {
+async fn unknown_boot_state_starts_pod_with_markers() {
     let fixture = Fixture::with_pod().await;
     for expected in [Value::Null, json!("unknown")] {
         fixture.report(r#"{"boot-state": "unknown"}"#);
@@ -186,7 +186,7 @@ async fn an_unknown_boot_state_causes_one_more_pod_that_mounts_the_markers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_times_out_fails_the_detection() {
+async fn pod_timeout_fails_detection() {
     let fixture = Fixture::with_pod().await;
     tokio::time::advance(POD_TIMEOUT).await;
     fixture
@@ -195,14 +195,14 @@ async fn a_pod_that_times_out_fails_the_detection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_another_client_deletes_fails_the_detection() {
+async fn deleted_pod_fails_detection() {
     let fixture = Fixture::with_pod().await;
     fixture.objects.lock().objects.remove(POD);
     fixture.assert_fails_with("another client deleted").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_pod_fails_the_detection() {
+async fn rejected_pod_fails_detection() {
     let fixture = Fixture::new();
     fixture.intercept(|call, _| {
         let creates_pod = call.method == "POST" && call.path.ends_with("/pods");
@@ -212,7 +212,7 @@ async fn a_rejected_pod_fails_the_detection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_security_rejection_names_the_namespace_label() {
+async fn pod_security_rejection_names_namespace_label() {
     let fixture = Fixture::new();
     fixture.intercept(|call, _| {
         let message = "pods \"detect-uid\" is forbidden: violates PodSecurity \"baseline:latest\"";
@@ -226,7 +226,7 @@ async fn a_pod_security_rejection_names_the_namespace_label() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_result_from_before_a_reboot_or_a_restart_of_the_controller_is_discarded() {
+async fn reboot_or_controller_restart_discards_result() {
     let mut fixture = Fixture::with_pod().await;
     fixture.report(KAIROS);
     fixture.change(NODE, &json!({"status": {"nodeInfo": {"bootID": "next"}}}));
@@ -240,7 +240,7 @@ async fn a_result_from_before_a_reboot_or_a_restart_of_the_controller_is_discard
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cached_node_from_the_previous_boot_does_not_cancel_the_detection() {
+async fn stale_boot_id_does_not_cancel_detection() {
     let fixture = Fixture::new();
     let stale = fixture.node();
     fixture.change(NODE, &json!({"status": {"nodeInfo": {"bootID": "next"}}}));
@@ -251,7 +251,7 @@ async fn a_cached_node_from_the_previous_boot_does_not_cancel_the_detection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_patch_is_retried_without_a_new_pod() {
+async fn failed_patch_is_retried_without_new_pod() {
     let fixture = Fixture::with_pod().await;
     fixture.report(KAIROS);
     fixture
@@ -265,7 +265,7 @@ async fn a_failed_patch_is_retried_without_a_new_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_pod_is_deleted_when_its_node_is_disabled_or_no_longer_watched() {
+async fn disabled_or_unwatched_node_loses_pod() {
     let fixture = Fixture::with_pod().await;
     let labels = json!({"kairos.io/managed": "false"});
     fixture.change(NODE, &json!({"metadata": {"labels": labels}}));
@@ -285,7 +285,7 @@ async fn the_pod_is_deleted_when_its_node_is_disabled_or_no_longer_watched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_deletion_of_a_node_cancels_its_detection_without_waiting_for_the_interval() {
+async fn node_deletion_cancels_detection_immediately() {
     let fixture = Fixture::with_pod().await;
     let nodes = cache(Vec::<Node>::new());
     let node_removed = Notify::new();
@@ -323,12 +323,12 @@ async fn release_after(change: Value) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_gets_its_labels_although_others_have_changed_it() {
+async fn labels_are_written_after_conflict() {
     assert_eq!(release_after(json!({})).await, "v3.5.0");
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_label_reaches_a_disabled_node_or_another_node_of_the_same_name() {
+async fn disabled_or_replaced_node_gets_no_labels() {
     let disabled = json!({"metadata": {"labels": {"kairos.io/managed": "false"}}});
     assert!(release_after(disabled).await.is_null());
     let replaced = json!({"metadata": {"uid": "another"}});
@@ -336,7 +336,7 @@ async fn no_label_reaches_a_disabled_node_or_another_node_of_the_same_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_report_of_a_pod_with_a_forged_owner_is_ignored() {
+async fn pod_with_forged_owner_is_ignored() {
     for part in ["kind", "name", "uid"] {
         let fixture = Fixture::with_pod().await;
         let mut owners = fixture.get(POD)["metadata"]["ownerReferences"].take();

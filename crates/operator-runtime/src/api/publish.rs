@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_event_for_each_object_reason_node_and_key() {
+    async fn one_event_per_object_reason_and_node() {
         let server = ApiServer::with(&std::sync::Arc::default());
         let requests = Requests::for_tests(server.client(), Duration::from_secs(5));
         let publish = async |uid: &str, reason: &str, node: &str, note: &str| {

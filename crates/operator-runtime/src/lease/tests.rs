@@ -107,7 +107,7 @@ async fn run(holder: &mut LeaseHolder, time: Duration) -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_takes_over_when_the_leader_is_dead_or_releases_the_lease() {
+async fn standby_takes_over_expired_or_released_lease() {
     for (releases, longest) in [(true, 2 * SECOND), (false, DURATION + 2 * SECOND)] {
         let server = Server::start();
         let (_, mut first) = server.candidate("a");
@@ -136,7 +136,7 @@ async fn a_standby_takes_over_when_the_leader_is_dead_or_releases_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_stops_after_three_quarters_of_the_lease_without_a_renewal() {
+async fn leader_stops_at_renew_deadline() {
     let server = Server::start();
     let (leadership, mut holder) = server.candidate("a");
     assert_eq!(run(&mut holder, SECOND).await, None);
@@ -160,7 +160,7 @@ async fn a_leader_stops_after_three_quarters_of_the_lease_without_a_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_or_lost_responses_and_a_deleted_lease_do_not_end_a_term() {
+async fn term_survives_bad_network_and_deleted_lease() {
     let server = Server::start();
     let (leadership, mut holder) = server.candidate("a");
     server.set(Network::Slow);
@@ -179,7 +179,7 @@ async fn slow_or_lost_responses_and_a_deleted_lease_do_not_end_a_term() {
 
 /// Watches would resume from a resourceVersion that the API server does not have yet.
 #[tokio::test(start_paused = true)]
-async fn a_standby_ends_if_the_api_server_was_restored_from_a_backup() {
+async fn restore_from_backup_ends_standby() {
     let server = Server::start();
     let (_, mut first) = server.candidate("a");
     let (_, mut standby) = server.candidate("b");
@@ -193,7 +193,7 @@ async fn a_standby_ends_if_the_api_server_was_restored_from_a_backup() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_leads_while_another_operator_renews_its_lease() {
+async fn other_operators_lease_blocks_leadership() {
     let server = Server::start();
     let renew = async |times: i32| {
         for time in 0..times {
@@ -233,7 +233,7 @@ async fn nobody_leads_while_another_operator_renews_its_lease() {
 
 /// Two or three candidates and a network that changes at random: never two leaders at once.
 #[test]
-fn no_two_candidates_lead_at_the_same_time() {
+fn at_most_one_candidate_leads() {
     let config = proptest::prelude::ProptestConfig::with_cases(50);
     let changes = proptest::collection::vec((1_u64..40, 0_usize..7), 1..40);
     proptest::proptest!(config, |(changes in changes)| {

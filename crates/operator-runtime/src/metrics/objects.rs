@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_value_cannot_forge_a_series() {
+    fn label_value_cannot_forge_series() {
         let labels = Labels::default()
             .with("a", "\"} 1\nforged{b=\"\\")
             .with("empty", "")
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scrape_stays_below_3_mb_and_omits_the_least_important_series() {
+    fn oversized_scrape_omits_least_important_series() {
         let object = |number: usize| {
             let labels = Labels::default()
                 .with("name", number.to_string())

@@ -26,7 +26,7 @@ async fn end(server: &Server, identity: &str, work: Duration) -> (Stopped, Durat
 }
 
 #[tokio::test(start_paused = true)]
-async fn running_work_is_finished_within_the_grace_period_before_the_lease_is_released() {
+async fn lease_is_released_after_work_or_grace_period() {
     for (work, time) in [(GRACE / 2, GRACE / 2 + SECOND), (2 * GRACE, GRACE + SECOND)] {
         let ended = end(&Server::start(), "a", work).await;
         assert_eq!(ended, (Stopped::Shutdown, time, String::new()));
@@ -34,7 +34,7 @@ async fn running_work_is_finished_within_the_grace_period_before_the_lease_is_re
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_ends_at_once_and_leaves_the_lease_alone() {
+async fn standby_stops_immediately_without_touching_lease() {
     let server = Server::start();
     let (leadership, mut leader) = server.candidate("a");
     tokio::select! {
@@ -46,7 +46,7 @@ async fn a_standby_ends_at_once_and_leaves_the_lease_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_that_ends_by_itself_is_an_error() {
+async fn unexpected_controller_exit_is_error() {
     let server = Server::start();
     let (leadership, lease) = server.candidate("a");
     let shutdown = CancellationToken::new();

@@ -47,7 +47,7 @@ async fn reject(server: &ApiServer) -> api::Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreadable_object_is_reported_once_in_status_and_event() {
+async fn unreadable_object_is_reported_once() {
     let server = server(None);
     let counted = untrusted::UNREADABLE_OBJECTS.get();
     reject(&server).await.unwrap();
@@ -76,7 +76,7 @@ async fn an_unreadable_object_is_reported_once_in_status_and_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_an_event_reports_an_object_whose_status_the_crd_rejects() {
+async fn rejected_status_write_falls_back_to_event() {
     for (answer, requests) in [
         ((422, "Invalid"), 3),
         ((409, "Conflict"), 2),
@@ -91,7 +91,7 @@ async fn only_an_event_reports_an_object_whose_status_the_crd_rejects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_object_that_has_taken_the_name_is_not_read() {
+async fn read_again_ignores_recreated_object() {
     let server = server(None);
     let mut shown = Job::default();
     shown.metadata.name = Some("old".to_owned());
@@ -104,7 +104,7 @@ async fn another_object_that_has_taken_the_name_is_not_read() {
 }
 
 #[test]
-fn a_message_names_a_missing_field_and_is_short() {
+fn message_names_missing_field_and_is_short() {
     let missing = message(
         "nodeop",
         "spec",

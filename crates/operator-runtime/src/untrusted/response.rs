@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_response_at_a_time_buffers_a_large_value() {
+    fn large_values_are_buffered_one_at_a_time() {
         let large = json!({"a": "x".repeat(8 * LARGE_VALUE_BYTES), "b": 1});
         let json = large.to_string();
         let open = |length: usize| {
@@ -371,7 +371,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_response_may_be_split_anywhere_but_not_cut_short(
+        fn response_may_be_split_but_not_truncated(
             text in r#"[\]\[{}",:\\é\n]{0,12}"#,
             number: i64,
             chunk_size in 1_usize..40,

@@ -35,7 +35,7 @@ fn many_keys() -> Value {
 }
 
 #[tokio::test]
-async fn a_bad_value_in_a_field_that_is_not_read_is_harmless() {
+async fn bad_value_in_unread_field_is_ignored() {
     let deep = (0..200).fold(json!({}), |inner, _| json!({"f:a": inner}));
     let changes = json!({
         "metadata": {"managedFields": [{"time": "9999-12-31T23:59:59Z", "fieldsV1": deep}]},
@@ -68,7 +68,7 @@ async fn a_bad_value_in_a_field_that_is_not_read_is_harmless() {
 }
 
 #[tokio::test]
-async fn an_extreme_time_is_clamped_so_that_arithmetic_cannot_overflow() {
+async fn extreme_time_is_clamped() {
     for (time, expected) in [
         ("9999-12-31T23:59:59Z", "2999-12-31T23:59:59Z"),
         ("9999-12-30T21:59:59Z", "2999-12-31T23:59:59Z"),
@@ -86,7 +86,7 @@ async fn an_extreme_time_is_clamped_so_that_arithmetic_cannot_overflow() {
 }
 
 #[tokio::test]
-async fn a_long_string_is_truncated() {
+async fn long_string_is_truncated() {
     let annotations = json!({"large": "ä".repeat(100_000), "small": "x"});
     let pod: Pod = listed(json!({"metadata": {"annotations": annotations}})).await;
     assert_eq!(unreadable_reason(&pod), None);
@@ -95,7 +95,7 @@ async fn a_long_string_is_truncated() {
 }
 
 #[tokio::test]
-async fn an_unreadable_pod_still_runs_on_its_node_and_is_counted() {
+async fn unreadable_pod_counts_as_running() {
     let count_before = UNREADABLE_OBJECTS.get();
     for (spec, reason) in [
         (json!({"nodeSelector": many_keys()}), "it is too large"),
@@ -124,7 +124,7 @@ async fn an_unreadable_pod_still_runs_on_its_node_and_is_counted() {
 }
 
 #[tokio::test]
-async fn other_unreadable_objects_are_in_their_least_safe_state() {
+async fn placeholders_are_in_least_safe_state() {
     let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
     let node: Node = listed(json!({"metadata": {"labels": many_keys()}, "status": ready})).await;
     assert!(
@@ -151,7 +151,7 @@ async fn other_unreadable_objects_are_in_their_least_safe_state() {
 }
 
 #[tokio::test]
-async fn a_list_reads_all_pages_unless_it_has_a_limit() {
+async fn list_reads_all_pages_unless_limited() {
     let server = ApiServer::start(|call| {
         let is_second = call.query.contains("continue=second");
         let next = if is_second { "" } else { "second" };
@@ -168,7 +168,7 @@ async fn a_list_reads_all_pages_unless_it_has_a_limit() {
 }
 
 #[tokio::test]
-async fn an_error_does_not_quote_the_response() {
+async fn error_does_not_quote_response() {
     let server = ApiServer::start(|_| Reply::Json(200, json!({"metadata": "hunter2"})));
     let api = Api::<Pod>::all(server.client());
     let from_get = get(&api, "a").await.unwrap_err();

@@ -84,7 +84,7 @@ fn job(mut artifact: OSArtifact, settings: &Settings) -> Job {
 }
 
 #[test]
-fn manifests_become_the_pods_of_their_snapshots() {
+fn builder_pods_match_snapshots() {
     let shown = [
         "advanced-build",
         "base-and-dockerfile",
@@ -100,8 +100,9 @@ fn manifests_become_the_pods_of_their_snapshots() {
     }
 }
 
+// Only the step that builds disk images is privileged, and no Pod has a ServiceAccount token.
 #[test]
-fn only_disk_images_are_privileged_and_no_pod_has_a_token() {
+fn pods_have_least_privileges() {
     for artifact in artifacts() {
         let pod = pod(&artifact);
         let token = pod.spec.as_ref().unwrap().automount_service_account_token;
@@ -118,7 +119,7 @@ fn only_disk_images_are_privileged_and_no_pod_has_a_token() {
 }
 
 #[test]
-fn every_mount_names_a_volume_and_every_container_its_own_name() {
+fn mounts_resolve_and_container_names_are_unique() {
     for artifact in artifacts() {
         let pod = pod(&artifact);
         let volumes: BTreeSet<&String> = pod
@@ -143,7 +144,7 @@ fn every_mount_names_a_volume_and_every_container_its_own_name() {
 }
 
 #[test]
-fn credentials_proxies_and_certificates_reach_every_pull() {
+fn pulls_get_credentials_proxies_and_certificates() {
     let artifact = artifact(
         "my",
         "{image: {ref: a, buildEnv: [{name: HTTPS_PROXY, value: b}], caCertificatesVolume: c},
@@ -182,7 +183,7 @@ fn credentials_proxies_and_certificates_reach_every_pull() {
 }
 
 #[test]
-fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
+fn spec_cannot_widen_build_nodes() {
     let spec = "{baseImageName: a, arch: arm64, nodeSelector: {disk: slow, zone: a},
         tolerations: [{key: own}],
         affinity: {podAffinity: {}}}";
@@ -205,8 +206,9 @@ fn a_spec_can_narrow_the_nodes_that_build_but_not_widen_them() {
     assert_eq!(limited.affinity.unwrap().pod_affinity, None);
 }
 
+// The exporter keeps its own fields, and gets the volume with the files read-only.
 #[test]
-fn an_exporter_keeps_its_own_fields_and_gets_the_files_read_only() {
+fn exporter_job_matches_snapshot() {
     let exporter = "{imageName: a, exporters: [{completions: 3, ttlSecondsAfterFinished: 60,
         backoffLimit: 2,
         template: {
@@ -218,7 +220,7 @@ fn an_exporter_keeps_its_own_fields_and_gets_the_files_read_only() {
 }
 
 #[test]
-fn an_exporter_runs_where_the_files_are() {
+fn exporter_runs_near_files() {
     let exporters = "exporters: [{template: {spec: {tolerations: [{key: own}],
         containers: [{name: a, image: b}]}}}]";
     let mut settings = settings();
@@ -239,7 +241,7 @@ fn an_exporter_runs_where_the_files_are() {
 }
 
 #[test]
-fn a_step_that_may_quote_values_of_a_secret_reports_no_output() {
+fn secret_values_disable_log_fallback() {
     let policy = |values: &str| {
         let spec = format!("{{baseImageDockerfile: {{name: d}}, {values} iso: true}}");
         let pod = pod(&artifact("my", &spec));
@@ -253,7 +255,7 @@ fn a_step_that_may_quote_values_of_a_secret_reports_no_output() {
 }
 
 #[test]
-fn an_artifact_with_a_long_name_is_found_by_an_annotation_of_its_objects() {
+fn long_artifact_name_goes_into_annotation() {
     let name = "n".repeat(200);
     let artifact = artifact(
         &name,
@@ -285,7 +287,7 @@ const FREE_FORM: [&str; 10] = [
 ];
 
 #[test]
-fn hostile_strings_reach_only_the_fields_that_they_are_meant_for() {
+fn hostile_strings_stay_in_their_fields() {
     let container = |word: &str| json!({"name": "own", "image": "b", "command": [hostile(word)]});
     let spec = json!({
         "baseImageDockerfile": {"name": hostile("dockerfile")},
@@ -334,7 +336,7 @@ fn hostile_strings_reach_only_the_fields_that_they_are_meant_for() {
 }
 
 #[test]
-fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
+fn scratch_volumes_keep_large_files_off_node() {
     let spec = "{image: {ociSpec: {ref: {name: d}}, storageVolume: s},
         artifacts: {iso: true, netboot: true, cloudImage: true, rootfsVolume: r}}";
     let artifact = artifact("my", spec);
@@ -369,7 +371,7 @@ fn with_its_own_volumes_a_build_keeps_nothing_large_on_the_node() {
 }
 
 #[test]
-fn every_step_that_creates_files_hides_the_cloud_config() {
+fn output_steps_hide_cloud_config() {
     for (formats, steps) in [
         (
             "iso: true, netboot: true",
@@ -387,8 +389,9 @@ fn every_step_that_creates_files_hides_the_cloud_config() {
     }
 }
 
+// If the Pod ends between two steps, only the sidecar is left to clear the volume.
 #[test]
-fn a_sidecar_clears_a_scratch_volume_even_if_the_pod_ends_between_two_steps() {
+fn scratch_volume_adds_cleanup_sidecar() {
     let scratch = "image: {ociSpec: {inline: FROM a}, storageVolume: s}\nartifacts: {iso: true}\n\
                    volumes: [{name: s, persistentVolumeClaim: {claimName: c}}]";
     let with_volume = pod(&artifact("my", scratch));
@@ -409,7 +412,7 @@ fn a_sidecar_clears_a_scratch_volume_even_if_the_pod_ends_between_two_steps() {
 }
 
 #[test]
-fn two_artifacts_share_no_directory_of_a_scratch_volume() {
+fn artifacts_share_no_scratch_directory() {
     let spec = "{image: {ociSpec: {ref: {name: d}}, storageVolume: big},
         artifacts: {iso: true, rootfsVolume: big}}";
     let [first, second] = ["uid-1", "uid-2"].map(|uid| {
@@ -426,7 +429,7 @@ fn two_artifacts_share_no_directory_of_a_scratch_volume() {
 }
 
 #[test]
-fn an_exporter_is_confined_to_the_nodes_that_build() {
+fn exporter_is_confined_to_build_nodes() {
     let spec = "{image: {ref: a}, artifacts: {iso: true, volume: v},
         volumes: [{name: v, hostPath: {path: /a}}],
         exporters: [{template: {spec: {containers: [], nodeSelector: {pool: control, zone: a},
@@ -448,7 +451,7 @@ fn an_exporter_is_confined_to_the_nodes_that_build() {
 }
 
 #[test]
-fn an_exporter_has_one_attempt_by_default_and_gets_the_pushed_image() {
+fn exporter_gets_one_attempt_and_pushed_image() {
     let container = "{name: a, env: [{name: OWN, value: $(PUSHED_IMAGE)}]}";
     let template = format!("{{spec: {{restartPolicy: OnFailure, containers: [{container}]}}}}");
     let mut artifact = artifact(
@@ -467,7 +470,7 @@ fn an_exporter_has_one_attempt_by_default_and_gets_the_pushed_image() {
 }
 
 #[test]
-fn the_storage_request_is_the_one_in_the_guide() {
+fn storage_request_matches_guide() {
     let guide = include_str!("../../../../../docs/osartifacts.md");
     for (spec, row) in [
         ("image: {ociSpec: {inline: FROM a}}", "only an image"),

@@ -57,7 +57,7 @@ pub(super) async fn end(world: &World, condition: &str) -> OSArtifactStatus {
 }
 
 #[tokio::test]
-async fn an_exporter_runs_once_even_if_its_job_expires() {
+async fn expired_job_is_not_recreated() {
     let world = exporting("ttlSecondsAfterFinished: 60,").await;
     change_job(&world, |job| {
         assert!(job["spec"]["ttlSecondsAfterFinished"].is_null());
@@ -75,7 +75,7 @@ async fn an_exporter_runs_once_even_if_its_job_expires() {
 }
 
 #[tokio::test]
-async fn a_failed_exporter_runs_again_on_request_and_nothing_is_built_again() {
+async fn retry_reruns_failed_exporter_without_rebuild() {
     let world = exporting("").await;
     let pod = world.pods();
     let uid = world.object(JOB).unwrap()["metadata"]["uid"].take();
@@ -101,7 +101,7 @@ async fn a_failed_exporter_runs_again_on_request_and_nothing_is_built_again() {
 }
 
 #[tokio::test]
-async fn an_edited_exporter_runs_again_and_one_that_is_removed_is_stopped() {
+async fn edit_reruns_exporter_and_removal_stops_it() {
     let world = exporting("").await;
     end(&world, "Complete").await;
     let first = world.object(JOB).unwrap()["metadata"]["uid"].take();
@@ -114,7 +114,7 @@ async fn an_edited_exporter_runs_again_and_one_that_is_removed_is_stopped() {
 }
 
 #[tokio::test]
-async fn a_job_that_may_create_no_pod_says_why_and_fails_at_the_progress_deadline() {
+async fn job_without_pod_fails_at_deadline() {
     let world = exporting("").await;
     *world.events.lock().unwrap() = vec![json!({
         "metadata": {}, "eventTime": at(-6), "type": "Warning", "reason": "FailedCreate",
@@ -139,7 +139,7 @@ async fn a_job_that_may_create_no_pod_says_why_and_fails_at_the_progress_deadlin
 }
 
 #[tokio::test]
-async fn an_injected_sidecar_does_not_keep_an_exporter_running() {
+async fn injected_sidecar_does_not_block_result() {
     for (exit_code, phase) in [(0, ArtifactPhase::Ready), (22, ArtifactPhase::Error)] {
         let world = exporting("").await;
         add_pod(&world, "Running", exit_code, 10);
@@ -153,7 +153,7 @@ async fn an_injected_sidecar_does_not_keep_an_exporter_running() {
 }
 
 #[tokio::test]
-async fn a_sidecar_that_blocks_further_completions_is_named_until_the_progress_deadline() {
+async fn sidecar_blocking_completions_fails_at_deadline() {
     let world = exporting("completions: 2,").await;
     for (seconds, phase) in [(61, ArtifactPhase::Exporting), (1801, ArtifactPhase::Error)] {
         add_pod(&world, "Running", 0, seconds);

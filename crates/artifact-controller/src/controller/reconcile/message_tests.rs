@@ -112,7 +112,7 @@ async fn after_the_build(text: &mut String) {
 }
 
 #[tokio::test]
-async fn every_wait_and_failure_has_a_short_message() {
+async fn messages_are_short_and_match_snapshot() {
     let mut text = String::new();
     Box::pin(before_the_build(&mut text)).await;
     Box::pin(in_the_build(&mut text)).await;

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_keeps_the_end_of_a_long_error_and_has_no_command() {
+    fn summary_keeps_cause_and_drops_command() {
         let error = format!("Pulling failed. {}: not found", "a".repeat(500));
         let summary = summary(&format!("{error}. For the log, run `kubectl logs a`."));
         assert!(summary.starts_with("Pulling failed. "), "{summary}");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_rounded_to_a_tenth_of_a_binary_unit() {
+    fn sizes_round_to_one_decimal() {
         for (bytes, expected) in [
             (1023, "1023 bytes"),
             (1024, "1.0 KiB"),

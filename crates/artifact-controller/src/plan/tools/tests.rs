@@ -69,7 +69,7 @@ fn specs() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn the_tools_accept_every_command_of_every_plan(
+    fn tools_accept_all_planned_commands(
         spec in specs(), insecure_registries in any::<bool>(),
     ) {
         for call in calls(&spec, insecure_registries) {
@@ -80,7 +80,7 @@ proptest! {
 }
 
 #[test]
-fn kairos_init_accepts_both_stages_of_a_conversion() {
+fn kairos_init_accepts_both_stages() {
     let usual = BuildOptions {
         version: "v3.6.0".into(),
         ..BuildOptions::default()
@@ -100,7 +100,7 @@ fn kairos_init_accepts_both_stages_of_a_conversion() {
 }
 
 #[test]
-fn the_tools_accept_the_commands_of_the_worker() {
+fn tools_accept_worker_commands() {
     let pull = Pull {
         arch: Some("arm64"),
         insecure: true,
@@ -239,7 +239,7 @@ fn invalid_commands_are_rejected() {
 }
 
 #[test]
-fn valid_commands_that_no_build_runs_are_accepted() {
+fn unused_valid_commands_are_accepted() {
     for call in [
         "auroraboot build-uki -n my -d /out -t iso -x one --sdboot-in-source --efi-size-warn \
          2048 --secure-boot-enroll off --public-keys /keys --tpm-pcr-private-key p --sb-key k \
@@ -272,8 +272,9 @@ fn arguments_contain_no_shell_metacharacters() {
     assert!(disk.contains(&"disk.size=9537".to_owned()), "{disk:?}");
 }
 
+// In buildah's default format, the instruction SHELL has no effect.
 #[test]
-fn images_have_the_docker_format_which_allows_the_shell_instruction() {
+fn images_use_docker_format() {
     let build = buildah::build(
         "Dockerfile",
         ".",
@@ -286,7 +287,7 @@ fn images_have_the_docker_format_which_allows_the_shell_instruction() {
 }
 
 #[test]
-fn the_tools_accept_the_commands_for_signed_images_and_a_push() {
+fn tools_accept_signing_and_push_commands() {
     let spec = json!({
         "image": {
             "buildOptions": {"version": "v3.6.0", "baseImage": "ubuntu:24.04", "trustedBoot": true},

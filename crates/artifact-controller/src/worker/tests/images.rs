@@ -55,7 +55,7 @@ fn unpack(sandbox: &Sandbox, archive: &str) -> (Value, Value) {
 }
 
 #[test]
-fn an_image_names_its_layer_by_its_checksum() {
+fn layer_is_identified_by_checksum() {
     let sandbox = Sandbox::new(&[("/build/rootfs/etc/motd", "hello")]).prepared("imageName: a");
     create_directory(&sandbox.layout.path(paths::IMAGES)).unwrap();
     assert_eq!(sandbox.run("pack --arch arm64 my:latest"), "");
@@ -75,7 +75,7 @@ fn an_image_names_its_layer_by_its_checksum() {
 }
 
 #[test]
-fn a_built_image_gets_the_changes_and_the_signed_files_and_can_be_recovered_without_them() {
+fn added_layers_can_be_removed_again() {
     let sandbox = Sandbox::new(&[
         ("/build/scratch/bundles/lib/bundle.so", "bundle"),
         ("/build/scratch/bundles/etc/motd", "bundle"),
@@ -121,7 +121,7 @@ fn a_built_image_gets_the_changes_and_the_signed_files_and_can_be_recovered_with
 }
 
 #[test]
-fn two_kernels_are_a_warning_with_and_without_a_root_file_system() {
+fn two_kernels_warn() {
     let first = "mkdir boot; touch boot/vmlinuz-6.1 boot/vmlinuz-0-rescue-1 boot/vmlinuz";
     for (files, second, warns) in [
         ("iso: true", "touch boot/vmlinuz-6.8", true),
@@ -141,7 +141,7 @@ fn two_kernels_are_a_warning_with_and_without_a_root_file_system() {
 }
 
 #[test]
-fn the_same_changes_give_the_same_image_and_others_have_newer_files() {
+fn layer_mtime_advances_only_with_content() {
     let spec = "{image: {ociSpec: {inline: FROM a}},
         artifacts: {overlayRootfsVolume: o, kairosRelease: v2}}";
     let mut origin =

@@ -30,7 +30,7 @@ const MISSING: &str = r#"time="2026-12-29T05:16:34Z" level=warning msg="missing 
 const UNUSED: &str = "[Warning] one or more build args were not consumed: [VERSOIN X]";
 
 #[test]
-fn missing_and_unused_build_arguments_are_warnings_even_if_the_step_fails() {
+fn missing_and_unused_build_args_warn() {
     let [version, k3s] = ["VERSION", "K3S"].map(|name| MISSING.replace("NAME", name));
     let output = format!("{version}\n{k3s}\n{k3s}\n{UNUSED}\nlast line\n");
     let files = "artifacts: {iso: true}";
@@ -53,7 +53,7 @@ fn missing_and_unused_build_arguments_are_warnings_even_if_the_step_fails() {
 }
 
 #[test]
-fn a_build_argument_that_looks_like_an_option_of_the_conversion_is_a_warning() {
+fn build_arg_named_like_option_warns() {
     let plan = plan(
         "image: {buildOptions: {version: v1, baseImage: a},
             ociSpec: {inline: RUN true, buildArgs: {KUBERNETES_DISTRO: k3s, SITE: a}}}",
@@ -66,7 +66,7 @@ fn a_build_argument_that_looks_like_an_option_of_the_conversion_is_a_warning() {
 }
 
 #[test]
-fn an_image_is_not_reused_with_another_build_argument() {
+fn other_build_arg_prevents_reuse() {
     let hashes = ["", "A: ''", "A: b"].map(|arguments| {
         let spec = format!("image: {{ociSpec: {{inline: FROM a, buildArgs: {{{arguments}}}}}}}");
         Sandbox::new(&[]).prepared(&spec).read(paths::IMAGE_SOURCES)
@@ -75,7 +75,7 @@ fn an_image_is_not_reused_with_another_build_argument() {
 }
 
 #[test]
-fn an_inline_dockerfile_without_values_is_not_a_template() {
+fn inline_dockerfile_without_values_is_literal() {
     // Kairos renders these on each machine.
     let dockerfile = "RUN echo edge-{{ .MachineID }} {{ trunc 4 .MachineID }}";
     let spec = format!("image: {{ociSpec: {{inline: '{dockerfile}'}}}}");
@@ -87,7 +87,7 @@ fn an_inline_dockerfile_without_values_is_not_a_template() {
 }
 
 #[test]
-fn printing_a_missing_template_value_is_a_warning_but_testing_for_it_is_not() {
+fn missing_template_value_warns_only_if_printed() {
     let plan = plan("image: {ociSpec: {ref: {name: d}, templateValues: {Set: a, Empty: ''}}}");
     for (template, warns) in [
         ("{{ .Absent }}", true),
@@ -115,7 +115,7 @@ fn printing_a_missing_template_value_is_a_warning_but_testing_for_it_is_not() {
 }
 
 #[test]
-fn a_grub_config_that_boots_nothing_leaves_the_default_menu() {
+fn unbootable_grub_config_keeps_default_menu() {
     for (config, boots) in [
         // From the Go operator's README.
         ("set timeout=5\nset default=0\n", false),
@@ -149,7 +149,7 @@ fn a_grub_config_that_boots_nothing_leaves_the_default_menu() {
 }
 
 #[test]
-fn a_system_that_was_not_built_for_trusted_boot_fails_before_it_is_signed() {
+fn signing_requires_trusted_boot_image() {
     let signed = "uki: {efi: true, keysVolume: k}";
     for (files, release, expected) in [
         (
@@ -171,7 +171,7 @@ fn a_system_that_was_not_built_for_trusted_boot_fails_before_it_is_signed() {
 }
 
 #[test]
-fn copies_of_the_system_are_gone_once_no_step_needs_them() {
+fn unneeded_system_copies_are_removed() {
     let [layers, root] = ["/build/storage/layer", "/build/rootfs/etc/kairos-release"];
     let spec = "{image: {ociSpec: {inline: FROM a}}, artifacts: {iso: true}}";
     for (release, is_converted) in [("KAIROS_VERSION=v1", false), ("", true)] {

@@ -82,7 +82,7 @@ fn values(kind: &Value) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn the_stand_in_accepts_the_commands_of_builds() {
+fn accepts_build_commands() {
     let options = BuildOptions {
         version: "v3.6.0".into(),
         ..BuildOptions::default()
@@ -94,7 +94,7 @@ fn the_stand_in_accepts_the_commands_of_builds() {
 }
 
 #[test]
-fn the_stand_in_knows_the_flags_of_the_table_with_their_good_and_bad_values() {
+fn agrees_with_flag_table() {
     let table: Value = serde_saphyr::from_str(TABLE).unwrap();
     let flags = table["kairos-init"]["global"].as_object().unwrap();
     assert!(flags.len() > 8, "{flags:?}");
@@ -119,7 +119,7 @@ fn the_stand_in_knows_the_flags_of_the_table_with_their_good_and_bad_values() {
 }
 
 #[test]
-fn the_stand_in_rejects_unknown_arguments_before_it_writes() {
+fn rejects_unknown_arguments_before_writing() {
     for call in [
         "-s install -m generic",
         "--version v3.6.0 --k8sversion v1.30",

@@ -1,0 +1,109 @@
+//! Tests how the first step renders and checks Dockerfiles.
+
+use super::*;
+
+#[test]
+fn spec_values_override_secret_values() {
+    let sandbox = Sandbox::new(&[
+        (
+            "/kairos/dockerfile/Dockerfile",
+            "FROM {{ .Base }}\nRUN echo {{ .Version }}\n",
+        ),
+        ("/kairos/values/Base", "opensuse/leap:15.6"),
+        ("/kairos/values/Version", "1.0.0"),
+    ]);
+    assert_eq!(prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap(), "");
+    assert_eq!(
+        sandbox.read("/build/dockerfiles/Dockerfile"),
+        "FROM opensuse/leap:15.6\nRUN echo {{ .Base }} 2\n",
+        "values are never parsed again"
+    );
+    let sources = sandbox.read("/build/image-sources");
+    sandbox.write("/kairos/values/Base", "opensuse/leap:16.0");
+    prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap();
+    assert_ne!(sandbox.read("/build/image-sources"), sources);
+}
+
+#[test]
+fn empty_from_is_reported() {
+    for (dockerfile, is_empty) in [
+        ("FROM {{ .Misspelled }}\nRUN true", true),
+        ("# base\nfrom --platform=linux/arm64", true),
+        ("FROM \\\n  {{ .Base }}", false),
+        ("FROM a\nRUN sqlite3 <<EOF\nSELECT 1\nFROM\nt\nEOF", false),
+    ] {
+        let sandbox = Sandbox::new(&[
+            ("/kairos/dockerfile/Dockerfile", dockerfile),
+            ("/kairos/values/Base", "debian:13"),
+        ]);
+        let error = prepare(&sandbox.layout, &plan(TEMPLATE)).err();
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        let is_named = error.starts_with("the first FROM of the Dockerfile names no image");
+        assert_eq!(is_named, is_empty, "{dockerfile}: {error}");
+    }
+}
+
+#[test]
+fn template_error_hides_secret_values() {
+    let sandbox = Sandbox::new(&[
+        ("/kairos/dockerfile/Dockerfile", "FROM a\n{{ printf . }}"),
+        ("/kairos/values/Password", "correct horse"),
+    ]);
+    let error = prepare(&sandbox.layout, &plan(TEMPLATE))
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.starts_with("failed to render the Dockerfile of the Secret \"d\": template: 2: "),
+        "{error}"
+    );
+    assert!(
+        error.contains("[the value of Password]") && !error.contains("horse"),
+        "{error}"
+    );
+}
+
+#[test]
+fn base_image_allows_only_instructions_without_from() {
+    let spec = "{image: {buildOptions: {version: v1, baseImage: a}, ociSpec: {ref: {name: d}}}}";
+    let path = "/kairos/dockerfile/Dockerfile";
+    let sandbox = Sandbox::new(&[(path, "RUN echo \\\n  from b")]);
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
+    let text = sandbox.read("/build/dockerfiles/Dockerfile.convert");
+    assert!(text.contains("RUN echo \\\n  from b\nUSER 0\n"), "{text}");
+    sandbox.write(path, "RUN python3 <<-'EOF'\nfrom os import path\n\tEOF\n");
+    prepare(&sandbox.layout, &plan(spec)).unwrap();
+    sandbox.write(path, "RUN <<EOF cat\nEOF\nFROM debian");
+    prepare(&sandbox.layout, &plan(spec)).unwrap_err();
+    sandbox.write(path, "RUN true\n from debian");
+    let error = prepare(&sandbox.layout, &plan(spec))
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("Remove one of the two"), "{error}");
+}
+
+#[test]
+fn inline_template_renders_and_secrets_are_redacted() {
+    let sandbox = Sandbox::new(&[("/kairos/build-secrets/token", "correct horse\n")]).prepared(
+        "image: {ociSpec: {inline: 'FROM {{ .Base }}', templateValues: {Base: a},
+            secrets: [{id: token, name: s}]}}",
+    );
+    assert_eq!(sandbox.read(paths::DOCKERFILE), "FROM a");
+    let token = sandbox.layout.path("/kairos/build-secrets/token");
+    let (_, log) = sandbox.run_logged(&["run", "--", "cat", token.to_str().unwrap()]);
+    assert_eq!(log, "[the value of token]\n");
+}
+
+#[test]
+fn other_secret_or_variable_prevents_reuse() {
+    let hashes = [
+        "ociSpec: {inline: FROM a}",
+        "ociSpec: {inline: FROM a, secrets: [{id: token, name: one}]}",
+        "ociSpec: {inline: FROM a, secrets: [{id: token, name: other}]}",
+        "ociSpec: {inline: FROM a}, buildEnv: [{name: MIRROR, value: m}]",
+    ]
+    .map(|image| {
+        let sandbox = Sandbox::new(&[]).prepared(&format!("image: {{{image}}}"));
+        sandbox.read(paths::IMAGE_SOURCES)
+    });
+    assert_eq!(std::collections::BTreeSet::from(hashes).len(), 4);
+}
