@@ -46,13 +46,13 @@ mod tests {
     }
 
     #[test]
-    fn a_success_keeps_warnings_and_drops_logged_errors() {
+    fn success_keeps_warnings_and_drops_log() {
         let expected = format!("nodeop/op configured\n{WARNINGS}");
         assert_eq!(text(&output(0)), expected);
     }
 
     #[test]
-    fn a_failure_keeps_the_log() {
+    fn failure_keeps_log() {
         assert!(text(&output(1 << 8)).contains(LOG));
     }
 }

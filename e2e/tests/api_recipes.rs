@@ -110,8 +110,9 @@ fn block<'a>(page: &'a str, text: &str) -> &'a str {
         .unwrap()
 }
 
+/// Each proposal is the newest release for the same Kubernetes.
 #[tokio::test]
-async fn renovate_proposes_the_newest_patch_and_minor_release_for_the_same_kubernetes() {
+async fn renovate_proposes_patch_and_minor_updates() {
     const PATCH: &str = "v0.6.4-standard-amd64-generic-v4.7.1-k3s-v1.37.3-k3s1";
     const MINOR: &str = "v0.7.0-standard-amd64-generic-v4.8.0-k3s-v1.37.3-k3s1";
     let fixture = Fixture::start().await;
@@ -167,7 +168,7 @@ async fn renovate_proposes_the_newest_patch_and_minor_release_for_the_same_kuber
 }
 
 #[tokio::test]
-async fn kyverno_admits_a_pod_only_if_all_its_images_are_signed_with_the_key() {
+async fn kyverno_admits_only_signed_images() {
     let fixture = Fixture::start().await;
     let [signed, foreign, unsigned, built] =
         ["signed", "foreign", "unsigned", "built"].map(|name| fixture.push(name));

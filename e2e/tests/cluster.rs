@@ -26,7 +26,7 @@ const VICTIM: &str = "KAIROS_E2E_TEST_VICTIM";
 
 /// Does nothing in a normal run. The next test starts it as a process of its own, and kills it.
 #[test]
-fn the_victim_starts_processes_and_waits() {
+fn victim_starts_processes_and_waits() {
     let Some(report) = env::var_os(VICTIM).map(PathBuf::from) else {
         return;
     };
@@ -54,13 +54,14 @@ fn processes(run: &Path) -> usize {
         .count()
 }
 
+/// Killing a test ends everything that the test started. If that fails, the next run cleans up.
 #[tokio::test]
-async fn killing_a_test_ends_everything_it_started_and_the_next_run_does_so_if_need_be() {
+async fn killed_test_leaves_no_processes() {
     for kills_script in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let report = directory.path().join("report");
         let mut victim = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "the_victim_starts_processes_and_waits"])
+            .args(["--exact", "victim_starts_processes_and_waits"])
             .env(VICTIM, &report)
             .stdout(Stdio::null())
             .spawn()
@@ -87,7 +88,7 @@ async fn killing_a_test_ends_everything_it_started_and_the_next_run_does_so_if_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_server_has_the_right_version_and_a_failed_test_dumps_its_namespace() {
+async fn version_matches_and_failure_dumps_namespace() {
     let cluster = Cluster::builder().start().await.unwrap();
     let client = cluster.client().unwrap();
     let version = client.apiserver_version().await.unwrap().git_version;
@@ -126,7 +127,7 @@ async fn the_api_server_has_the_right_version_and_a_failed_test_dumps_its_namesp
 }
 
 #[tokio::test]
-async fn a_failed_start_shows_the_end_of_the_log() {
+async fn failed_start_shows_log_tail() {
     let builder = Cluster::builder().api_server_argument("--no-such-flag");
     let error = format!("{:#}", builder.start().await.err().unwrap());
     assert!(error.contains("unknown flag: --no-such-flag"), "{error}");
@@ -134,7 +135,7 @@ async fn a_failed_start_shows_the_end_of_the_log() {
 
 /// The demo itself checks the final status.
 #[test]
-fn the_demo_shows_an_upgrade_without_real_nodes() {
+fn demo_runs_without_real_nodes() {
     let mut demo = std::process::Command::new(e2e::operator::binary("demo").unwrap());
     let output = demo.arg("without-root").output().unwrap();
     let printed = [output.stdout, output.stderr].concat();

@@ -6,7 +6,7 @@
 use std::process::Command;
 
 #[test]
-fn every_scenario_of_the_benchmark_reports_its_figures() {
+fn every_scenario_reports_figures() {
     let bench = Command::new(env!("CARGO_BIN_EXE_bench"))
         .arg("--tiny")
         .output();

@@ -34,8 +34,9 @@ const REMOVED_FLAG: &str = "CONTROLLER_MANAGER_FLAG=pod-eviction-timeout=1m\n";
 /// Ends an operation that hangs.
 const OPERATION: Duration = Duration::from_mins(25);
 
+/// A bad image stops at one member, and a good image reaches all members.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_image_stops_at_one_member_and_a_good_one_reaches_all_without_a_loss_of_quorum() {
+async fn upgrades_keep_quorum() {
     let members = Members::start(&release(INSTALLED)).await.unwrap();
     progress("the members are Ready");
     chart::install(members.all[0].kubeconfig(), members.nodes.images(), &[])

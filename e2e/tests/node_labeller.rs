@@ -97,7 +97,7 @@ fn record(node: &Node) -> Value {
 
 /// Runs all cases on one cluster, because cluster startup dominates the run time.
 #[tokio::test(flavor = "multi_thread")]
-async fn real_nodes_are_labeled_with_what_they_are_and_again_after_a_reboot() {
+async fn labels_real_nodes_and_follows_reboots() {
     let specs = [
         NodeSpec::new("kairos")
             .kairos_release(release("v3.5.0"))
@@ -135,18 +135,18 @@ async fn real_nodes_are_labeled_with_what_they_are_and_again_after_a_reboot() {
         .argument("--lease-duration-seconds=48");
     let running = controller.start(&cluster).unwrap();
 
-    labels_kairos_nodes_by_their_own_files(&fixture).await;
-    leaves_a_node_without_kairos_unlabeled(&fixture).await;
-    labels_a_node_that_nothing_tells_its_boot_state(&fixture).await;
+    labels_kairos_nodes(&fixture).await;
+    leaves_other_nodes_unlabeled(&fixture).await;
+    labels_node_with_unknown_boot_state(&fixture).await;
     fixture.until_no_pod_is_left().await;
     is_idle_afterwards(&cluster).await;
-    follows_a_reboot_into_another_version(&fixture, &nodes).await;
-    detects_a_node_again_that_was_registered_again(&fixture, &nodes).await;
+    follows_reboot_into_other_version(&fixture, &nodes).await;
+    relabels_reregistered_node(&fixture, &nodes).await;
     assert!(running.exit().is_none(), "{}", running.log_tail(20));
 }
 
 /// One node has its boot state on the kernel command line, the other node in its marker files.
-async fn labels_kairos_nodes_by_their_own_files(fixture: &Fixture) {
+async fn labels_kairos_nodes(fixture: &Fixture) {
     for name in ["kairos", "trusted-boot"] {
         let node = fixture
             .until(name, "labeled with its boot state", |node| {
@@ -166,7 +166,7 @@ async fn labels_kairos_nodes_by_their_own_files(fixture: &Fixture) {
     }
 }
 
-async fn leaves_a_node_without_kairos_unlabeled(fixture: &Fixture) {
+async fn leaves_other_nodes_unlabeled(fixture: &Fixture) {
     let node = fixture
         .until("debian", "inspected", |node| !record(node).is_null())
         .await;
@@ -175,7 +175,7 @@ async fn leaves_a_node_without_kairos_unlabeled(fixture: &Fixture) {
 }
 
 /// Neither the kernel command line nor a marker file names the boot state.
-async fn labels_a_node_that_nothing_tells_its_boot_state(fixture: &Fixture) {
+async fn labels_node_with_unknown_boot_state(fixture: &Fixture) {
     let node = fixture
         .until("without-markers", "labeled", |node| {
             labels(node).get("release") == Some(&"v3.4.0")
@@ -199,7 +199,7 @@ async fn is_idle_afterwards(cluster: &Cluster) {
     assert_eq!(writes().0, before, "{what}");
 }
 
-async fn follows_a_reboot_into_another_version(fixture: &Fixture, nodes: &RealNodes) {
+async fn follows_reboot_into_other_version(fixture: &Fixture, nodes: &RealNodes) {
     let kairos = nodes.get("kairos").unwrap();
     let trusted = nodes.get("trusted-boot").unwrap();
     for node in [kairos, trusted] {
@@ -234,7 +234,7 @@ async fn follows_a_reboot_into_another_version(fixture: &Fixture, nodes: &RealNo
 
 /// As after `kubectl delete node`: the kubelet creates a new Node at its next start, without the
 /// old labels and annotations.
-async fn detects_a_node_again_that_was_registered_again(fixture: &Fixture, nodes: &RealNodes) {
+async fn relabels_reregistered_node(fixture: &Fixture, nodes: &RealNodes) {
     let api: Api<Node> = Api::all(fixture.client.clone());
     let before = fixture.node("kairos").await.metadata.uid;
     fixture

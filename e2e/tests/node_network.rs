@@ -27,7 +27,7 @@ struct Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_network_plugin_is_broken_fails_with_the_event_of_its_pod() {
+async fn broken_network_fails_node_with_pod_event() {
     let specs = NODES.map(NodeSpec::new);
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     operator::install(&cluster).await.unwrap();
@@ -44,28 +44,27 @@ async fn a_node_whose_network_plugin_is_broken_fails_with_the_event_of_its_pod()
         nodes,
     };
 
-    a_pod_that_cannot_start_is_a_failure_with_its_last_event(&fixture).await;
-    a_pod_that_cannot_end_after_the_command_is_a_failure_with_its_last_event(&fixture).await;
-    the_next_node_does_not_follow_one_whose_network_broke_with_its_reboot(&fixture).await;
+    unstartable_pod_fails_with_event(&fixture).await;
+    stuck_pod_fails_with_event(&fixture).await;
+    network_broken_by_reboot_stops_rollout(&fixture).await;
 }
 
-async fn a_pod_that_cannot_start_is_a_failure_with_its_last_event(fixture: &Fixture) {
+async fn unstartable_pod_fails_with_event(fixture: &Fixture) {
     fixture.break_network(NODES[0]);
     let status = fixture.run("start", "true").await;
     assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
     fixture.repair_network(NODES[0]);
 }
 
-async fn a_pod_that_cannot_end_after_the_command_is_a_failure_with_its_last_event(
-    fixture: &Fixture,
-) {
+/// The command has run, but its Pod cannot terminate.
+async fn stuck_pod_fails_with_event(fixture: &Fixture) {
     let command = format!("sed -i 's/\"type\":\"ptp\"/\"type\":\"{BROKEN}\"/' /host{NETWORK}");
     let status = fixture.run("end", &command).await;
     assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
     fixture.repair_network(NODES[0]);
 }
 
-async fn the_next_node_does_not_follow_one_whose_network_broke_with_its_reboot(fixture: &Fixture) {
+async fn network_broken_by_reboot_stops_rollout(fixture: &Fixture) {
     let spec = json!({
         "command": ["true"], "rebootOnSuccess": true, "concurrency": 1, "stopOnFailure": true,
         "verify": {"command": ["true"], "activeDeadlineSeconds": 40},

@@ -54,7 +54,7 @@ fn node_of(pod: &Pod) -> &str {
 
 /// Runs all cases on one cluster, because cluster startup dominates the run time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_op_runs_its_command_on_real_nodes() {
+async fn commands_run_on_real_nodes() {
     let [control, first, second] = NODES;
     let specs = [
         NodeSpec::new(control)
@@ -74,14 +74,14 @@ async fn a_node_op_runs_its_command_on_real_nodes() {
     let _running = controller.start(&cluster).unwrap();
     let world = World::new(&cluster, "real").await;
 
-    the_example_reads_the_files_of_each_node(&world).await;
-    a_manifest_with_only_a_command_runs_on_all_nodes(&world).await;
-    reports_an_operation_whose_command_cannot_be_started(&world).await;
-    the_command_runs_as_root_although_the_image_names_another_user(&world, agent).await;
-    the_plugin_prints_the_output_of_each_node(&world).await;
-    all_nodes_run_one_image_despite_a_stale_copy_and_a_tag_that_moves(&world, &nodes).await;
-    a_missing_secret_is_reported_before_the_cordon_and_then_reaches_the_command(&world).await;
-    the_recipe_validates_a_cloud_config_and_writes_it_once(&world, &nodes).await;
+    example_reads_node_files(&world).await;
+    minimal_manifest_runs_on_all_nodes(&world).await;
+    unstartable_command_is_reported(&world).await;
+    command_runs_as_root_despite_image_user(&world, agent).await;
+    plugin_prints_output_per_node(&world).await;
+    all_nodes_run_same_digest(&world, &nodes).await;
+    missing_secret_is_awaited_before_cordon(&world).await;
+    recipe_validates_and_writes_cloud_config_once(&world, &nodes).await;
 
     let directory = cluster.directory().to_owned();
     let name = cluster.supervisor().run_name();
@@ -90,7 +90,7 @@ async fn a_node_op_runs_its_command_on_real_nodes() {
     assert_eq!(traces(&directory, &name), Vec::<String>::new());
 }
 
-async fn the_plugin_prints_the_output_of_each_node(world: &World<NodeOp>) {
+async fn plugin_prints_output_per_node(world: &World<NodeOp>) {
     // The last lines of output must arrive even though the command exits immediately.
     let args = ["run", "--", "cat", "/host/etc/kairos-release"];
     let [stdout, progress] = kairos(&world.cluster, world.name(), TIMEOUT, &args).await;
@@ -117,7 +117,7 @@ async fn the_plugin_prints_the_output_of_each_node(world: &World<NodeOp>) {
     );
 }
 
-async fn the_example_reads_the_files_of_each_node(world: &World<NodeOp>) {
+async fn example_reads_node_files(world: &World<NodeOp>) {
     let mut spec = serde_saphyr::from_str::<NodeOp>(EXAMPLE).unwrap().spec;
     // The request to the Service of the API server needs kube-proxy, routes and forwarding.
     // A node can be Ready before kube-proxy has written its rules.
@@ -142,13 +142,13 @@ async fn the_example_reads_the_files_of_each_node(world: &World<NodeOp>) {
     }
 }
 
-async fn a_manifest_with_only_a_command_runs_on_all_nodes(world: &World<NodeOp>) {
+async fn minimal_manifest_runs_on_all_nodes(world: &World<NodeOp>) {
     let name = world.apply(MINIMAL).await;
     let status = world.finished(&name).await;
     assert_eq!(status.summary.as_ref().unwrap().done, "3/3", "{status:#?}");
 }
 
-async fn reports_an_operation_whose_command_cannot_be_started(world: &World<NodeOp>) {
+async fn unstartable_command_is_reported(world: &World<NodeOp>) {
     let spec = json!({
         "command": ["/no/such/binary"], "backoffLimit": 0, "concurrency": 1, "stopOnFailure": true,
     });
@@ -157,21 +157,16 @@ async fn reports_an_operation_whose_command_cannot_be_started(world: &World<Node
     assert!(message.contains("/no/such/binary"), "{message}");
 }
 
-async fn the_command_runs_as_root_although_the_image_names_another_user(
-    world: &World<NodeOp>,
-    image: &str,
-) {
+async fn command_runs_as_root_despite_image_user(world: &World<NodeOp>, image: &str) {
     let command = ["/node-agent", "chroot", "--", "sh", "-c", "true"];
     let spec = json!({"image": image, "command": command, "backoffLimit": 0});
     let status = operate(world, "root", spec).await;
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
 }
 
+/// All nodes run one image, despite a stale copy and a tag that moves.
 /// Guarantee G8, with the image IDs that containerd really reports.
-async fn all_nodes_run_one_image_despite_a_stale_copy_and_a_tag_that_moves(
-    world: &World<NodeOp>,
-    nodes: &RealNodes,
-) {
+async fn all_nodes_run_same_digest(world: &World<NodeOp>, nodes: &RealNodes) {
     const IMAGE: &str = "registry.example.com/tool:moving";
     let push = |build: &str| {
         let image = nodes.busybox().unwrap();
@@ -217,9 +212,7 @@ async fn all_nodes_run_one_image_despite_a_stale_copy_and_a_tag_that_moves(
     assert_eq!(builds, ["intended"; 3]);
 }
 
-async fn a_missing_secret_is_reported_before_the_cordon_and_then_reaches_the_command(
-    world: &World<NodeOp>,
-) {
+async fn missing_secret_is_awaited_before_cordon(world: &World<NodeOp>) {
     let node = NODES[1];
     let script = r#"[ "$TOKEN $(cat /config/TOKEN) $ON" = "a a $NODE_NAME" ]"#;
     let spec = json!({
@@ -249,10 +242,7 @@ async fn a_missing_secret_is_reported_before_the_cordon_and_then_reaches_the_com
 
 /// Leaves out the drain and the reboot, which other tests cover. The image has a stand-in for
 /// `kairos-agent validate`.
-async fn the_recipe_validates_a_cloud_config_and_writes_it_once(
-    world: &World<NodeOp>,
-    nodes: &RealNodes,
-) {
+async fn recipe_validates_and_writes_cloud_config_once(world: &World<NodeOp>, nodes: &RealNodes) {
     let node = NODES[2];
     let name = "registry.example.com/validate:1";
     let agent = b"#!/bin/sh\n[ \"$1\" = validate ] && grep -q '^#cloud-config' \"$2\"\n";

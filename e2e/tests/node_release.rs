@@ -33,7 +33,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-rc.1");
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
+async fn released_chart_and_manifest_install_operator() {
     let specs = [NodeSpec::new("only")];
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -96,7 +96,7 @@ async fn the_chart_and_the_manifest_of_a_release_install_the_operator() {
 }
 
 #[test]
-fn a_missing_login_fails_before_the_images_are_compiled() {
+fn missing_login_fails_before_compiling() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let registry = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {

@@ -104,7 +104,7 @@ async fn pinned_digest(fixture: &Fixture, version: &str) -> Option<String> {
     Some(status.image.unwrap().digest.unwrap())
 }
 
-async fn rejects_images_that_would_not_boot(fixture: &mut Fixture) {
+async fn rejects_unbootable_images(fixture: &mut Fixture) {
     let before = run(fixture, PARTITION).await;
     for (version, expected) in [
         (NOT_SIGNED, "NoSignedFiles"),
@@ -120,7 +120,7 @@ async fn rejects_images_that_would_not_boot(fixture: &mut Fixture) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_with_trusted_boot_keeps_its_good_system_through_upgrades_and_a_fallback() {
+async fn good_system_survives_upgrades_and_fallback() {
     let start = Fixture::start_with("trusted-boot", BootMode::TrustedBoot, store_images);
     let mut fixture = start.await.unwrap();
     assert_eq!(run(&fixture, PROTECTION).await, "1 2");
@@ -132,7 +132,7 @@ async fn a_machine_with_trusted_boot_keeps_its_good_system_through_upgrades_and_
     fixture.times.end("kubectl kairos upgrade --preview");
     let verdict = "The node can be upgraded. The node has no automatic fallback: with Trusted Boot";
     assert!(preview.contains(verdict), "{preview}");
-    rejects_images_that_would_not_boot(&mut fixture).await;
+    rejects_unbootable_images(&mut fixture).await;
 
     let result = upgrade(&mut fixture, NEXT).await;
     assert!(result.starts_with("Upgraded v3.7.0"), "{result}");

@@ -62,7 +62,7 @@ umount --lazy /run/partition
 
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_boot() {
+async fn machine_upgrades_and_falls_back() {
     let mut fixture = Fixture::start("upgrade").await.unwrap();
     let commands = fixture.machine.run(COMMANDS).await.unwrap();
     assert_eq!(commands, "bash\nbusybox\nbusybox\n");
@@ -136,7 +136,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     assert_eq!(upgraded.report, Some(report));
     // A check before the reboot that cannot be made is a warning.
     match before {
-        Some(_) => only_name_the_kept_controllers(&upgraded.warnings),
+        Some(_) => assert_name_only_kept_controllers(&upgraded.warnings),
         None => assert_eq!(upgraded.warnings, []),
     }
     assert_eq!(after_upgrade, "v3.7.0 COS_ACTIVE");
@@ -144,7 +144,7 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
     assert!(passive.contains(INSTALLED), "{passive}");
     assert_eq!(mount_point, "/mnt\n");
     assert_eq!(agent_files, "");
-    only_the_digest_file_differs(&differences);
+    assert_only_digest_file_differs(&differences);
     has_one_image(&status, &published, &recovery);
     let lasts = "The node runs its previous image, and boots it until the next upgrade";
     assert!(rolled_back.contains(lasts), "{rolled_back}");
@@ -158,14 +158,14 @@ async fn a_machine_boots_its_new_system_and_falls_back_from_one_that_does_not_bo
         assert_eq!(controller.exit(), None, "{}", controller.log_tail(20));
     }
     if let (Some(before), Some(after)) = (before, after) {
-        only_the_reboot_restarted_controllers(&before.restarts, &after.restarts);
+        assert_only_reboot_restarted_controllers(&before.restarts, &after.restarts);
         assert_eq!(after.killed, "");
     }
 }
 
 /// Controllers that run as Pods cannot leave the only node, and G2 says that its status names such
 /// Pods. The drain ignores that of the nodeop-controller.
-fn only_name_the_kept_controllers(warnings: &[NodeWarning]) {
+fn assert_name_only_kept_controllers(warnings: &[NodeWarning]) {
     let [NodeWarning { reason, message }] = warnings else {
         panic!("{warnings:?}");
     };
@@ -178,7 +178,7 @@ fn only_name_the_kept_controllers(warnings: &[NodeWarning]) {
 }
 
 /// The file with the digest has two lines in the list: its mode, and its checksum.
-fn only_the_digest_file_differs(differences: &str) {
+fn assert_only_digest_file_differs(differences: &str) {
     let files: Vec<&str> = differences
         .lines()
         .filter(|line| line.starts_with(['<', '>']))
@@ -231,7 +231,7 @@ impl ControllerPods {
     }
 }
 
-fn only_the_reboot_restarted_controllers(before: &str, after: &str) {
+fn assert_only_reboot_restarted_controllers(before: &str, after: &str) {
     assert!(
         before.lines().all(|line| line.starts_with("0 ")),
         "{before}"

@@ -18,7 +18,7 @@ const DISARM_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_falls_back_automatically_unless_it_joins_the_cluster() {
+async fn falls_back_unless_node_joins() {
     let mut fixture = Fixture::start("watchdog").await.unwrap();
     let bad = Upgrade {
         version: DOES_NOT_JOIN,
@@ -60,7 +60,7 @@ async fn a_machine_falls_back_automatically_unless_it_joins_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_falls_back_automatically_if_its_new_system_has_no_network() {
+async fn falls_back_without_network() {
     let mut fixture = Fixture::start("network").await.unwrap();
     let upgrade = Upgrade {
         version: NEXT,

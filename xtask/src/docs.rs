@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_navigation_follows_the_table_of_contents() {
+    fn navigation_follows_table_of_contents() {
         let expected = "\n# Guides\n\n- [Install]()\n  - [With helm](docs/a.md)\n\
                         \n# Explanation\n\n- [Design](DESIGN.md)\n";
         let summary = summary(&entries(&pages(), CONTENTS));
@@ -249,14 +249,14 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_not_in_the_table_of_contents_is_reported() {
+    fn unlisted_page_is_reported() {
         let findings = unlisted(&pages());
         assert_eq!(findings.len(), 1);
         assert!(findings[0].starts_with("docs/b.md: "));
     }
 
     #[test]
-    fn only_links_that_leave_the_site_lead_to_the_source() {
+    fn links_outside_site_point_to_source() {
         let kept = "[a](a.md#top) [b](#b) [c](https://c) ![d](d.svg) `[e](e.rs)`";
         let page = format!("{kept} [`f`](../crates/f.rs#L1)");
         let listed = ["docs/a.md", "docs/page.md"];

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn yaml_quotes_words_that_a_yaml_1_1_reader_takes_for_booleans() {
+    fn quotes_yaml_1_1_booleans() {
         let text = yaml(&json!({"y": "on", "text": "a: b"})).unwrap();
         assert!(text.contains("\"on\"") || text.contains("'on'"), "{text}");
         assert!(
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crd_over_the_limit_is_rejected_with_its_name_and_size() {
+    fn oversized_crd_is_rejected() {
         let crd = json!({"metadata": {"name": "wide"}, "spec": "x".repeat(MAX_CRD_BYTES)});
         let message = crd_file(CRDS, &crd).unwrap_err().to_string();
         assert!(
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn every_generated_file_is_named_in_the_kustomization() {
+    fn kustomization_lists_every_generated_file() {
         let crds = ["turnips", "carrots"].map(|name| json!({"metadata": {"name": name}}));
         let files = crd_files(&crds).unwrap();
         let kustomization = files

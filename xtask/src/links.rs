@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_must_lead_to_a_file_and_a_heading() {
+    fn links_need_existing_file_and_heading() {
         let findings = |link: &str| {
             let pages = [
                 ("README.md".to_owned(), "# G8: One `image`\n".to_owned()),

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_streams_of_a_command_are_captured_in_order() {
+    fn captures_both_streams_in_order() {
         let mut command = Command::new("sh");
         command.args(["-c", "echo a; echo b >&2; echo c; exit 1"]);
         let captured = capture(command, |_| {}).unwrap();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_passed_on_while_its_command_runs() {
+    fn lines_arrive_while_command_runs() {
         let directory = tempfile::tempdir().unwrap();
         let mut command = Command::new("timeout");
         let script = "echo seen; until [ -e seen ]; do sleep 0.1; done";
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_of_a_process_counts_from_its_start() {
+    fn process_age_counts_from_start() {
         let stat = "7 (a) b) R 1 7 7 0 -1 4194304 82 0 0 0 0 0 0 0 20 0 1 0 150000 3145728 200";
         assert_eq!(age(stat, "1530.00 99.00\n"), Some(Duration::from_secs(30)));
     }

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn krew_finds_each_archive_by_its_system_architecture_and_checksum() {
+    fn krew_manifest_has_platforms_and_checksums() {
         let workspace = Workspace::load().unwrap();
         let directory = tempfile::tempdir().unwrap();
         let binary = workspace.root.join("LICENSE");

@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_has_every_image_plugin_and_crd_and_their_checksums() {
+    fn release_has_all_files_and_checksums() {
         let workspace = workspace();
         let images = images(&workspace);
         let output = tempfile::tempdir().unwrap();
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_an_owner_with_capitals_becomes_a_valid_registry() {
+    fn owner_with_capitals_gives_valid_registry() {
         #[derive(clap::Parser)]
         struct Command {
             #[command(flatten)]
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pre_release_has_its_own_chart_version_and_image_tag() {
+    fn prerelease_has_own_version_and_tag() {
         let chart = |version| format!("name: a\nversion: {version}\nappVersion: {version}\n");
         for version in ["1.2.3", "1.2.3-rc.1"] {
             let packed = with_version(&chart("1.2.3"), &format!("v{version}"));
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_of_another_version_is_rejected() {
+    fn tag_of_other_version_is_rejected() {
         let workspace = workspace();
         let images = images(&workspace);
         let output = tempfile::tempdir().unwrap();
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_of_a_release_finds_its_images_and_runbooks() {
+    fn released_chart_finds_images_and_runbooks() {
         let path = workspace().root.join("charts/kairos-operator/values.yaml");
         let committed = fs::read_to_string(path).unwrap();
         let arguments = arguments("v1.0.0", Path::new("x"), Path::new("x"));
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_is_packed_below_a_directory_of_its_name() {
+    fn chart_is_packed_under_its_name() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let workspace = Workspace {

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_explicit_yes_allows_sudo() {
+    fn sudo_needs_explicit_yes() {
         for (answer, expected) in [
             ("y\n", true),
             ("Yes\n", true),
@@ -238,8 +238,9 @@ mod tests {
         }
     }
 
+    /// sudo resets the environment, so the variables have to be set afterwards.
     #[test]
-    fn variables_are_set_after_sudo_has_reset_the_environment() {
+    fn variables_survive_sudo() {
         let sudo = Root::Sudo(vec!["sudo".to_owned(), "env".to_owned()]);
         let binary = Path::new("demo");
         let environment = [("A", "b c".to_owned())];

@@ -9,8 +9,9 @@ echo "running 1 test"
 echo "test result: ok. 1 passed; 0 failed; 0 ignored"
 "#;
 
+/// Without apt or conda, the other tests still run, and the summary says what was skipped.
 #[test]
-fn without_apt_or_conda_the_other_tests_run_and_the_end_says_what_was_skipped() {
+fn missing_package_managers_skip_suites() {
     for (installed, reason) in [
         ("micromamba", "they need apt"),
         ("apt-get dpkg-deb", "micromamba, mamba or conda is missing"),

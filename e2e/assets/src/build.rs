@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_key_follows_the_pins_and_the_flags() {
+    fn cache_key_follows_pins_and_flags() {
         let (_one, one) = module("one");
         let (_same, same) = module("one");
         let (_two, two) = module("two");
@@ -230,8 +230,9 @@ mod tests {
             .collect()
     }
 
+    /// With the same versions, Go compiles each package only once.
     #[test]
-    fn binaries_share_the_versions_of_kubernetes_so_that_go_compiles_packages_once() {
+    fn binaries_share_kubernetes_versions() {
         let kubernetes = versions("kubernetes");
         for (name, version) in versions("containerd") {
             // containerd does not compile with the newer version.
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_binary_of_kubernetes_knows_each_name_that_it_is_given() {
+    fn kubernetes_binary_dispatches_every_name() {
         let module = Module::committed("kubernetes");
         let source = fs::read_to_string(module.directory.join("main.go")).unwrap();
         for tool in CONTROL_PLANE.into_iter().chain(NODE) {
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_go_is_replaced() {
+    fn old_go_is_replaced() {
         // Those of Debian 12 and 13, a release candidate, and a Go that does not know GOVERSION.
         for old in ["go1.19.8\n", "go1.24.4\n", "go1.26rc1\n", "\n"] {
             assert!(!is_new_enough(old), "{old}");

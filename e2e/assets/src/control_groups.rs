@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_hierarchy_of_version_1_is_found() {
+    fn finds_every_v1_hierarchy() {
         let table = "tmpfs /sys/fs/cgroup tmpfs rw 0 0\n\
                      cgroup /sys/fs/cgroup/cpu cgroup rw,cpu 0 0\n\
                      cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n\

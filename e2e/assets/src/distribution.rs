@@ -83,14 +83,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_read_from_the_output_of_k3s() {
+    fn parses_k3s_version() {
         let output = "k3s version v1.35.1+k3s1 (50fa2d70)\ngo version go1.25.6\n";
         assert_eq!(K3S.parse_version(output), Some("v1.35.1+k3s1"));
         assert_eq!(K3S.parse_version("Kubernetes v1.34.3\n"), None);
     }
 
     #[test]
-    fn the_version_is_read_from_the_output_of_k0s() {
+    fn parses_k0s_version() {
         assert_eq!(K0S.parse_version("v1.34.3+k0s.0\n"), Some("v1.34.3+k0s.0"));
         assert_eq!(K0S.parse_version("k3s version v1.35.1+k3s1\n"), None);
     }

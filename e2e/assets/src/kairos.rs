@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_binary_may_be_plain_compressed_or_part_of_the_multi_call_binary() {
+    fn finds_plain_compressed_and_multi_call_binaries() {
         for (files, name, expected) in [
             (&["kairos-init"][..], "kairos-init", Some("kairos-init")),
             (&["kairos-init.zst"], "kairos-init", Some("kairos-init.zst")),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_multi_call_binary_is_installed_as_an_executable_with_the_name_of_the_command() {
+    fn installs_multi_call_binary_under_command_name() {
         let directory = tempfile::tempdir().unwrap();
         let source = directory.path().join(MULTI_CALL);
         fs::write(&source, "content").unwrap();

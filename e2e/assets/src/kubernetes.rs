@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_a_patch_or_the_newest_of_a_minor() {
+    fn parses_patch_and_wildcard_versions() {
         assert_eq!(parse("v1.33.5").unwrap(), Version::Patch);
         for newest in ["v1.33", "v1.33.x"] {
             assert_eq!(parse(newest).unwrap(), Version::Newest("v1.33.".to_owned()));
@@ -166,14 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_patch_is_not_a_prerelease_and_compared_as_a_number() {
+    fn newest_patch_is_numeric_and_stable() {
         let list = "k8s.io/kubernetes v1.33.9 v1.33.10 v1.33.11-rc.0 v1.34.12";
         assert_eq!(newest_of(list, "v1.33.").as_deref(), Some("v1.33.10"));
         assert_eq!(newest_of(list, "v1.35."), None);
     }
 
     #[test]
-    fn staging_modules_are_replaced_by_their_versions() {
+    fn staging_modules_get_versions() {
         let theirs =
             "replace (\n\tk8s.io/api => ./staging/src/k8s.io/api\n\tother => other v2\n)\n";
         let ours = go_mod(theirs, "v1.33.5");

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_is_listed_while_it_runs() {
+    fn running_task_is_listed() {
         let is_listed = || state().tasks.iter().any(|task| task.what == "counting");
         assert!(with_progress("counting", is_listed));
         assert!(!is_listed());

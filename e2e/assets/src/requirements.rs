@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_command_of_the_machines_package_manager_installs_all_that_is_missing() {
+    fn one_command_installs_all_missing_packages() {
         for (manager, remedy) in [
             ("apt-get", "run `sudo apt-get install git util-linux`"),
             ("dnf", "run `sudo dnf install git util-linux`"),

@@ -139,7 +139,7 @@ fn assert_ends(exit: &Exit, code: u8, report: &str) {
 }
 
 #[test]
-fn the_preflight_knows_the_versions_of_the_cluster() {
+fn preflight_knows_cluster_versions() {
     let (node_op, settings) = operation();
     let preflight = |role: &str, api_server, minor| {
         let nodes = [("node-1".to_owned(), Arc::new(node(role)))].into();
@@ -166,7 +166,7 @@ fn the_preflight_knows_the_versions_of_the_cluster() {
 
 /// The watchdog would boot 1.36 on a datastore that 1.37 has written.
 #[test]
-fn the_watchdog_is_not_armed_on_a_control_plane_node_that_changes_its_minor_version() {
+fn control_plane_minor_upgrade_arms_no_watchdog() {
     let (node_op, settings) = operation();
     for (role, report) in [
         ("control-plane", "KubernetesChange"),
@@ -180,7 +180,7 @@ fn the_watchdog_is_not_armed_on_a_control_plane_node_that_changes_its_minor_vers
 }
 
 #[test]
-fn verify_compares_the_node_with_the_image() {
+fn verify_compares_node_with_image() {
     let (node_op, settings) = operation();
     let verify = |minor| run(objects::verify_pod(&node_op, "node-1", &settings), minor);
     assert_ends(&verify(36), 0, "Upgraded v36-v1.36.1");

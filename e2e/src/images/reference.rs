@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_lead_out_of_the_directory_are_rejected() {
+    fn path_traversal_is_rejected() {
         for name in [
             "",
             "../x",

@@ -741,7 +741,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_system_with_k3s_has_the_release_keys_of_a_standard_image() {
+    fn k3s_system_has_standard_release_keys() {
         let core = "KAIROS_VARIANT=\"core\"\nKAIROS_VERSION=\"v3.6.0\"\n";
         let expected = "KAIROS_VERSION=\"v3.6.0\"\nKAIROS_VARIANT=\"standard\"\n\
             KAIROS_SOFTWARE_VERSION=\"v1.35.1+k3s1\"\nKAIROS_SOFTWARE_VERSION_PREFIX=\"k3s\"\n";

@@ -99,8 +99,9 @@ async fn apply_policy(cluster: &Cluster) {
     }
 }
 
+/// The policy restricts operations to their namespace, registry and controllers.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_and_controllers() {
+async fn recommended_policy_restricts_operations() {
     let cluster = without_policy().await;
     apply_policy(&cluster).await;
     let ours = "registry.example.com/tools:v1";
@@ -189,10 +190,10 @@ async fn the_recommended_policy_bounds_operations_to_their_namespace_registry_an
     // The policy does not restrict Jobs in other namespaces.
     let elsewhere = create(&cluster, ADMIN, "default", job()).await;
     assert_eq!(elsewhere, Ok(()));
-    a_command_may_read_only_the_secrets_meant_for_it(&cluster, ours).await;
+    command_reads_only_its_secrets(&cluster, ours).await;
 }
 
-async fn a_command_may_read_only_the_secrets_meant_for_it(cluster: &Cluster, image: &str) {
+async fn command_reads_only_its_secrets(cluster: &Cluster, image: &str) {
     for (name, is_allowed) in [("nodeop-config", true), ("registry", false)] {
         let from_key = json!({"secretKeyRef": {"name": name, "key": "a"}});
         for mut spec in [
@@ -211,7 +212,7 @@ async fn a_command_may_read_only_the_secrets_meant_for_it(cluster: &Cluster, ima
 
 /// The policy would deny creating this NodeOp now, in its namespace and without an image.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_older_than_the_policy_can_still_be_deleted() {
+async fn object_older_than_policy_is_deletable() {
     let cluster = without_policy().await;
     let api: Api<NodeOp> = Api::namespaced(cluster.client().unwrap(), "default");
     let mut older = node_op(json!({}));

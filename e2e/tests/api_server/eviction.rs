@@ -110,7 +110,7 @@ fn exhausted() -> Value {
 }
 
 #[tokio::test]
-async fn an_accepted_eviction_keeps_uid_and_grace_period() {
+async fn eviction_keeps_uid_and_grace_period() {
     let shop = Shop::new().await;
     let uid = shop.running_pod("db-0").await;
     let answer = shop
@@ -126,7 +126,7 @@ async fn an_accepted_eviction_keeps_uid_and_grace_period() {
 }
 
 #[tokio::test]
-async fn a_pdb_that_allows_nothing_is_named_in_the_causes() {
+async fn exhausted_pdb_is_named_in_causes() {
     let shop = Shop::new().await;
     shop.running_pod("db-0").await;
     shop.create_pdb("db", exhausted()).await;
@@ -137,7 +137,7 @@ async fn a_pdb_that_allows_nothing_is_named_in_the_causes() {
 
 /// For example a Pod whose image cannot be pulled.
 #[tokio::test]
-async fn a_pod_that_has_not_started_is_evicted_whatever_its_pdb_says() {
+async fn pending_pod_is_evicted_despite_pdb() {
     let shop = Shop::new().await;
     let pod = json!({
         "metadata": {"name": "db-0", "labels": {"app": "db"}},
@@ -149,7 +149,7 @@ async fn a_pod_that_has_not_started_is_evicted_whatever_its_pdb_says() {
 }
 
 #[tokio::test]
-async fn two_pdbs_on_one_pod_are_a_500_that_says_so() {
+async fn overlapping_pdbs_return_500() {
     let shop = Shop::new().await;
     shop.running_pod("db-0").await;
     shop.create_pdb("db", exhausted()).await;
@@ -159,7 +159,7 @@ async fn two_pdbs_on_one_pod_are_a_500_that_says_so() {
 }
 
 #[tokio::test]
-async fn another_pod_of_the_same_name_is_a_409_and_stays() {
+async fn replaced_pod_returns_409_and_stays() {
     let shop = Shop::new().await;
     shop.running_pod("db-0").await;
     let wanted = "00000000-0000-0000-0000-000000000000";
@@ -172,7 +172,7 @@ async fn another_pod_of_the_same_name_is_a_409_and_stays() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_does_not_respond_is_a_500_that_names_it() {
+async fn unresponsive_webhook_returns_500() {
     let shop = Shop::new().await;
     let namespace = shop.namespace.name();
     let webhooks: Api<ValidatingWebhookConfiguration> = Api::all(shop.client.clone());

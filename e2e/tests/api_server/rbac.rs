@@ -105,7 +105,7 @@ fn lines(rules: &[ResourceRule]) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_controller_may_do_what_is_listed_here_and_nothing_else() {
+async fn controllers_have_only_listed_permissions() {
     let cluster = cluster().await;
     let mut listed = Vec::new();
     for controller in CONTROLLERS {
@@ -132,7 +132,7 @@ async fn each_controller_may_do_what_is_listed_here_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_controller_touches_leases_of_other_namespaces_or_of_each_other() {
+async fn controllers_cannot_touch_other_leases() {
     let cluster = cluster().await;
     for controller in CONTROLLERS {
         let api: Api<SelfSubjectAccessReview> = Api::all(client(cluster, controller));
@@ -182,7 +182,7 @@ async fn no_controller_touches_leases_of_other_namespaces_or_of_each_other() {
 
 /// Every test cluster that runs a controller has the policy that this test checks.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_test_policy_rejects_controller_pods_with_a_service_account_token() {
+async fn policy_rejects_pods_with_token() {
     let cluster = cluster().await;
     // This cluster has no controller manager to create the ServiceAccount, which Pods need.
     let account = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}}";

@@ -40,7 +40,7 @@ fn cases(table: &str) -> Vec<Case> {
 }
 
 #[test]
-fn every_message_of_a_rule_is_shown_by_a_case() {
+fn every_rule_message_has_case() {
     for (crd, (kind, table)) in crds::all().iter().zip(TABLES) {
         assert_eq!(crd.spec.names.kind, kind);
         let rejections: Vec<String> = cases(table)
@@ -91,7 +91,7 @@ fn collect_messages(value: &Value, messages: &mut BTreeSet<String>) {
 }
 
 #[tokio::test]
-async fn every_case_is_accepted_or_rejected_as_it_says() {
+async fn every_case_has_expected_result() {
     let cluster = cluster().await;
     let client = cluster.client().unwrap();
     let namespace = cluster.temp_namespace("schema").await.unwrap();
@@ -169,7 +169,7 @@ async fn run(
 }
 
 #[tokio::test]
-async fn manifests_for_the_go_operator_are_accepted() {
+async fn go_operator_manifests_are_accepted() {
     let client = cluster().await.client().unwrap();
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat");
     let nested = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/nested");
@@ -197,7 +197,7 @@ async fn manifests_for_the_go_operator_are_accepted() {
 }
 
 #[tokio::test]
-async fn kubectl_get_shows_phase_reason_progress_and_message() {
+async fn kubectl_get_shows_status_columns() {
     let cluster = cluster().await;
     let client = cluster.client().unwrap();
     let namespace = cluster.temp_namespace("schema").await.unwrap();

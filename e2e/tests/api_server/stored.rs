@@ -20,8 +20,9 @@ fn without_rules(schema: &mut Value) {
     }
 }
 
+/// A stored NodeOp that newer rules would reject can still be paused, and gets its status.
 #[tokio::test]
-async fn a_stored_nodeop_that_new_rules_reject_can_be_paused_and_gets_its_status() {
+async fn stored_invalid_node_op_stays_writable() {
     let cluster = cluster().await;
     let client = cluster.client().unwrap();
     let namespace = cluster.temp_namespace("schema").await.unwrap();

@@ -64,7 +64,7 @@ async fn fail(fixture: &Fixture, name: &str, dockerfile: &str, values_from: &Val
 /// A sidecar samples the Pod's emptyDir while the build handles 20 MB and an ISO overlay of 5 MB.
 /// The Dockerfile also checks that `COPY .` of a ConfigMap copies only its files, and that a file
 /// of it can be mounted.
-pub(crate) async fn own_volumes_spare_the_node_s_disk(cluster: &Cluster, fixture: &Fixture) {
+pub(crate) async fn own_volumes_spare_node_disk(cluster: &Cluster, fixture: &Fixture) {
     let name = "own-volumes";
     let context = "{apiVersion: v1, kind: ConfigMap, metadata: {name: context}, data: {motd: hi}}";
     cluster.apply_yaml(context).await.unwrap();

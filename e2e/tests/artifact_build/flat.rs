@@ -49,7 +49,7 @@ root custom-build-artifacts/custom-build.iso
 grep 'Version: 2.0.0' /tmp/root/etc/build-info
 "#;
 
-pub(crate) async fn every_older_manifest_is_built(cluster: &Cluster, fixture: &Fixture) {
+pub(crate) async fn flat_manifests_are_built(cluster: &Cluster, fixture: &Fixture) {
     supply(fixture).await;
     let mut builds = Vec::new();
     for text in MANIFESTS {

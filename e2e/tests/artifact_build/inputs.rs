@@ -9,7 +9,7 @@ use crate::fixture::Fixture;
 use crate::images::{KAIROS, in_registry};
 
 /// They come from an ISO, which must not be among the files.
-pub(crate) async fn files_for_network_boot_keep_owners_and_set_user_id_bits(fixture: &Fixture) {
+pub(crate) async fn netboot_keeps_owners_and_setuid_bits(fixture: &Fixture) {
     let command = "mkdir /files/etc; cd /files/etc; touch owned; chown 7:8 owned; chmod 6755 owned";
     let spec = json!({
         "imageName": KAIROS, "netboot": true,
@@ -32,7 +32,7 @@ test "$(stat -c '%u:%g %a' /tmp/root/etc/owned)" = '7:8 6755'
 }
 
 /// The status includes the tool's output.
-pub(crate) async fn a_registry_without_tls_is_rejected(fixture: &Fixture) {
+pub(crate) async fn registry_without_tls_is_rejected(fixture: &Fixture) {
     let spec = json!({"imageName": in_registry(KAIROS), "iso": true});
     fixture.create("plain", spec).await;
     let status = fixture.end("plain").await;
@@ -43,7 +43,7 @@ pub(crate) async fn a_registry_without_tls_is_rejected(fixture: &Fixture) {
 }
 
 /// A Secret may be created after the artifact. The kubelet reports a missing one only in Events.
-pub(crate) async fn a_missing_secret_is_reported_while_the_build_waits(fixture: &Fixture) {
+pub(crate) async fn build_waits_for_missing_secret(fixture: &Fixture) {
     let spec = json!({"imageName": KAIROS, "iso": true, "cloudConfigRef": {"name": "nowhere"}});
     fixture.create("missing", spec).await;
     let artifacts = fixture.artifacts();

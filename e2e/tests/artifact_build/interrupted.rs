@@ -12,10 +12,7 @@ use crate::images::KAIROS;
 const NAME: &str = "interrupted";
 
 /// The controller must recognize what real kubelets report about the builder Pod.
-pub(crate) async fn a_build_starts_again_after_an_eviction_and_after_a_reboot(
-    fixture: &Fixture,
-    node: &Node,
-) {
+pub(crate) async fn build_restarts_after_eviction_and_reboot(fixture: &Fixture, node: &Node) {
     let spec = json!({
         "imageName": KAIROS, "iso": true,
         "importers": [{"name": "slow", "image": "busybox", "command": ["sleep", "15"]}],

@@ -31,9 +31,9 @@ use site::Load::{FewBuilds, ManyBuilds};
 use site::{own, shared};
 
 #[test]
-fn the_web_ui_builds_receives_and_cancels() {
+fn web_ui_builds_receives_and_cancels() {
     shared(FewBuilds, async |site| {
-        web_ui::the_web_ui_builds_receives_and_cancels(&site.cluster, &site.fixture).await;
+        web_ui::web_ui_builds_receives_and_cancels(&site.cluster, &site.fixture).await;
     });
 }
 
@@ -45,50 +45,45 @@ fn files_are_served() {
 }
 
 #[test]
-fn an_image_is_pushed_with_a_login_over_tls() {
+fn push_uses_login_and_tls() {
     shared(FewBuilds, async |site| {
-        servers::an_image_is_pushed_with_a_login_over_tls(
-            &site.cluster,
-            &site.fixture,
-            site.start_servers().await,
-        )
-        .await;
-    });
-}
-
-#[test]
-fn files_for_network_boot_keep_owners_and_set_user_id_bits() {
-    shared(FewBuilds, async |site| {
-        inputs::files_for_network_boot_keep_owners_and_set_user_id_bits(&site.fixture).await;
-    });
-}
-
-#[test]
-fn a_registry_without_tls_is_rejected() {
-    shared(FewBuilds, async |site| {
-        inputs::a_registry_without_tls_is_rejected(&site.fixture).await;
-    });
-}
-
-#[test]
-fn a_missing_secret_is_reported_while_the_build_waits() {
-    shared(FewBuilds, async |site| {
-        inputs::a_missing_secret_is_reported_while_the_build_waits(&site.fixture).await;
-    });
-}
-
-#[test]
-fn a_build_is_followed_and_its_files_are_downloaded() {
-    shared(FewBuilds, async |site| {
-        plugin::a_build_is_followed_and_its_files_are_downloaded(&site.cluster, &site.fixture)
+        servers::push_uses_login_and_tls(&site.cluster, &site.fixture, site.start_servers().await)
             .await;
     });
 }
 
 #[test]
-fn a_failed_build_fails_the_plugin_with_its_cause() {
+fn netboot_keeps_owners_and_setuid_bits() {
     shared(FewBuilds, async |site| {
-        plugin::a_failed_build_fails_the_plugin_with_its_cause(&site.cluster, &site.fixture).await;
+        inputs::netboot_keeps_owners_and_setuid_bits(&site.fixture).await;
+    });
+}
+
+#[test]
+fn registry_without_tls_is_rejected() {
+    shared(FewBuilds, async |site| {
+        inputs::registry_without_tls_is_rejected(&site.fixture).await;
+    });
+}
+
+#[test]
+fn build_waits_for_missing_secret() {
+    shared(FewBuilds, async |site| {
+        inputs::build_waits_for_missing_secret(&site.fixture).await;
+    });
+}
+
+#[test]
+fn plugin_follows_build_and_downloads() {
+    shared(FewBuilds, async |site| {
+        plugin::plugin_follows_build_and_downloads(&site.cluster, &site.fixture).await;
+    });
+}
+
+#[test]
+fn plugin_reports_failed_build() {
+    shared(FewBuilds, async |site| {
+        plugin::plugin_reports_failed_build(&site.cluster, &site.fixture).await;
     });
 }
 
@@ -100,16 +95,16 @@ fn failures_are_explained_without_secrets() {
 }
 
 #[test]
-fn own_volumes_spare_the_node_s_disk() {
+fn own_volumes_spare_node_disk() {
     shared(FewBuilds, async |site| {
-        dockerfiles::own_volumes_spare_the_node_s_disk(&site.cluster, &site.fixture).await;
+        dockerfiles::own_volumes_spare_node_disk(&site.cluster, &site.fixture).await;
     });
 }
 
 #[test]
-fn every_manifest_is_built() {
+fn nested_manifests_are_built() {
     shared(ManyBuilds, async |site| {
-        manifests::every_manifest_is_built(
+        manifests::nested_manifests_are_built(
             &site.cluster,
             &site.fixture,
             site.start_servers().await,
@@ -119,27 +114,27 @@ fn every_manifest_is_built() {
 }
 
 #[test]
-fn every_older_manifest_is_built() {
+fn flat_manifests_are_built() {
     shared(ManyBuilds, async |site| {
-        flat::every_older_manifest_is_built(&site.cluster, &site.fixture).await;
+        flat::flat_manifests_are_built(&site.cluster, &site.fixture).await;
     });
 }
 
 #[test]
-fn concurrent_builds_each_have_one_system() {
+fn concurrent_builds_have_one_system_each() {
     shared(FewBuilds, async |site| {
         site.with_both_drivers(async |fixture| {
-            outputs::concurrent_builds_each_have_one_system(&site.cluster, fixture).await;
+            outputs::concurrent_builds_have_one_system_each(&site.cluster, fixture).await;
         })
         .await;
     });
 }
 
 #[test]
-fn only_a_current_image_is_reused_or_tagged() {
+fn only_current_image_is_reused_or_tagged() {
     shared(FewBuilds, async |site| {
         site.with_both_drivers(async |fixture| {
-            outputs::only_a_current_image_is_reused_or_tagged(&site.cluster, fixture, &site.nodes)
+            outputs::only_current_image_is_reused_or_tagged(&site.cluster, fixture, &site.nodes)
                 .await;
         })
         .await;
@@ -147,63 +142,49 @@ fn only_a_current_image_is_reused_or_tagged() {
 }
 
 #[test]
-fn a_deleted_build_leaves_nothing_in_its_scratch_volume() {
+fn deleted_build_cleans_scratch_volume() {
     shared(FewBuilds, async |site| {
         site.with_both_drivers(async |fixture| {
-            outputs::a_deleted_build_leaves_nothing_in_its_scratch_volume(fixture).await;
+            outputs::deleted_build_cleans_scratch_volume(fixture).await;
         })
         .await;
     });
 }
 
 #[test]
-fn a_signed_system_is_pushed_and_passes_the_preflight() {
+fn signed_system_passes_preflight() {
     shared(FewBuilds, async |site| {
         site.with_both_drivers(async |fixture| {
-            trusted_boot::a_signed_system_is_pushed_and_passes_the_preflight(fixture, &site.nodes)
-                .await;
+            trusted_boot::signed_system_passes_preflight(fixture, &site.nodes).await;
         })
         .await;
     });
 }
 
 #[test]
-fn a_build_starts_again_after_an_eviction_and_after_a_reboot() {
+fn build_restarts_after_eviction_and_reboot() {
     own(async |site| {
-        interrupted::a_build_starts_again_after_an_eviction_and_after_a_reboot(
-            &site.fixture,
-            site.node(),
-        )
-        .await;
+        interrupted::build_restarts_after_eviction_and_reboot(&site.fixture, site.node()).await;
     });
 }
 
 #[test]
-fn an_edit_of_the_dockerfile_reaches_the_node() {
+fn dockerfile_edit_reaches_node() {
     own(async |site| {
-        upgrade::an_edit_of_the_dockerfile_reaches_the_node(
-            &site.cluster,
-            &site.fixture,
-            &site.nodes,
-        )
-        .await;
+        upgrade::dockerfile_edit_reaches_node(&site.cluster, &site.fixture, &site.nodes).await;
     });
 }
 
 #[test]
-fn an_edit_of_a_thin_image_does_not_repeat_the_conversion() {
+fn thin_image_edit_skips_conversion() {
     shared(FewBuilds, async |site| {
-        recipe::an_edit_of_a_thin_image_does_not_repeat_the_conversion(&site.fixture).await;
+        recipe::thin_image_edit_skips_conversion(&site.fixture).await;
     });
 }
 
 #[test]
-fn published_dockerfiles_are_built_as_docker_builds_them() {
+fn published_dockerfiles_build_as_in_docker() {
     shared(FewBuilds, async |site| {
-        published::published_dockerfiles_are_built_as_docker_builds_them(
-            &site.fixture,
-            &site.nodes,
-        )
-        .await;
+        published::published_dockerfiles_build_as_in_docker(&site.fixture, &site.nodes).await;
     });
 }

@@ -66,7 +66,7 @@ grep kernel /tmp/iso/EFI/kairos/norole.efi
 "#;
 
 /// `certificate` is the corporate CA certificate.
-pub(crate) async fn every_manifest_is_built(
+pub(crate) async fn nested_manifests_are_built(
     cluster: &Cluster,
     fixture: &Fixture,
     certificate: &str,
@@ -101,9 +101,9 @@ pub(crate) async fn every_manifest_is_built(
     let count = builds.len();
     run_all(builds, count).await;
     fixture.read_volumes("read-files", SCRIPT).await;
-    the_options_reach_the_tools(fixture).await;
+    options_reach_tools(fixture).await;
     registry_proxy_and_exporter_are_used(cluster, fixture).await;
-    an_edit_of_the_files_builds_no_image(fixture).await;
+    files_edit_builds_no_image(fixture).await;
 }
 
 /// Creates the objects that the manifests reference but do not define. The builds wait for them.
@@ -161,7 +161,7 @@ async fn is_without_a_node(fixture: &Fixture, name: &str) {
     assert!(is_reported, "{name}: {message}");
 }
 
-async fn the_options_reach_the_tools(fixture: &Fixture) {
+async fn options_reach_tools(fixture: &Fixture) {
     let conversion = "convert-image";
     for (name, step, expected) in [
         (
@@ -183,7 +183,7 @@ async fn the_options_reach_the_tools(fixture: &Fixture) {
 }
 
 /// The image is in the volume, and its sources are the same.
-async fn an_edit_of_the_files_builds_no_image(fixture: &Fixture) {
+async fn files_edit_builds_no_image(fixture: &Fixture) {
     let name = "vanilla-base";
     let edit = json!({"artifacts": {"cloudImage": false, "iso": true}});
     let status = fixture.edit(name, edit).await;

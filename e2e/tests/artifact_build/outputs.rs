@@ -54,7 +54,7 @@ fn scratch_volume(fixture: &Fixture, directory: &str) -> Value {
 }
 
 /// Both builds use one scratch volume. An edit of the formats keeps the digest.
-pub(crate) async fn concurrent_builds_each_have_one_system(cluster: &Cluster, fixture: &Fixture) {
+pub(crate) async fn concurrent_builds_have_one_system_each(cluster: &Cluster, fixture: &Fixture) {
     let namespace = &fixture.namespace;
     for name in ["a", "b"] {
         let config = format!("#cloud-config\nhostname: cloud-config-of-{name}\n");
@@ -103,7 +103,7 @@ pub(crate) async fn concurrent_builds_each_have_one_system(cluster: &Cluster, fi
 }
 
 /// Follows one OSArtifact through a refused push, a moved base image and a wrong bundle.
-pub(crate) async fn only_a_current_image_is_reused_or_tagged(
+pub(crate) async fn only_current_image_is_reused_or_tagged(
     cluster: &Cluster,
     fixture: &Fixture,
     nodes: &RealNodes,
@@ -172,7 +172,7 @@ test -z "$(ls -A /volumes/own-scratch)"
     fixture.read_volumes("read-tags", &script).await;
 }
 
-pub(crate) async fn a_deleted_build_leaves_nothing_in_its_scratch_volume(fixture: &Fixture) {
+pub(crate) async fn deleted_build_cleans_scratch_volume(fixture: &Fixture) {
     let name = "deleted";
     let dockerfile = format!("FROM {KAIROS}\nRUN echo $((6 * 7)) && sleep 600\n");
     let spec = json!({

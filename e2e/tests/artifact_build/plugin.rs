@@ -50,10 +50,7 @@ async fn download_pods(fixture: &Fixture) -> usize {
         .count()
 }
 
-pub(crate) async fn a_build_is_followed_and_its_files_are_downloaded(
-    cluster: &Cluster,
-    fixture: &Fixture,
-) {
+pub(crate) async fn plugin_follows_build_and_downloads(cluster: &Cluster, fixture: &Fixture) {
     fixture
         .create("fetched", json!({"imageName": KAIROS, "iso": true}))
         .await;
@@ -80,10 +77,10 @@ pub(crate) async fn a_build_is_followed_and_its_files_are_downloaded(
         assert_eq!(sha256(&content), file.sha256, "{}", file.file);
     }
     assert_eq!(download_pods(fixture).await, 0);
-    an_interrupted_download_leaves_no_pod(cluster, fixture, &directory.path().join("other")).await;
+    interrupted_download_leaves_no_pod(cluster, fixture, &directory.path().join("other")).await;
 }
 
-async fn an_interrupted_download_leaves_no_pod(
+async fn interrupted_download_leaves_no_pod(
     cluster: &Cluster,
     fixture: &Fixture,
     directory: &Path,
@@ -107,10 +104,7 @@ async fn an_interrupted_download_leaves_no_pod(
     assert_eq!(download_pods(fixture).await, 0);
 }
 
-pub(crate) async fn a_failed_build_fails_the_plugin_with_its_cause(
-    cluster: &Cluster,
-    fixture: &Fixture,
-) {
+pub(crate) async fn plugin_reports_failed_build(cluster: &Cluster, fixture: &Fixture) {
     fixture
         .create(
             "unfetched",

@@ -71,10 +71,7 @@ ARG VERSION=0.1.0
 RUN @MOUNT /convert --version $VERSION
 ";
 
-pub(crate) async fn published_dockerfiles_are_built_as_docker_builds_them(
-    fixture: &Fixture,
-    nodes: &RealNodes,
-) {
+pub(crate) async fn published_dockerfiles_build_as_in_docker(fixture: &Fixture, nodes: &RealNodes) {
     let [_, digest] = ["compiler:1", "ubuntu:pinned"].map(|name| {
         let name = in_registry(&format!("docker.io/library/{name}"));
         nodes.images().put(&name, nodes.busybox().unwrap()).unwrap()

@@ -18,7 +18,7 @@ fn spec(example: &str) -> Value {
     spec
 }
 
-pub(crate) async fn an_edit_of_a_thin_image_does_not_repeat_the_conversion(fixture: &Fixture) {
+pub(crate) async fn thin_image_edit_skips_conversion(fixture: &Fixture) {
     let name = "node-image";
     for (name, example) in [("base-image", BASE), (name, THIN)] {
         fixture.create(name, spec(example)).await;

@@ -127,7 +127,7 @@ pub(crate) async fn is_pushed(cluster: &Cluster, status: &OSArtifactStatus, name
 }
 
 /// Only the build's own volume has the registry's CA certificate.
-pub(crate) async fn an_image_is_pushed_with_a_login_over_tls(
+pub(crate) async fn push_uses_login_and_tls(
     cluster: &Cluster,
     fixture: &Fixture,
     certificate: &str,

@@ -43,15 +43,15 @@ struct Server<'a> {
 /// Installs the file server from `deploy/nginx` and tests it.
 pub(crate) async fn files_are_served(cluster: &Cluster, fixture: &Fixture, node: &Node) {
     let server = install(cluster, fixture, node).await;
-    what_the_readme_s_exporter_uploads_is_downloaded_unchanged(&server).await;
-    uploads_from_outside_are_rejected(&server).await;
-    an_interrupted_upload_leaves_no_half_file(&server).await;
-    the_role_for_copying_suffices_and_shows_no_secret(&server).await;
-    a_volume_that_root_owns_is_explained(&server).await;
+    downloads_match_uploads(&server).await;
+    outside_uploads_are_rejected(&server).await;
+    interrupted_upload_leaves_no_partial_file(&server).await;
+    copy_role_suffices_and_hides_secrets(&server).await;
+    root_owned_volume_is_explained(&server).await;
 }
 
 /// The kubelet does not apply `fsGroup` to a `hostPath` volume.
-async fn a_volume_that_root_owns_is_explained(server: &Server<'_>) {
+async fn root_owned_volume_is_explained(server: &Server<'_>) {
     let mut spec = json!(server.pod().await.spec);
     spec["restartPolicy"] = json!("Never");
     let host_path = json!({"path": "/var/lib/owned-by-root", "type": "DirectoryOrCreate"});
@@ -127,7 +127,7 @@ async fn volume(fixture: &Fixture, node: &Node) {
 }
 
 /// Builds the example, whose exporter uploads the files, and compares the downloads with the build.
-async fn what_the_readme_s_exporter_uploads_is_downloaded_unchanged(server: &Server<'_>) {
+async fn downloads_match_uploads(server: &Server<'_>) {
     let fixture = server.fixture;
     let objects = server.cluster.apply_yaml(UPLOAD).await.unwrap();
     let name = objects[0].name_any();
@@ -170,7 +170,7 @@ fn iso_checksum(status: &OSArtifactStatus) -> String {
 }
 
 /// Anyone who reaches a node could otherwise replace the images that others boot.
-async fn uploads_from_outside_are_rejected(server: &Server<'_>) {
+async fn outside_uploads_are_rejected(server: &Server<'_>) {
     server.put("own.iso", "ours", 4).await;
     let url = format!("{}/own.iso", server.address);
     let call = ["curl", "-fsS", "-X", "PUT", "--data", "theirs", &url];
@@ -180,7 +180,7 @@ async fn uploads_from_outside_are_rejected(server: &Server<'_>) {
 }
 
 /// An interrupted upload must neither create a file nor replace an existing file.
-async fn an_interrupted_upload_leaves_no_half_file(server: &Server<'_>) {
+async fn interrupted_upload_leaves_no_partial_file(server: &Server<'_>) {
     server.put("kept.iso", "whole", 5).await;
     assert_eq!(server.get("kept.iso").await.unwrap(), b"whole");
     for name in ["kept.iso", "half.iso"] {
@@ -240,7 +240,7 @@ impl Server<'_> {
 }
 
 /// `kubectl cp` must work with only the Role from `deploy/nginx`.
-async fn the_role_for_copying_suffices_and_shows_no_secret(server: &Server<'_>) {
+async fn copy_role_suffices_and_hides_secrets(server: &Server<'_>) {
     let cluster = server.cluster;
     let fixture = server.fixture;
     let binding = format!(

@@ -61,10 +61,7 @@ fn base(nodes: &RealNodes) -> Image {
     })
 }
 
-pub(crate) async fn a_signed_system_is_pushed_and_passes_the_preflight(
-    fixture: &Fixture,
-    nodes: &RealNodes,
-) {
+pub(crate) async fn signed_system_passes_preflight(fixture: &Fixture, nodes: &RealNodes) {
     nodes.images().put(&in_registry(BASE), base(nodes)).unwrap();
     let keys = json!({
         "PK.auth": "a", "KEK.auth": "a", "db.auth": "a", "db.pem": "a",

@@ -28,7 +28,7 @@ pub(crate) fn release(version: &str) -> String {
 }
 
 /// The stand-in for kairos-agent installs only the release file, so the Dockerfile changes that.
-pub(crate) async fn an_edit_of_the_dockerfile_reaches_the_node(
+pub(crate) async fn dockerfile_edit_reaches_node(
     cluster: &Cluster,
     fixture: &Fixture,
     nodes: &RealNodes,

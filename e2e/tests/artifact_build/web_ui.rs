@@ -32,7 +32,7 @@ struct WebUi<'a> {
     fixture: &'a Fixture,
 }
 
-pub(crate) async fn the_web_ui_builds_receives_and_cancels(cluster: &Cluster, fixture: &Fixture) {
+pub(crate) async fn web_ui_builds_receives_and_cancels(cluster: &Cluster, fixture: &Fixture) {
     let found = tokio::task::spawn_blocking(|| assets::kairos_binary("auroraboot"));
     let Some(binary) = found.await.unwrap().unwrap() else {
         println!("the web UI is not tested: supply auroraboot with --kairos-tools");
@@ -71,13 +71,9 @@ pub(crate) async fn the_web_ui_builds_receives_and_cancels(cluster: &Cluster, fi
     })
     .await;
     let builds = vec![
-        server
-            .a_build_is_followed_and_its_files_are_received()
-            .boxed_local(),
-        server.a_build_is_canceled().boxed_local(),
-        server
-            .a_build_without_keys_says_what_to_give()
-            .boxed_local(),
+        server.follows_build_and_receives_files().boxed_local(),
+        server.cancels_build().boxed_local(),
+        server.missing_keys_are_explained().boxed_local(),
     ];
     run_all(builds, 3).await;
 }
@@ -118,7 +114,7 @@ impl WebUi<'_> {
         .await
     }
 
-    async fn a_build_is_followed_and_its_files_are_received(&self) {
+    async fn follows_build_and_receives_files(&self) {
         let id = self.start("latest", "iso").await;
         self.shows(&id, "Building").await;
         let files = self.fixture.end_ready(&id).await.artifacts;
@@ -139,7 +135,7 @@ impl WebUi<'_> {
         }
     }
 
-    async fn a_build_is_canceled(&self) {
+    async fn cancels_build(&self) {
         let id = self.start("", "rawDisk").await;
         let artifacts = self.fixture.artifacts();
         let pods = self.fixture.pods();
@@ -160,7 +156,7 @@ impl WebUi<'_> {
     }
 
     /// The pages have no field for the volume with the keys.
-    async fn a_build_without_keys_says_what_to_give(&self) {
+    async fn missing_keys_are_explained(&self) {
         let id = self.start("latest", "uki").await;
         // The server shows no error that comes before it has stored the build.
         let message = self.fixture.end(&id).await.message.unwrap();

@@ -17,7 +17,7 @@ const TAINTS: [&str; 4] = [
 
 /// Every node is a tainted and cordoned control-plane node. The controllers run there too.
 #[tokio::test]
-async fn plain_apply_works_twice_and_delete_leaves_nothing() {
+async fn apply_is_repeatable_and_delete_cleans_up() {
     let fixture = Fixture::new().await;
     let before = fixture.everything().await;
     let taint = ["taint", "nodes", "--all", "--overwrite"];
@@ -69,8 +69,9 @@ async fn plain_apply_works_twice_and_delete_leaves_nothing() {
     fixture.remains(&before, &[]).await;
 }
 
+/// Removing the file server leaves nothing behind.
 #[tokio::test]
-async fn the_file_server_goes_into_any_namespace_and_leaves_nothing() {
+async fn file_server_installs_in_any_namespace() {
     const MADE: [&str; 6] = [
         "configmap/kairos-operator-nginx",
         "service/kairos-operator-nginx",

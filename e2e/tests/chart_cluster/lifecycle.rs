@@ -8,8 +8,9 @@ use serde_json::json;
 
 use crate::fixture::{CRDS, Fixture, older_chart};
 
+/// After the chart is uninstalled, only the CRDs remain.
 #[tokio::test]
-async fn an_operation_outlives_upgrade_and_rollback_and_only_crds_outlive_the_chart() {
+async fn operation_survives_helm_upgrade_and_rollback() {
     let fixture = Fixture::new().await;
     fixture.restricted_namespace().await;
     // Kubernetes creates these objects in every namespace.
@@ -117,7 +118,7 @@ async fn an_operation_outlives_upgrade_and_rollback_and_only_crds_outlive_the_ch
 }
 
 #[tokio::test]
-async fn crds_that_another_client_installed_are_taken_over_on_request() {
+async fn foreign_crds_are_adopted_on_request() {
     let fixture = Fixture::new().await;
     fixture.restricted_namespace().await;
     let crd_file = older_chart().join("templates/crds.yaml");
@@ -142,7 +143,7 @@ async fn crds_that_another_client_installed_are_taken_over_on_request() {
 }
 
 #[tokio::test]
-async fn the_chart_installs_beside_crds_that_were_applied_as_plain_files() {
+async fn chart_installs_beside_applied_crds() {
     let fixture = Fixture::new().await;
     fixture.restricted_namespace().await;
     fixture

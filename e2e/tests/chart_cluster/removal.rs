@@ -39,8 +39,9 @@ async fn start_work(
     (controllers, namespace, work)
 }
 
+/// `helm uninstall` does not wait for operations, and `helm install` continues them.
 #[tokio::test]
-async fn helm_uninstall_does_not_wait_for_operations_and_helm_install_continues_them() {
+async fn helm_reinstall_continues_operations() {
     let fixture = Fixture::new().await;
     fixture.restricted_namespace().await;
     let newer = chart::directory();
@@ -82,8 +83,9 @@ async fn helm_uninstall_does_not_wait_for_operations_and_helm_install_continues_
     nothing_remains(&fixture, namespace, &work).await;
 }
 
+/// `kubectl delete` waits for a drain whose controller is gone. The documented steps end the wait.
 #[tokio::test]
-async fn kubectl_delete_waits_for_a_drain_without_its_controller_and_the_readme_ends_it() {
+async fn kubectl_delete_waits_for_orphaned_drain() {
     let fixture = Fixture::new().await;
     fixture
         .kubectl(&["apply", "-k", "deploy/default"])

@@ -7,7 +7,7 @@ use e2e::chart;
 use crate::fixture::Fixture;
 
 #[tokio::test]
-async fn the_api_server_accepts_all_that_the_chart_can_render() {
+async fn api_server_accepts_all_options() {
     let fixture = Fixture::new().await;
     let monitoring = include_str!("monitoring.yaml");
     fixture.cluster.apply_yaml(monitoring).await.unwrap();

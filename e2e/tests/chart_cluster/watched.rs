@@ -49,7 +49,7 @@ fn node_op(image: &str) -> Value {
 /// Deleting a namespace deletes its Roles and an operation's Job. Only the finalizer keeps the
 /// NodeOp until the controller runs again.
 #[tokio::test]
-async fn in_watched_namespaces_roles_suffice_also_after_one_of_them_is_deleted() {
+async fn roles_suffice_even_after_namespace_deletion() {
     let fixture = Fixture::new().await;
     let [one, two, other] =
         ["one", "two", "other"].map(|name| fixture.cluster.temp_namespace(name));

@@ -56,8 +56,9 @@ async fn with_crds(fixture: &Fixture) -> Shell {
     shell
 }
 
+/// Flux must undo neither the pause from the runbook nor the protection of built files.
 #[tokio::test]
-async fn flux_undoes_neither_the_pause_of_the_runbook_nor_the_protection_of_built_files() {
+async fn flux_keeps_manual_edits() {
     let fixture = Fixture::new().await;
     let shell = with_crds(&fixture).await;
     objects(&shell).await;
@@ -79,7 +80,7 @@ async fn flux_undoes_neither_the_pause_of_the_runbook_nor_the_protection_of_buil
 
 /// Flux has no default namespace, and that of our Argo CD example is the operator's own.
 #[tokio::test]
-async fn every_example_applies_on_the_server_without_a_default_namespace() {
+async fn examples_apply_without_default_namespace() {
     let fixture = Fixture::new().await;
     let script = r#"kubectl config view --raw --flatten > kubeconfig
 export KUBECONFIG=kubeconfig

@@ -95,40 +95,40 @@ const OTHER_PAGES: &[&str] = &[
 const ELSEWHERE: [(&str, &str); 9] = [
     (
         "helm install kairos-operator charts/kairos-operator --set artifact.enabled=false",
-        "the_readme_installs_the_crds_and_three_controllers_that_kube_prometheus_stack_finds",
+        "readme_installs_crds_and_monitored_controllers",
     ),
     (
         "kubectl apply -f deploy/crds",
-        "the_chart_installs_beside_crds_that_were_applied_as_plain_files",
+        "chart_installs_beside_applied_crds",
     ),
     (
         "helm install kairos-operator oci://",
-        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+        "released_chart_and_manifest_install_operator",
     ),
     (
         "helm upgrade kairos-operator oci://",
-        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+        "released_chart_and_manifest_install_operator",
     ),
     (
         "kubectl apply -f install.yaml",
-        "the_chart_and_the_manifest_of_a_release_install_the_operator",
+        "released_chart_and_manifest_install_operator",
     ),
     (
         "kubectl apply -k deploy/default",
-        "plain_apply_works_twice_and_delete_leaves_nothing",
+        "apply_is_repeatable_and_delete_cleans_up",
     ),
     (
         "kubectl delete -k deploy/default",
-        "kubectl_delete_waits_for_a_drain_without_its_controller_and_the_readme_ends_it",
+        "kubectl_delete_waits_for_orphaned_drain",
     ),
     (
         "helm install kairos-operator charts/kairos-operator --namespace kairos-operator \
          --create-namespace --take-ownership",
-        "crds_that_another_client_installed_are_taken_over_on_request",
+        "foreign_crds_are_adopted_on_request",
     ),
     (
         "kubectl delete --cascade=foreground",
-        "deleting_a_node_op_ends_its_jobs",
+        "deleting_node_op_ends_jobs",
     ),
 ];
 const NAMESPACE: &str = "default";
@@ -139,7 +139,7 @@ const WAIT_FOR_SCHEMAS: &str = "for kind in nodeop nodeopupgrade osartifact; do
 done";
 
 #[tokio::test]
-async fn every_command_and_manifest_of_the_documents_works() {
+async fn documented_commands_and_manifests_work() {
     let fixture = Fixture::new().await;
     // docs/monitoring.md switches the alerts on, docs/many-clusters.md has manifests of Flux,
     // Argo CD and k3s, and docs/recipes.md has one of Kyverno.
@@ -229,8 +229,9 @@ async fn every_command_and_manifest_of_the_documents_works() {
     assert!(tried > 80, "only {tried} pieces were found");
 }
 
+/// The README installs three controllers, and kube-prometheus-stack has to find them.
 #[tokio::test]
-async fn the_readme_installs_the_crds_and_three_controllers_that_kube_prometheus_stack_finds() {
+async fn readme_installs_crds_and_monitored_controllers() {
     let fixture = Fixture::new().await;
     let monitoring = include_str!("../chart_cluster/monitoring.yaml");
     fixture.cluster.apply_yaml(monitoring).await.unwrap();
@@ -393,7 +394,7 @@ async fn fill_placeholders(fixture: &Fixture, commands: &str) -> String {
 }
 
 #[test]
-fn the_examples_in_the_pages_are_those_in_deploy() {
+fn documented_examples_match_deploy() {
     for (page, example) in [
         ("README.md", "nodeopupgrade"),
         ("README.md", "nodeop"),
@@ -452,7 +453,7 @@ fn no_page_is_left_out() {
 }
 
 #[test]
-fn each_command_that_another_test_runs_names_an_existing_test() {
+fn delegated_commands_name_existing_tests() {
     let mut sources = include_str!("../node_release.rs").to_owned();
     for directory in ["chart_cluster", "chart_documents", "kwok_nodeop"] {
         for entry in std::fs::read_dir(chart::root().join("e2e/tests").join(directory)).unwrap() {

@@ -40,8 +40,9 @@ const CONTROLLERS: [(&str, &str); 4] = [
     ("node-labeller", "--detect-image=detect"),
 ];
 
+/// Nothing may run twice.
 #[tokio::test]
-async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twice() {
+async fn migrates_from_go_operator_and_back() {
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
     // The Go operator is installed twice here, so that the commands for both kinds of installation
@@ -99,7 +100,7 @@ async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twic
         }
     }
     assert!(running.is_empty(), "the page does not remove this operator");
-    only_the_artifact_is_left(&shell).await;
+    assert_only_artifact_is_left(&shell).await;
     assert!(!fixture.knows_verify().await, "the CRDs are still ours");
     // The Go operator is installed again, so this covers the procedure without Helm.
     let kustomize = "kubectl apply -k deploy/default";
@@ -108,7 +109,7 @@ async fn the_migration_from_the_go_operator_and_back_works_and_runs_nothing_twic
     let page = std::fs::read_to_string(chart::root().join(FROM_GO_OPERATOR)).unwrap();
     assert!(page.contains(REMOVE), "the page has another command");
     shell.run(FROM_GO_OPERATOR, REMOVE).await;
-    only_the_artifact_is_left(&shell).await;
+    assert_only_artifact_is_left(&shell).await;
     shell.run(FROM_GO_OPERATOR, kustomize).await;
 }
 
@@ -134,14 +135,14 @@ async fn is_ready_for_this_operator(fixture: &Fixture, shell: &Shell) {
     assert_eq!(shell.run("check", concurrency).await.trim(), "1");
 }
 
-async fn only_the_artifact_is_left(shell: &Shell) {
+async fn assert_only_artifact_is_left(shell: &Shell) {
     let list = "kubectl get nodeopupgrades,nodeops,osartifacts --all-namespaces -o name";
     let left = shell.run("the end", list).await;
     assert_eq!(left.trim(), "osartifact.build.kairos.io/built");
 }
 
 #[tokio::test]
-async fn the_migration_from_system_upgrade_controller_works() {
+async fn migrates_from_system_upgrade_controller() {
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
     // Another test runs the commands of the page that the last step names.

@@ -73,7 +73,7 @@ pub(crate) fn commands_of_notes(notes: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn blocks_and_commands_within_sentences_are_found_in_their_order() {
+fn finds_blocks_and_inline_commands_in_order() {
     let page = "Do `kubectl get pods -A` or `kubectl drain`, not `rm x`.\n\
                 \n  ```console\n  $ kubectl get nodes\n  NAME\n  ```\n\
                 ```yaml\na: 1\n```\n```sh\nhelm list |\n  cat\n```\n";

@@ -14,7 +14,7 @@ const PAGE: &str = include_str!("../../../docs/registries.md");
 const REGISTRY: &str = "registry.example.com/kairos";
 
 #[test]
-fn the_command_for_clusters_without_internet_prints_every_image_of_the_controllers() {
+fn air_gap_command_prints_every_image() {
     let printed = printed();
     let registry = format!("--set=image.registry={REGISTRY}");
     // With watched namespaces, the chart also writes the image of the node agent.
@@ -85,7 +85,7 @@ fn flags(container: &Value) -> Vec<String> {
 }
 
 #[test]
-fn one_value_sets_the_tag_of_every_image_of_the_operator() {
+fn one_value_sets_every_image_tag() {
     let rendered = render(&[
         &format!("--set=image.registry={REGISTRY}"),
         "--set=image.tag=build-2",

@@ -31,7 +31,7 @@ fn copy() -> TempDir {
 
 /// Users who have no checkout apply it from a URL.
 #[test]
-fn a_git_url_gives_the_same_as_a_checkout() {
+fn git_url_matches_checkout() {
     let directory = copy();
     let root = directory.path().to_str().unwrap();
     for args in [
@@ -47,7 +47,7 @@ fn a_git_url_gives_the_same_as_a_checkout() {
 }
 
 #[test]
-fn an_image_that_is_set_reaches_the_pods_that_a_controller_makes() {
+fn image_override_reaches_created_pods() {
     let directory = copy();
     let default = directory.path().join("deploy/default");
     let path = default.join("kustomization.yaml");

@@ -40,7 +40,7 @@ fn every_option_has_its_effect() {
 }
 
 #[test]
-fn common_labels_are_on_every_object_and_pod() {
+fn common_labels_reach_objects_and_pods() {
     for document in documents(&render(&[&all_options()])) {
         let pod = document.pointer("/spec/template/metadata");
         for metadata in [&document["metadata"]].into_iter().chain(pod) {
@@ -51,7 +51,7 @@ fn common_labels_are_on_every_object_and_pod() {
 }
 
 #[test]
-fn every_object_and_pod_has_the_version_of_its_image() {
+fn version_label_matches_image() {
     // A tag may be longer than a label, which must not end with a dash.
     let long = "1".repeat(62);
     let tags = format!("--set-string=image.tag={long}-amd64,upgrade.image.tag=v9");
@@ -67,7 +67,7 @@ fn every_object_and_pod_has_the_version_of_its_image() {
 }
 
 #[test]
-fn the_names_of_cluster_wide_objects_start_with_kairos() {
+fn cluster_wide_names_start_with_kairos() {
     for document in documents(&render(&["--set=userRole=true"])) {
         let metadata = &document["metadata"];
         let name = metadata["name"].as_str().unwrap();
@@ -80,7 +80,7 @@ fn the_names_of_cluster_wide_objects_start_with_kairos() {
 
 /// Flux rejects a manifest with a duplicate key, and so does `documents`.
 #[test]
-fn labels_that_the_chart_also_sets_are_merged_and_selectors_keep_matching() {
+fn duplicate_labels_merge_and_selectors_match() {
     const NAME: &str = "app.kubernetes.io/name";
     let labels = serde_json::json!({
         NAME: "mine",
@@ -114,7 +114,7 @@ fn labels_that_the_chart_also_sets_are_merged_and_selectors_keep_matching() {
 }
 
 #[test]
-fn the_metadata_of_the_chart_lists_its_crds() {
+fn chart_metadata_lists_crds() {
     let text = fs::read_to_string(chart::directory().join("Chart.yaml")).unwrap();
     let annotation = documents(&text)[0]["annotations"]["artifacthub.io/crds"].clone();
     let listed: Vec<Value> = serde_saphyr::from_str(annotation.as_str().unwrap()).unwrap();
@@ -145,7 +145,7 @@ fn helm_lint_reports_no_problem() {
 }
 
 #[test]
-fn a_misspelled_or_wrong_value_is_rejected_by_its_name() {
+fn invalid_value_is_rejected_by_name() {
     for (wrong, named) in [
         ("nodeOp.enabled=false", "nodeOp"),
         ("nodeop.enable=false", "enable"),
@@ -185,7 +185,7 @@ fn a_misspelled_or_wrong_value_is_rejected_by_its_name() {
 }
 
 #[test]
-fn crds_are_rendered_as_they_are_and_kept() {
+fn crds_are_rendered_unchanged_and_kept() {
     let rendered = chart::template(&[]).unwrap();
     let mut found = 0;
     for entry in fs::read_dir(chart::directory().join("files/crds")).unwrap() {
@@ -200,7 +200,7 @@ fn crds_are_rendered_as_they_are_and_kept() {
 }
 
 #[test]
-fn with_watched_namespaces_no_permission_to_create_pods_or_jobs_is_cluster_wide() {
+fn watched_namespaces_confine_pod_and_job_creation() {
     let mut roles = 0;
     for document in documents(&render(&[&all_options()])) {
         let kind = document["kind"].as_str().unwrap_or_default();
@@ -232,7 +232,7 @@ fn with_watched_namespaces_no_permission_to_create_pods_or_jobs_is_cluster_wide(
 
 /// In YAML, a plain `no` is false and a plain `2024` is a number.
 #[test]
-fn the_name_of_a_watched_namespace_is_always_a_text() {
+fn watched_namespace_is_always_string() {
     let rendered = render(&["--set-json", r#"watchNamespaces=["no", "2024"]"#]);
     let mut found = 0;
     for document in documents(&rendered) {
@@ -249,7 +249,7 @@ fn the_name_of_a_watched_namespace_is_always_a_text() {
 }
 
 #[test]
-fn the_kustomize_components_are_what_the_chart_renders() {
+fn kustomize_components_match_chart() {
     let components = chart::components().unwrap();
     for (path, content) in &components {
         let committed = fs::read_to_string(chart::root().join(path)).unwrap_or_default();

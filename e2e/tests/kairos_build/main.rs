@@ -73,7 +73,7 @@ is_release /tmp/release
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_debian_system_becomes_an_iso_a_disk_and_files_for_network_boot() {
+async fn debian_becomes_iso_disk_and_netboot() {
     let spec = NodeSpec::new(NODE).loop_devices();
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[spec]).await.unwrap();
     let store = nodes.images().clone();

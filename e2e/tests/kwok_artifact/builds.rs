@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::{SHA256, World, build, cluster, message, phase, report, volume};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_is_followed_to_its_files_and_an_edit_restarts_it() {
+async fn build_reports_files_and_restarts_on_edit() {
     let world = World::new(cluster().await, "build").await;
     volume(&world).await;
     build(&world, "{imageName: a, iso: true}").await;
@@ -71,8 +71,9 @@ async fn a_build_is_followed_to_its_files_and_an_edit_restarts_it() {
     );
 }
 
+/// The PVC is replaced when its storage class is corrected.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unbound_claim_is_explained_and_replaced_when_its_storage_class_is_corrected() {
+async fn unbound_pvc_is_explained_and_replaced() {
     let world = World::new(cluster().await, "unbound").await;
     build(&world, "{imageName: a, iso: true}").await;
     let edit = json!({"volume": {"storageClassName": "misspelled"}});
@@ -92,7 +93,7 @@ async fn an_unbound_claim_is_explained_and_replaced_when_its_storage_class_is_co
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_documented_wait_command_also_returns_when_the_build_fails() {
+async fn documented_wait_returns_on_failure() {
     let world = World::new(cluster().await, "fails").await;
     build(&world, "{imageName: 'not a reference', iso: true}").await;
     let wait = [
@@ -107,7 +108,7 @@ async fn the_documented_wait_command_also_returns_when_the_build_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_pod_is_retried_and_a_deleted_one_is_replaced() {
+async fn rejected_or_deleted_pod_is_recreated() {
     let world = World::new(cluster().await, "security").await;
     volume(&world).await;
     world.pod_security("baseline").await;
@@ -141,7 +142,7 @@ async fn a_rejected_pod_is_retried_and_a_deleted_one_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kubectl_argo_cd_and_flux_show_each_state_of_a_build_as_documented() {
+async fn gitops_tools_show_documented_build_states() {
     let mut table = Table::for_builds();
     let world = World::new(cluster().await, "gitops").await;
     volume(&world).await;

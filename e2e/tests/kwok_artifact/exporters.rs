@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::{World, build, cluster, message, phase, report, volume};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ready_waits_for_every_exporter_and_a_claim_that_is_to_be_kept_outlives_the_artifact() {
+async fn ready_awaits_exporters_and_kept_pvc_survives() {
     let world = World::new(cluster().await, "export").await;
     volume(&world).await;
     let spec = "{imageName: a, iso: true, exporters: [
@@ -49,8 +49,9 @@ async fn ready_waits_for_every_exporter_and_a_claim_that_is_to_be_kept_outlives_
     assert_eq!(kept.metadata.deletion_timestamp, None);
 }
 
+/// The Job is left alone and reported. The exporter runs when the Job is gone.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_is_not_ours_is_left_alone_and_reported_and_the_exporter_runs_when_it_is_gone() {
+async fn foreign_job_delays_exporter() {
     let world = World::new(cluster().await, "taken").await;
     volume(&world).await;
     let pod = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "hangs"}]});

@@ -26,8 +26,9 @@ async fn wait_until_leader(client: &Client, who: &str) {
     .await;
 }
 
+/// The leader is paused, and continues after another process has become the leader.
 #[tokio::test]
-async fn a_paused_leader_that_continues_beside_a_new_leader_does_nothing_twice() {
+async fn resumed_old_leader_does_nothing_twice() {
     let cluster = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes(0)

@@ -91,7 +91,7 @@ async fn restart(cluster: &Cluster, victims: &[Victim], running: &mut [ProcessHa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killing_a_controller_between_two_writes_does_not_change_the_result() {
+async fn kill_between_writes_keeps_result() {
     let cluster = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes_with(1, |_| chosen_node())

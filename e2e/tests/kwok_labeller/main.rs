@@ -55,8 +55,9 @@ async fn until_labeled(nodes: &Api<Node>, pods: &Api<Pod>, wanted: usize, max_po
     assert!(labeled.await, "not {wanted} nodes are labeled in time");
 }
 
+/// The nodes join at once, only a few Pods may run at a time, and the labeller is killed midway.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_join_at_once_are_labeled_once_each_with_few_pods_and_a_kill_in_between() {
+async fn joining_nodes_are_labeled_once_each() {
     let cluster = Cluster::builder()
         .simulated_nodes(0)
         .stages(include_str!("stages.yaml"))

@@ -9,8 +9,9 @@ use serde_json::json;
 
 use crate::{World, cluster};
 
+/// The upgrade covers both the active and the recovery system, and still runs only one Job.
 #[tokio::test]
-async fn an_upgrade_of_both_systems_runs_one_job_whose_failure_is_only_a_warning() {
+async fn job_runs_once_and_failure_only_warns() {
     let world = World::new(cluster().await, "post").await;
     let node = &world.nodes(1, &[]).await[0];
     let cron_job = format!(

@@ -185,7 +185,7 @@ async fn after_bad_image(name: &str, remedy: impl AsyncFnOnce(&Machines, &str)) 
 }
 
 #[tokio::test]
-async fn the_rollback_of_the_failed_node_restores_the_application() {
+async fn rollback_restores_application() {
     after_bad_image("rolled-back", async |machines, failed| {
         machines.follow("rollback NODE", failed).await;
     })
@@ -193,7 +193,7 @@ async fn the_rollback_of_the_failed_node_restores_the_application() {
 }
 
 #[tokio::test]
-async fn a_fixed_image_reaches_all_nodes_and_restores_the_application() {
+async fn fixed_image_restores_application() {
     after_bad_image("fixed", async |machines, failed| {
         machines.follow("upgrade IMAGE --detach", failed).await;
         machines.wait_for(UpgradePhase::Completed).await;

@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::Pod;
 use crate::{World, cluster, start_cluster};
 
 #[tokio::test]
-async fn every_matching_node_gets_exactly_one_job_and_the_operation_completes() {
+async fn each_matching_node_gets_one_job() {
     let world = World::new(cluster().await, "all").await;
     let nodes = world.nodes(10, &[]).await;
     world.node_op("op", "command: [run]").await;
@@ -43,8 +43,9 @@ async fn every_matching_node_gets_exactly_one_job_and_the_operation_completes() 
     assert!(world.get("op").await.metadata.finalizers.is_none());
 }
 
+/// Each node takes one Job, and little more than one request.
 #[tokio::test]
-async fn a_plain_operation_takes_one_job_and_little_more_than_one_request_for_each_node() {
+async fn plain_operation_needs_few_requests() {
     // Not the shared cluster: an operation of another test that disrupts a node lists the Jobs in
     // each namespace with a NodeOp, and those requests would count here.
     let world = World::new(&start_cluster().await, "cost").await;
@@ -92,7 +93,7 @@ fn count(number: usize) -> f64 {
 }
 
 #[tokio::test]
-async fn kubectl_wait_returns_when_an_operation_is_complete_or_has_failed() {
+async fn kubectl_wait_returns_on_completion_or_failure() {
     let world = World::new(cluster().await, "wait").await;
     world.nodes(1, &[]).await;
     world.node_op("good", "command: [run]\nimage: slow").await;
@@ -120,7 +121,7 @@ async fn kubectl_wait_returns_when_an_operation_is_complete_or_has_failed() {
 }
 
 #[tokio::test]
-async fn before_the_first_node_one_job_of_a_cron_job_has_to_succeed() {
+async fn first_node_waits_for_pre_rollout_job() {
     let world = World::new(cluster().await, "before").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\nbeforeFirstNode: {cronJob: backup}";
@@ -168,8 +169,9 @@ spec:
     assert_eq!(world.created("jobs"), 4, "one for each operation and node");
 }
 
+/// A condition reports that the namespace rejects privileged Pods, before any node is touched.
 #[tokio::test]
-async fn a_namespace_that_rejects_privileged_pods_is_a_condition_before_any_node_is_touched() {
+async fn pod_security_rejection_is_reported_early() {
     let world = World::new(cluster().await, "guarded").await;
     world.nodes(2, &[]).await;
     world.pod_security("baseline").await;
@@ -189,7 +191,7 @@ async fn a_namespace_that_rejects_privileged_pods_is_a_condition_before_any_node
 /// Another client deletes one node's Job after its result, and another node's Job before its
 /// result.
 #[tokio::test]
-async fn a_deleted_job_is_never_made_again_and_matters_only_before_its_result() {
+async fn deleted_job_is_never_recreated() {
     let world = World::new(cluster().await, "job-gone").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\nimage: hangs\nconcurrency: 1";
@@ -215,8 +217,9 @@ async fn a_deleted_job_is_never_made_again_and_matters_only_before_its_result() 
     assert_eq!(world.created("jobs"), 2);
 }
 
+/// Afterwards, the command must not be able to run.
 #[tokio::test]
-async fn an_image_that_does_not_exist_ends_the_operation_and_its_command_can_never_run() {
+async fn missing_image_ends_operation() {
     let world = World::new(cluster().await, "pull").await;
     let nodes = world.nodes(3, &[]).await;
     let spec = "command: [run]\nimage: unpullable\nconcurrency: 1";
@@ -233,7 +236,7 @@ async fn an_image_that_does_not_exist_ends_the_operation_and_its_command_can_nev
 }
 
 #[tokio::test]
-async fn node_ops_of_one_name_in_two_namespaces_do_not_see_each_other() {
+async fn same_name_in_two_namespaces_is_independent() {
     let here = World::new(cluster().await, "here").await;
     let there = World::new(cluster().await, "there").await;
     here.nodes(1, &[]).await;

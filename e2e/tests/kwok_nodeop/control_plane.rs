@@ -9,7 +9,7 @@ use crate::{World, cluster};
 const CONTROL_PLANE: (&str, &str) = ("node-role.kubernetes.io/control-plane", "");
 
 #[tokio::test]
-async fn control_plane_nodes_are_disrupted_one_at_a_time_and_only_while_the_others_are_ready() {
+async fn disrupts_one_node_while_others_are_ready() {
     let world = World::new(cluster().await, "control").await;
     let nodes = world.nodes(2, &[CONTROL_PLANE]).await;
     // The simulator may still write to a new node, and would make it Ready again. So this one is

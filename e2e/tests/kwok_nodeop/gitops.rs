@@ -39,7 +39,7 @@ async fn check_edit(table: &mut Table, world: &World) {
 }
 
 #[tokio::test]
-async fn kubectl_argo_cd_and_flux_show_each_state_of_an_operation_as_documented() {
+async fn tools_show_documented_operation_states() {
     let mut table = Table::for_operations();
     let world = World::new(cluster().await, "gitops").await;
     let nodes = world.nodes(1, &[]).await;
@@ -118,7 +118,7 @@ async fn fall_back(world: &World) {
 }
 
 #[tokio::test]
-async fn the_example_for_git_runs_again_only_when_its_script_changes() {
+async fn example_reruns_only_when_script_changes() {
     let world = World::new(cluster().await, "from-git").await;
     world.nodes(1, &[]).await;
     let directory = tempfile::tempdir().unwrap();

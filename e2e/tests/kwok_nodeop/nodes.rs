@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::{World, cluster};
 
 #[tokio::test]
-async fn a_cordon_precedes_the_command_and_ends_with_it_in_two_patches_of_the_node() {
+async fn cordon_surrounds_command_in_two_patches() {
     let world = World::new(cluster().await, "cordon").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\nimage: hangs\ncordon: true";
@@ -38,7 +38,7 @@ async fn a_cordon_precedes_the_command_and_ends_with_it_in_two_patches_of_the_no
 }
 
 #[tokio::test]
-async fn an_administrators_cordon_is_kept() {
+async fn administrator_cordon_is_kept() {
     let world = World::new(cluster().await, "human").await;
     let nodes = world.nodes(1, &[]).await;
     let cordon = json!({"spec": {"unschedulable": true}});
@@ -52,7 +52,7 @@ async fn an_administrators_cordon_is_kept() {
 }
 
 #[tokio::test]
-async fn a_failed_operation_that_is_deleted_removes_its_cordons() {
+async fn deleting_failed_operation_removes_cordons() {
     let world = World::new(cluster().await, "swept").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\nimage: fails\nbackoffLimit: 0\ncordon: true";
@@ -64,7 +64,7 @@ async fn a_failed_operation_that_is_deleted_removes_its_cordons() {
 }
 
 #[tokio::test]
-async fn deleting_a_node_op_ends_its_jobs() {
+async fn deleting_node_op_ends_jobs() {
     let world = World::new(cluster().await, "deleted").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\nimage: hangs\nrebootOnSuccess: true\nconcurrency: 0";
@@ -84,8 +84,9 @@ async fn deleting_a_node_op_ends_its_jobs() {
         .await;
 }
 
+/// A reboot counts only when the node is Ready with a new boot ID.
 #[tokio::test]
-async fn nodes_reboot_one_after_the_other_and_each_proves_it_by_a_new_boot_and_ready() {
+async fn nodes_reboot_one_at_a_time() {
     let world = World::new(cluster().await, "reboot").await;
     let nodes = world.nodes(2, &[]).await;
     let spec = "command: [run]\ncordon: true\nrebootOnSuccess: true\nconcurrency: 1";
@@ -116,8 +117,9 @@ async fn nodes_reboot_one_after_the_other_and_each_proves_it_by_a_new_boot_and_r
     assert_eq!(world.created("jobs"), 2);
 }
 
+/// The names have 253 characters, and differ only at their end.
 #[tokio::test]
-async fn names_of_253_characters_that_differ_only_at_their_end_are_kept_apart() {
+async fn longest_names_stay_distinct() {
     let world = World::new(cluster().await, "long").await;
     let part = format!(".{}", "n".repeat(61));
     let name = format!("{}{}", world.name(), part.repeat(4));
@@ -139,7 +141,7 @@ async fn names_of_253_characters_that_differ_only_at_their_end_are_kept_apart() 
 
 /// Both Pods have a PVC, and the second node admits only the volume without node affinity.
 #[tokio::test]
-async fn a_pod_with_a_local_volume_is_not_evicted_before_a_reboot() {
+async fn pod_with_local_volume_is_not_evicted() {
     let world = World::new(cluster().await, "volume").await;
     let nodes = world.nodes(2, &[]).await;
     let node = &nodes[0];
@@ -190,7 +192,7 @@ async fn a_pod_with_a_local_volume_is_not_evicted_before_a_reboot() {
 /// The PDB requires two Ready Pods, and its third Pod is unschedulable. A static Pod is unaffected
 /// by it.
 #[tokio::test]
-async fn a_blocking_pdb_is_reported_and_the_drain_ends_when_it_allows() {
+async fn drain_reports_and_awaits_blocking_pdb() {
     let world = World::new(cluster().await, "pdb").await;
     let node = world.nodes(1, &[]).await.remove(0);
     let containers = json!([{"name": "main", "image": "hangs"}]);

@@ -65,7 +65,7 @@ async fn expect(world: &World, line: &str, code: i32, expected: &str) -> String 
 }
 
 #[tokio::test]
-async fn a_command_runs_on_each_node_and_leaves_nothing_behind() {
+async fn command_runs_everywhere_and_cleans_up() {
     let world = World::new(cluster().await, "plugin-run").await;
     world.nodes(3, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
@@ -94,7 +94,7 @@ async fn a_command_runs_on_each_node_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
+async fn interrupt_stops_command_unless_kept() {
     let world = World::new(cluster().await, "plugin-interrupt").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
@@ -128,7 +128,7 @@ async fn an_interrupted_command_is_stopped_unless_it_is_to_be_kept() {
 }
 
 #[tokio::test]
-async fn the_status_names_the_step_of_each_node_and_a_pause() {
+async fn status_shows_steps_and_pause() {
     let world = World::new(cluster().await, "plugin-status").await;
     let nodes = world.nodes(2, &[("kairos.io/release", "v4.1.2")]).await;
     let spec = "{command: [run], image: hangs, concurrency: 1}";
@@ -190,7 +190,7 @@ async fn watch_on_terminal(world: &World, variables: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_watch_redraws_a_table_on_a_terminal_and_logs_timestamped_lines_to_a_pipe() {
+async fn watch_redraws_terminal_and_logs_to_pipe() {
     const ERASE_LINE: &str = "\u{1b}[2K";
     const GREEN: &str = "\u{1b}[32m";
     let world = World::new(cluster().await, "plugin-watch").await;
@@ -217,7 +217,7 @@ async fn a_watch_redraws_a_table_on_a_terminal_and_logs_timestamped_lines_to_a_p
 }
 
 #[tokio::test]
-async fn kubectl_completes_names_through_the_script_that_the_plugin_prints() {
+async fn completion_script_completes_names() {
     let world = World::new(cluster().await, "plugin-complete").await;
     let nodes = world.nodes(1, &[]).await;
     world.node_op("op", "{command: [run]}").await;
@@ -248,7 +248,7 @@ async fn kubectl_completes_names_through_the_script_that_the_plugin_prints() {
 }
 
 #[tokio::test]
-async fn a_node_that_a_failure_has_left_cordoned_is_schedulable_again_after_its_rollback() {
+async fn rollback_uncordons_failed_node() {
     let world = World::new(cluster().await, "plugin-rollback").await;
     let nodes = world.nodes(2, &[]).await;
     let fails = "command: [run]\nimage: fails\nbackoffLimit: 0\ncordon: true\nstopOnFailure: true";
@@ -272,7 +272,7 @@ async fn a_node_that_a_failure_has_left_cordoned_is_schedulable_again_after_its_
 }
 
 #[tokio::test]
-async fn a_preview_shows_the_nodes_of_an_upgrade_and_leaves_nothing_behind() {
+async fn preview_shows_nodes_and_cleans_up() {
     let world = World::new(cluster().await, "plugin-preview").await;
     let nodes = world.nodes(2, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
@@ -293,7 +293,7 @@ async fn a_preview_shows_the_nodes_of_an_upgrade_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_preview_says_what_it_waits_for_and_why_an_image_cannot_be_pulled() {
+async fn preview_explains_waits_and_pull_errors() {
     let world = World::new(cluster().await, "plugin-no-image").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
@@ -316,7 +316,7 @@ async fn a_preview_says_what_it_waits_for_and_why_an_image_cannot_be_pulled() {
 }
 
 #[tokio::test]
-async fn the_status_says_that_a_failed_command_is_retried() {
+async fn status_shows_command_retry() {
     let world = World::new(cluster().await, "plugin-retries").await;
     world.nodes(1, &[]).await;
     world.node_op("op", "{command: [run], image: fails}").await;
@@ -329,7 +329,7 @@ async fn the_status_says_that_a_failed_command_is_retried() {
 }
 
 #[tokio::test]
-async fn a_retried_command_runs_on_the_nodes_that_failed_whatever_their_labels_are() {
+async fn retry_selects_failed_nodes_despite_labels() {
     let world = World::new(cluster().await, "plugin-retry").await;
     let nodes = world.nodes(2, &[]).await;
     let fails =
@@ -351,7 +351,7 @@ async fn a_retried_command_runs_on_the_nodes_that_failed_whatever_their_labels_a
 }
 
 #[tokio::test]
-async fn the_logs_of_an_operation_are_those_of_its_own_pods() {
+async fn logs_come_from_own_pods() {
     let world = World::new(cluster().await, "plugin-logs").await;
     let nodes = world.nodes(1, &[]).await;
     let container = json!({"name": "nodeop", "image": "hangs"});
@@ -380,7 +380,7 @@ async fn the_logs_of_an_operation_are_those_of_its_own_pods() {
 }
 
 #[tokio::test]
-async fn a_user_without_permissions_is_shown_a_role_that_suffices() {
+async fn forbidden_user_is_shown_sufficient_role() {
     let world = World::new(cluster().await, "plugin-rbac").await;
     world.nodes(1, &[]).await;
     world.kubectl(&["create", "serviceaccount", "ann"]).await;
@@ -416,8 +416,9 @@ async fn a_user_without_permissions_is_shown_a_role_that_suffices() {
     assert_eq!(output.code, Some(0), "{output:?}");
 }
 
+/// The check passes once it has the permission that its message names.
 #[tokio::test]
-async fn a_health_check_passes_with_the_permission_that_its_message_names() {
+async fn health_check_names_missing_permission() {
     let world = World::new(cluster().await, "plugin-health").await;
     world.nodes(1, &[]).await;
     let spec = format!(
@@ -457,7 +458,7 @@ healthChecks:
 }
 
 #[tokio::test]
-async fn a_controller_that_is_not_installed_is_named_with_its_helm_value() {
+async fn missing_controller_is_named_with_helm_value() {
     const EXPECTED: &str = "warning: the artifact-controller is not installed. Install it with \
                             the Helm value artifact.enabled=true.";
     let world = World::new(cluster().await, "plugin-missing").await;
@@ -480,7 +481,7 @@ async fn a_controller_that_is_not_installed_is_named_with_its_helm_value() {
 }
 
 #[tokio::test]
-async fn one_upgrade_is_created_previewed_and_repaired_by_the_same_command() {
+async fn one_command_creates_previews_and_repairs_upgrade() {
     const FIXED: &str = "registry.example.com/kairos:v3";
     let world = World::new(cluster().await, "plugin-edit").await;
     let nodes = world.nodes(1, &[]).await;
@@ -546,7 +547,7 @@ async fn one_upgrade_is_created_previewed_and_repaired_by_the_same_command() {
 }
 
 #[tokio::test]
-async fn no_second_upgrade_is_created_beside_that_of_the_cluster() {
+async fn second_upgrade_is_not_created() {
     let own = World::new(cluster().await, "plugin-own").await;
     let world = World::new(cluster().await, "plugin-second").await;
     let selector = json!({"matchLabels": {LABEL: own.name()}});
@@ -593,8 +594,9 @@ async fn no_second_upgrade_is_created_beside_that_of_the_cluster() {
     assert!(text.contains("\n  kairos --namespace"));
 }
 
+/// For an object that is managed in Git, the plugin ends only its own pause.
 #[tokio::test]
-async fn under_git_the_plugin_ends_its_own_pause_but_not_that_of_the_manifest() {
+async fn resume_keeps_pause_from_git() {
     let world = World::new(cluster().await, "plugin-git").await;
     let upgrades = world.api::<NodeOpUpgrade>();
     let apply = async |manifest: &serde_json::Value| {
@@ -623,8 +625,9 @@ async fn under_git_the_plugin_ends_its_own_pause_but_not_that_of_the_manifest() 
     expect(&world, "pause", 0, "which will end this pause").await;
 }
 
+/// A rolling reboot leaves out the nodes that may boot a bad image.
 #[tokio::test]
-async fn a_rolling_reboot_leaves_out_nodes_that_may_boot_a_bad_image_and_stops_at_a_failure() {
+async fn reboot_skips_risky_nodes_and_stops_on_failure() {
     let world = World::new(cluster().await, "plugin-reboot").await;
     let nodes = world.nodes(4, &[]).await;
     let passive = json!({"labels": {"kairos.io/boot-state": "passive"}});
@@ -668,7 +671,7 @@ async fn serve_digest(listener: &TcpListener, meanwhile: impl AsyncFn()) {
 }
 
 #[tokio::test]
-async fn latest_edits_a_paused_upgrade_unless_it_has_changed_meanwhile() {
+async fn latest_edits_paused_upgrade_unless_changed() {
     let world = World::new(cluster().await, "plugin-latest").await;
     world.nodes(1, &[]).await;
     let upgrades = world.api::<NodeOpUpgrade>();

@@ -56,7 +56,7 @@ const HOUR: i64 = 3600;
 const SOAK: i64 = 310;
 
 #[tokio::test]
-async fn a_rollout_has_the_statuses_that_its_documentation_shows() {
+async fn statuses_match_documentation() {
     let mut rollout = Rollout::start().await;
     rollout.shows_next_table().await;
     rollout.has_next_message().await;

@@ -36,7 +36,7 @@ async fn paused(world: &Upgrades, name: &str) -> NodeOp {
 }
 
 #[tokio::test]
-async fn the_plugin_follows_an_upgrade_through_the_reboot_of_each_node() {
+async fn plugin_follows_upgrade_through_reboots() {
     let world = World::new(cluster().await, "followed").await;
     let nodes = world.nodes(2, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
@@ -64,8 +64,9 @@ async fn the_plugin_follows_an_upgrade_through_the_reboot_of_each_node() {
     }
 }
 
+/// The NodeOp of the other client stays untouched.
 #[tokio::test]
-async fn a_node_op_of_another_client_is_a_clear_failure_and_stays_untouched() {
+async fn foreign_node_op_fails_upgrade() {
     let world = Upgrades::new(cluster().await, "foreign").await;
     let spec = json!({"command": ["mine"], "paused": true});
     let foreign = json!({"metadata": {"name": "to-v2"}, "spec": spec});
@@ -83,7 +84,7 @@ async fn a_node_op_of_another_client_is_a_clear_failure_and_stays_untouched() {
 }
 
 #[tokio::test]
-async fn an_upgrade_whose_node_op_is_deleted_by_hand_has_failed_until_a_retry() {
+async fn deleted_node_op_fails_upgrade_until_retry() {
     let world = Upgrades::new(cluster().await, "by-hand").await;
     paused(&world, "to-v2").await;
     objects::delete(&world.api::<NodeOp>(), "to-v2").await;
@@ -104,8 +105,9 @@ async fn an_upgrade_whose_node_op_is_deleted_by_hand_has_failed_until_a_retry() 
         .await;
 }
 
+/// Once the rebooting node is finished, the new image reaches all nodes.
 #[tokio::test]
-async fn another_image_reaches_all_nodes_after_the_node_that_reboots_is_finished() {
+async fn image_edit_waits_for_rebooting_node() {
     const IMAGES: [&str; 2] = [
         "registry.example.com/kairos:v3",
         "registry.example.com/kairos:v2",
@@ -157,7 +159,7 @@ async fn another_image_reaches_all_nodes_after_the_node_that_reboots_is_finished
 }
 
 #[tokio::test]
-async fn the_younger_of_two_upgrades_for_one_node_waits_and_names_the_other() {
+async fn younger_overlapping_upgrade_waits() {
     let world = Upgrades::new(cluster().await, "younger").await;
     create(&world, "a-first", "registry.example.com/kairos:v3").await;
     create(&world, "b-second", "registry.example.com/kairos:v2").await;
@@ -174,7 +176,7 @@ async fn the_younger_of_two_upgrades_for_one_node_waits_and_names_the_other() {
 }
 
 #[tokio::test]
-async fn edits_and_the_deletion_of_an_upgrade_reach_its_node_op() {
+async fn edits_and_deletion_reach_node_op() {
     let world = Upgrades::new(cluster().await, "deletion").await;
     let upgrades = world.api::<NodeOpUpgrade>();
     let node_ops = world.api::<NodeOp>();
@@ -236,8 +238,9 @@ async fn edits_and_the_deletion_of_an_upgrade_reach_its_node_op() {
     assert_eq!(world.created("nodeops"), 4);
 }
 
+/// The upgrade also deletes its restored NodeOp.
 #[tokio::test]
-async fn a_restored_upgrade_stays_finished_and_deletes_its_restored_node_op() {
+async fn restored_upgrade_stays_finished() {
     let world = World::new(cluster().await, "restored").await;
     let nodes = world.nodes(1, &[]).await;
     let upgrades = world.api::<NodeOpUpgrade>();
@@ -290,7 +293,7 @@ async fn a_restored_upgrade_stays_finished_and_deletes_its_restored_node_op() {
 }
 
 #[tokio::test]
-async fn a_longer_reboot_timeout_moves_the_deadline_of_the_node_that_is_rebooting() {
+async fn longer_reboot_timeout_moves_deadline() {
     let world = World::new(cluster().await, "slow-reboot").await;
     let nodes = world.nodes(1, &[]).await;
     let spec = json!({"image": "registry.example.com/kairos:v2",
@@ -319,8 +322,9 @@ async fn a_longer_reboot_timeout_moves_the_deadline_of_the_node_that_is_rebootin
     world.reason("op", "Completed").await;
 }
 
+/// A failure is covered once later upgrades have succeeded on the nodes that it left behind.
 #[tokio::test]
-async fn a_failure_is_covered_once_later_upgrades_have_succeeded_on_the_nodes_that_it_has_left() {
+async fn later_upgrades_cover_failure() {
     let world = World::new(cluster().await, "covered").await;
     let nodes = world.nodes(2, &[]).await;
     let upgrades = world.api::<NodeOpUpgrade>();

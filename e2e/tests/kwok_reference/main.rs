@@ -131,7 +131,7 @@ async fn drain_each_node(cluster: &Cluster, modeled: &cluster_model::Cluster) ->
 }
 
 #[tokio::test]
-async fn the_real_kubectl_drain_gets_as_far_as_that_of_the_model() {
+async fn real_kubectl_drain_matches_model() {
     let cluster = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes(0)

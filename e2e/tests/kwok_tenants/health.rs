@@ -45,7 +45,7 @@ fn children(controller: &ProcessHandle) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_health_check_reveals_no_value_and_is_stopped_at_its_limits() {
+async fn check_hides_values_and_stops_at_limits() {
     let fixture = Fixture::start().await;
     let controller = fixture.start_controller(NODEOP_CONTROLLER).await;
     let container = json!({"name": "a", "image": "a", "env": [{"name": "P", "value": PASSWORD}]});

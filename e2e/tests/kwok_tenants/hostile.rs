@@ -128,7 +128,7 @@ async fn create_hostile_objects(fixture: &Fixture, victim: &Value, random: &mut 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_controllers_finish_their_work_among_hostile_objects() {
+async fn controllers_finish_among_hostile_objects() {
     let fixture = Fixture::start().await;
     let mut random = Rng::with_seed(1);
     fixture
@@ -168,7 +168,7 @@ async fn all_controllers_finish_their_work_among_hostile_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_with_a_forged_owner_holds_no_node() {
+async fn job_with_forged_owner_holds_no_node() {
     let fixture = Fixture::start().await;
     // With a NodeOp in the tenant's namespace, the controller caches the Jobs there.
     let (path, version, kind, mut neighbor) = kinds(TIMES[2]).swap_remove(5);

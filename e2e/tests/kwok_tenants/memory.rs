@@ -13,7 +13,7 @@ use crate::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log, peak_memory};
 const MAX_MEMORY_MIB: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_jobs_and_a_flood_of_the_admin_port_take_little_memory() {
+async fn large_jobs_and_admin_flood_stay_bounded() {
     let fixture = Fixture::start().await;
     let container = json!({"name": "a", "image": "a", "args": ["x".repeat(800_000)]});
     let job = json!({
@@ -59,7 +59,7 @@ async fn large_jobs_and_a_flood_of_the_admin_port_take_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_pods_on_many_nodes_that_are_drained_at_once_take_little_memory() {
+async fn draining_many_large_pods_stays_bounded() {
     const NODES: usize = 12;
     let node = |number| {
         let mut node = chosen_node();

@@ -21,7 +21,7 @@ use serde_json::json;
 /// Runs all cases on one cluster, because cluster startup dominates the run time. Cases on
 /// different nodes run in parallel.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_reboots_nodes_once_and_only_out_of_the_boot_that_it_names() {
+async fn agent_reboots_only_named_boot_once() {
     let machine = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let specs = ["plain", "deaf", "dark"].map(NodeSpec::new);
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
@@ -30,26 +30,26 @@ async fn the_agent_reboots_nodes_once_and_only_out_of_the_boot_that_it_names() {
     let [plain, deaf, dark] = ["plain", "deaf", "dark"].map(|name| nodes.get(name).unwrap());
     tokio::join!(
         timed("plain", async {
-            a_check_pod_sees_the_host_and_changes_nothing(&pods, plain).await;
-            the_agent_runs_the_shell_of_the_node_below_its_root(&pods, plain).await;
-            an_agent_for_another_boot_reboots_nothing(&pods, plain).await;
-            a_node_reboots_once(&pods, plain).await;
-            a_shutdown_by_systemd_does_not_wait_for_the_agent(&pods, plain).await;
+            check_pod_only_reads_host(&pods, plain).await;
+            agent_runs_host_shell(&pods, plain).await;
+            other_boot_id_prevents_reboot(&pods, plain).await;
+            node_reboots_once(&pods, plain).await;
+            shutdown_does_not_wait_for_agent(&pods, plain).await;
         }),
         timed("deaf", async {
-            a_power_cut_after_the_request_counts_as_the_reboot(&pods, deaf).await;
-            a_node_whose_reboot_does_nothing_is_forced(&pods, deaf).await;
+            power_cut_counts_as_reboot(&pods, deaf).await;
+            ignored_reboot_is_forced(&pods, deaf).await;
         }),
         timed("dark", async {
-            a_power_cut_at_the_same_moment_causes_at_most_one_reboot(&pods, dark).await;
-            a_power_cut_while_the_node_comes_back_reboots_nothing_more(&pods, dark).await;
+            racing_power_cut_reboots_at_most_once(&pods, dark).await;
+            power_cut_during_boot_adds_no_reboot(&pods, dark).await;
         }),
     );
     let after = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     assert_eq!(after, machine, "the machine itself has rebooted");
 }
 
-async fn a_check_pod_sees_the_host_and_changes_nothing(pods: &Pods, node: &Node) {
+async fn check_pod_only_reads_host(pods: &Pods, node: &Node) {
     let script = "set -e; grep -q root: $HOST_DIR/etc/shadow; \
                   ! touch $HOST_DIR/etc/check 2> /dev/null; \
                   ! touch $HOST_DIR/run/check 2> /dev/null; \
@@ -62,7 +62,7 @@ async fn a_check_pod_sees_the_host_and_changes_nothing(pods: &Pods, node: &Node)
 }
 
 /// The image of the agent has no shell.
-async fn the_agent_runs_the_shell_of_the_node_below_its_root(pods: &Pods, node: &Node) {
+async fn agent_runs_host_shell(pods: &Pods, node: &Node) {
     let script = "grep -q root: /etc/shadow && ! touch /etc/check && echo -n all seen";
     let mut spec = pods::check(node, "");
     spec["containers"][0]["image"] = json!(operator::AGENT_IMAGE);
@@ -72,14 +72,14 @@ async fn the_agent_runs_the_shell_of_the_node_below_its_root(pods: &Pods, node: 
     assert_eq!(pods.message("shell").await, "all seen");
 }
 
-async fn an_agent_for_another_boot_reboots_nothing(pods: &Pods, node: &Node) {
+async fn other_boot_id_prevents_reboot(pods: &Pods, node: &Node) {
     let pod = AgentPod::new(node, "00000000-0000-4000-8000-000000000000");
     pods.create("stale", &pod.spec()).await;
     pods.ends("stale", "Succeeded").await;
     assert_eq!(ends(node), [None]);
 }
 
-async fn a_node_reboots_once(pods: &Pods, node: &Node) {
+async fn node_reboots_once(pods: &Pods, node: &Node) {
     let before = node.boot_id().unwrap();
     pods.create("once", &AgentPod::new(node, &before).spec())
         .await;
@@ -90,7 +90,7 @@ async fn a_node_reboots_once(pods: &Pods, node: &Node) {
 }
 
 /// At a shutdown, systemd waits 90 s for a container that ignores SIGTERM.
-async fn a_shutdown_by_systemd_does_not_wait_for_the_agent(pods: &Pods, node: &Node) {
+async fn shutdown_does_not_wait_for_agent(pods: &Pods, node: &Node) {
     let earlier = ends(node).len();
     let script = "cd /host/usr/bin && printf '#!/bin/sh\\ncat /run/system-state\\n' > systemctl && \
                   chmod 755 systemctl";
@@ -107,7 +107,7 @@ async fn a_shutdown_by_systemd_does_not_wait_for_the_agent(pods: &Pods, node: &N
 
 /// Replaces the node's `reboot` with a no-op, so that the power cut comes first. The next case also
 /// depends on this.
-async fn a_power_cut_after_the_request_counts_as_the_reboot(pods: &Pods, node: &Node) {
+async fn power_cut_counts_as_reboot(pods: &Pods, node: &Node) {
     let script = "cd /host/usr/sbin && ln -sf /bin/true reboot";
     pods.create("deafen", &pods::on_host(node, script)).await;
     pods.ends("deafen", "Succeeded").await;
@@ -121,7 +121,7 @@ async fn a_power_cut_after_the_request_counts_as_the_reboot(pods: &Pods, node: &
     assert_eq!(ends(node), [Some(End::PowerCut), None]);
 }
 
-async fn a_node_whose_reboot_does_nothing_is_forced(pods: &Pods, node: &Node) {
+async fn ignored_reboot_is_forced(pods: &Pods, node: &Node) {
     let name = "forced";
     let boot = node.boot_id().unwrap();
     let pod = AgentPod::new(node, &boot).argument("--grace-seconds=4");
@@ -139,7 +139,7 @@ async fn a_node_whose_reboot_does_nothing_is_forced(pods: &Pods, node: &Node) {
 }
 
 /// The power fails before or during the reboot. The node must not reboot again when it is back.
-async fn a_power_cut_at_the_same_moment_causes_at_most_one_reboot(pods: &Pods, node: &Node) {
+async fn racing_power_cut_reboots_at_most_once(pods: &Pods, node: &Node) {
     let name = "dark";
     pods.create(name, &AgentPod::new(node, &node.boot_id().unwrap()).spec())
         .await;
@@ -155,7 +155,7 @@ async fn a_power_cut_at_the_same_moment_causes_at_most_one_reboot(pods: &Pods, n
     assert_eq!(ends.last(), Some(&None), "{ends:?}");
 }
 
-async fn a_power_cut_while_the_node_comes_back_reboots_nothing_more(pods: &Pods, node: &Node) {
+async fn power_cut_during_boot_adds_no_reboot(pods: &Pods, node: &Node) {
     let earlier = ends(node).len() - 1;
     let name = "dark-again";
     pods.create(name, &AgentPod::new(node, &node.boot_id().unwrap()).spec())

@@ -39,7 +39,7 @@ fn assert_has_flags(name: &str, command: Option<&str>, flags: &Value) {
     }
 }
 
-fn knows_every_flag_of_the_table(name: &str) {
+fn assert_has_listed_flags(name: &str) {
     let table: Value = serde_saphyr::from_str(TABLE).unwrap();
     assert_has_flags(name, None, &table[name]["global"]);
     for (command, known) in table[name]["commands"].as_object().unwrap() {
@@ -50,17 +50,17 @@ fn knows_every_flag_of_the_table(name: &str) {
 // `cargo xtask test` selects these tests by the name of the binary that they need.
 
 #[test]
-fn auroraboot_knows_every_flag_of_the_table() {
-    knows_every_flag_of_the_table("auroraboot");
+fn auroraboot_has_listed_flags() {
+    assert_has_listed_flags("auroraboot");
 }
 
 #[test]
-fn kairos_init_knows_every_flag_of_the_table() {
-    knows_every_flag_of_the_table("kairos-init");
+fn kairos_init_has_listed_flags() {
+    assert_has_listed_flags("kairos-init");
 }
 
 #[test]
-fn kairos_agent_knows_every_flag_that_upgrades_use() {
+fn kairos_agent_has_upgrade_flags() {
     // The script of an upgrade does without `--exclude-path`, so no upgrade would show its loss.
     let flags = json!({"--source": "text", "--recovery": "bool", "--exclude-path": "text"});
     assert_has_flags("kairos-agent", Some("upgrade"), &flags);
@@ -70,7 +70,7 @@ fn kairos_agent_knows_every_flag_that_upgrades_use() {
 /// The help output does not list the keys of `--set`. In a config file, AuroraBoot rejects a known
 /// key with the wrong type. The missing cloud config makes it exit before it builds anything.
 #[test]
-fn auroraboot_knows_every_key_that_builds_may_set() {
+fn auroraboot_knows_settable_keys() {
     let auroraboot = binary("auroraboot");
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("config");

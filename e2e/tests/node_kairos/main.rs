@@ -58,7 +58,7 @@ struct Fixture {
 
 /// Runs all cases on one node, because its startup and reboots dominate the run time.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_real_agent_upgrades_a_node_which_boots_what_it_has_written() {
+async fn real_agent_writes_system_that_boots() {
     let agent = flags::binary("kairos-agent");
     let _lock = nodes::lock_passive_image().unwrap();
     let fixture = Fixture::start().await;
@@ -77,12 +77,12 @@ async fn the_real_agent_upgrades_a_node_which_boots_what_it_has_written() {
         let name = format!("registry.example.com/kairos:{version}");
         fixture.nodes.images().put(&name, image).unwrap();
     }
-    an_upgrade_without_an_admin_user_fails_before_the_cordon(&fixture).await;
-    the_new_system_boots_though_the_node_was_set_to_boot_another(&fixture).await;
-    a_node_returns_to_the_old_system_if_the_new_one_does_not_boot(&fixture).await;
+    missing_admin_user_fails_before_cordon(&fixture).await;
+    new_system_boots_despite_boot_choice(&fixture).await;
+    unbootable_system_falls_back(&fixture).await;
 }
 
-async fn an_upgrade_without_an_admin_user_fails_before_the_cordon(fixture: &Fixture) {
+async fn missing_admin_user_fails_before_cordon(fixture: &Fixture) {
     let config = "/oem/90_custom.yaml";
     let node = fixture.node();
     let with_admin = node.seen_file(config).unwrap();
@@ -95,7 +95,8 @@ async fn an_upgrade_without_an_admin_user_fails_before_the_cordon(fixture: &Fixt
     node.write_seen_file(config, &with_admin).unwrap();
 }
 
-async fn the_new_system_boots_though_the_node_was_set_to_boot_another(fixture: &Fixture) {
+/// The node was set to boot another system.
+async fn new_system_boots_despite_boot_choice(fixture: &Fixture) {
     let node = fixture.node();
     node.write_seen_file(ENVIRONMENT, "saved_entry=fallback\n")
         .unwrap();
@@ -121,7 +122,7 @@ async fn the_new_system_boots_though_the_node_was_set_to_boot_another(fixture: &
     assert_eq!(node.boots().unwrap().len(), 2);
 }
 
-async fn a_node_returns_to_the_old_system_if_the_new_one_does_not_boot(fixture: &Fixture) {
+async fn unbootable_system_falls_back(fixture: &Fixture) {
     let entry = fixture.upgrade("broken", "v3.8.0").await;
     assert_eq!(entry.reason, Some(NodeReason::VerifyFailed), "{entry:?}");
     let message = entry.message.unwrap();

@@ -12,9 +12,7 @@ const GOES_DOWN_SECONDS: u32 = 12;
 
 /// The node still looks healthy, and its reboot Pod unnecessary. The controller must not
 /// release the node before it is back.
-pub(crate) async fn a_node_that_goes_down_for_a_deleted_operation_is_kept_until_it_is_back(
-    fixture: &Fixture<'_>,
-) {
+pub(crate) async fn deleted_operation_holds_rebooting_node(fixture: &Fixture<'_>) {
     let name = NODES[2];
     let node = fixture.node(name);
     let before = fixture.ends(name).len();

@@ -42,17 +42,17 @@ async fn node_ops_drain_and_reboot_real_nodes() {
     let _running = controller.start(&cluster).unwrap();
     let fixture = Fixture::new(&cluster, &nodes).await;
 
-    the_example_reboots_node_after_node_and_keeps_the_pdb(&fixture).await;
-    a_failed_command_reboots_nothing_and_a_corrected_operation_follows(&fixture).await;
+    example_reboots_serially_and_respects_pdb(&fixture).await;
+    failed_command_reboots_nothing(&fixture).await;
     // Each case uses its own node and mostly waits, so they run in parallel.
     tokio::join!(
-        deleted::a_node_that_goes_down_for_a_deleted_operation_is_kept_until_it_is_back(&fixture),
-        stall::a_kubelet_that_stalls_before_its_report_is_given_no_permission_to_reboot(&fixture),
-        private::manifests_with_a_pull_secret_wait_for_it_and_are_carried_out(&fixture),
+        deleted::deleted_operation_holds_rebooting_node(&fixture),
+        stall::stalled_kubelet_gets_no_reboot(&fixture),
+        private::manifests_wait_for_pull_secret(&fixture),
     );
     tokio::join!(
-        power_that_fails_in_a_command_fails_the_node_although_retries_are_left(&fixture),
-        registry::an_operation_completes_although_the_drain_stops_its_registry(&fixture),
+        power_cut_during_command_is_not_retried(&fixture),
+        registry::operation_survives_draining_its_registry(&fixture),
     );
 
     fixture.assert_released().await;
@@ -62,7 +62,7 @@ async fn node_ops_drain_and_reboot_real_nodes() {
 }
 
 /// Applies the example from `deploy` unchanged.
-async fn the_example_reboots_node_after_node_and_keeps_the_pdb(fixture: &Fixture<'_>) {
+async fn example_reboots_serially_and_respects_pdb(fixture: &Fixture<'_>) {
     let workload = Workload::start(fixture, 2, 1).await;
     let example = include_str!("../../../deploy/examples/nodeop-reboot.yaml");
     let name = fixture.world.apply(example).await;
@@ -102,7 +102,8 @@ async fn the_example_reboots_node_after_node_and_keeps_the_pdb(fixture: &Fixture
     workload.stop().await;
 }
 
-async fn a_failed_command_reboots_nothing_and_a_corrected_operation_follows(fixture: &Fixture<'_>) {
+/// A corrected operation can follow the failed one.
+async fn failed_command_reboots_nothing(fixture: &Fixture<'_>) {
     let before = NODES.map(|node| fixture.ends(node).len());
     let spec = json!({
         "command": ["sh", "-c", "echo no space left; exit 3"], "backoffLimit": 0, "concurrency": 1,
@@ -138,9 +139,7 @@ async fn a_failed_command_reboots_nothing_and_a_corrected_operation_follows(fixt
 }
 
 /// The command may have rebooted the node itself, and would keep doing so forever.
-async fn power_that_fails_in_a_command_fails_the_node_although_retries_are_left(
-    fixture: &Fixture<'_>,
-) {
+async fn power_cut_during_command_is_not_retried(fixture: &Fixture<'_>) {
     let node = NODES[2];
     let spec = json!({
         "command": ["sh", "-c", "echo 1 >> /host/var/lib/tries; sleep 600"], "cordon": true,

@@ -29,9 +29,7 @@ fn reports_failed_pull(entry: &NodeStatus) -> bool {
     message.contains(&format!("Cannot pull {IMAGE}: ")) && message.contains("authorization")
 }
 
-pub(crate) async fn manifests_with_a_pull_secret_wait_for_it_and_are_carried_out(
-    fixture: &Fixture<'_>,
-) {
+pub(crate) async fn manifests_wait_for_pull_secret(fixture: &Fixture<'_>) {
     let images = fixture.nodes.images();
     images.put(IMAGE, fixture.nodes.busybox().unwrap()).unwrap();
     images.require_password(HOST, "fleet", "sesame").unwrap();

@@ -8,9 +8,7 @@ use crate::fixture::{Fixture, NODES};
 
 const HOST: &str = "registry.shop.example.com";
 
-pub(crate) async fn an_operation_completes_although_the_drain_stops_its_registry(
-    fixture: &Fixture<'_>,
-) {
+pub(crate) async fn operation_survives_draining_its_registry(fixture: &Fixture<'_>) {
     let name = NODES[1];
     let images = fixture.nodes.images();
     // The kubelet pulls the `latest` tag at every container start, unless the Pod sets another pull

@@ -18,9 +18,7 @@ const GO: &str = "/var/lib/stall-go";
 const DONE: &str = "/var/lib/stall-done";
 
 /// The command has succeeded, and only the controller does not know it yet.
-pub(crate) async fn a_kubelet_that_stalls_before_its_report_is_given_no_permission_to_reboot(
-    fixture: &Fixture<'_>,
-) {
+pub(crate) async fn stalled_kubelet_gets_no_reboot(fixture: &Fixture<'_>) {
     let name = NODES[1];
     let node = fixture.node(name);
     let before = fixture.ends(name).len();

@@ -100,7 +100,7 @@ impl<'a> AutoUpdate<'a> {
         updates
     }
 
-    pub(crate) async fn a_new_release_is_installed_once(&self) {
+    pub(crate) async fn new_release_is_installed_once(&self) {
         self.publish(GOOD, Upgrade::Works);
         self.run_job("Succeeded", "kairos edited").await;
         self.finishes(GOOD, UpgradePhase::Completed).await;
@@ -114,7 +114,8 @@ impl<'a> AutoUpdate<'a> {
         assert_eq!(self.upgrade().await.metadata.generation, Some(2));
     }
 
-    pub(crate) async fn a_bad_release_stops_updates_until_a_person_acts(&self) {
+    /// Updates stay stopped until an administrator acts.
+    pub(crate) async fn bad_release_stops_updates(&self) {
         let cluster = &self.world.cluster;
         let namespace = self.world.name();
         let reboots = ends(self.nodes).len();
@@ -147,7 +148,7 @@ impl<'a> AutoUpdate<'a> {
         assert_eq!(ends(self.nodes).len(), reboots + 1);
     }
 
-    pub(crate) fn the_job_uses_each_of_its_permissions(&self) {
+    pub(crate) fn job_uses_all_permissions(&self) {
         let audit = self
             .world
             .cluster

@@ -82,8 +82,9 @@ webhooks:
   sideEffects: None
 ";
 
+/// The controllers and a database run on the node that reboots.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_database_on_it() {
+async fn single_node_is_upgraded_and_rebooted() {
     let spec = NodeSpec::new(NODE)
         .control_plane()
         .kairos_release(auto_update::release(auto_update::FIRST));
@@ -125,13 +126,11 @@ async fn the_only_node_is_upgraded_and_rebooted_with_the_controllers_and_a_datab
     assert_eq!(ends(&nodes), [End::Reboot; 2]);
 
     let updates = AutoUpdate::start(&world, &nodes).await;
-    updates.a_new_release_is_installed_once().await;
+    updates.new_release_is_installed_once().await;
     assert_is_back(&world, &nodes, auto_update::NAME, 3).await;
     assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
-    updates
-        .a_bad_release_stops_updates_until_a_person_acts()
-        .await;
-    updates.the_job_uses_each_of_its_permissions();
+    updates.bad_release_stops_updates().await;
+    updates.job_uses_all_permissions();
 }
 
 /// Checks that the node has rebooted this many times and is schedulable again, and that an Event on

@@ -13,8 +13,9 @@ const REBUILT: &str = "registry.example.com/kairos:rebuilt";
 const COPY: &str = "registry.example.com/mirror/kairos:copy";
 const UPGRADE: &str = "rebuilt";
 
+/// The image reaches old and new nodes, and then their recovery systems.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rebuilt_image_reaches_old_and_new_nodes_and_then_their_recovery() {
+async fn rebuilt_image_reaches_all_nodes_and_recovery() {
     let _lock = e2e::nodes::lock_passive_image().unwrap();
     let fixture = &Fixture::start().await;
     install_the_first_build(fixture).await;

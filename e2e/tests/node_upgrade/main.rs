@@ -38,7 +38,7 @@ const SUPERSEDED_IMAGE: &str = "registry.example.com/kairos:superseded";
 
 /// Each step needs what the previous one has left on the nodes, such as the cordon of a failure.
 #[tokio::test(flavor = "multi_thread")]
-async fn upgrades_of_real_nodes_fail_succeed_fall_back_and_follow_edits() {
+async fn upgrades_fail_succeed_and_fall_back() {
     let _lock = nodes::lock_passive_image().unwrap();
     let fixture = Fixture::start().await;
     for (name, version, upgrade, seconds) in [
@@ -55,17 +55,16 @@ async fn upgrades_of_real_nodes_fail_succeed_fall_back_and_follow_edits() {
         fixture.image(name, version, upgrade, seconds);
     }
 
-    a_failing_agent_stops_after_the_first_node(&fixture).await;
-    the_plugin_upgrades_node_by_node(&fixture).await;
-    the_example_requests_the_same_image_and_skips_all_nodes(&fixture).await;
-    let name = a_node_that_falls_back_stops_the_canary(&fixture).await;
-    another_image_reaches_the_node_that_fell_back_without_a_reboot_in_between(&fixture, &name)
-        .await;
+    failing_agent_stops_after_first_node(&fixture).await;
+    plugin_upgrades_node_by_node(&fixture).await;
+    same_image_skips_all_nodes(&fixture).await;
+    let name = fallback_stops_canary(&fixture).await;
+    new_image_repairs_fallback(&fixture, &name).await;
     fixture.delete(&name).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_cannot_be_pulled_fails_before_any_cordon() {
+async fn unpullable_image_fails_before_cordon() {
     let fixture = Fixture::start().await;
     let spec = json!({
         "image": "registry.example.com/kairos:missing", "concurrency": 1, "stopOnFailure": true,
@@ -98,7 +97,7 @@ async fn an_image_that_cannot_be_pulled_fails_before_any_cordon() {
     assert_eq!(fixture.boots(), [1, 1, 1]);
 }
 
-async fn a_failing_agent_stops_after_the_first_node(fixture: &Fixture) {
+async fn failing_agent_stops_after_first_node(fixture: &Fixture) {
     let spec = json!({
         "image": "registry.example.com/kairos:full", "concurrency": 1, "stopOnFailure": true,
     });
@@ -121,7 +120,7 @@ async fn a_failing_agent_stops_after_the_first_node(fixture: &Fixture) {
     assert_eq!(fixture.release(NODES[0]), release("v3.5.0"));
 }
 
-async fn the_plugin_upgrades_node_by_node(fixture: &Fixture) {
+async fn plugin_upgrades_node_by_node(fixture: &Fixture) {
     // The failed upgrade selects the same nodes, so a second one needs a name.
     let line = format!("upgrade {EXAMPLE_IMAGE} --name {EXAMPLE_NAME} -l kairos.io/managed=true");
     let args: Vec<&str> = line.split(' ').collect();
@@ -180,7 +179,7 @@ async fn the_plugin_upgrades_node_by_node(fixture: &Fixture) {
     fixture.shows(EXAMPLE_NAME, "Completed").await;
 }
 
-async fn the_example_requests_the_same_image_and_skips_all_nodes(fixture: &Fixture) {
+async fn same_image_skips_all_nodes(fixture: &Fixture) {
     let mut by_plugin = fixture.world.get(EXAMPLE_NAME).await.spec;
     fixture.delete(EXAMPLE_NAME).await;
     fixture.world.apply(EXAMPLE).await;
@@ -207,7 +206,7 @@ async fn the_example_requests_the_same_image_and_skips_all_nodes(fixture: &Fixtu
 }
 
 /// Returns the name of the upgrade.
-async fn a_node_that_falls_back_stops_the_canary(fixture: &Fixture) -> String {
+async fn fallback_stops_canary(fixture: &Fixture) -> String {
     let digest = fixture.digest(NODES[0]);
     assert!(digest.is_some());
     let name = fixture.world.apply(CANARY).await;
@@ -230,10 +229,8 @@ async fn a_node_that_falls_back_stops_the_canary(fixture: &Fixture) -> String {
     name
 }
 
-async fn another_image_reaches_the_node_that_fell_back_without_a_reboot_in_between(
-    fixture: &Fixture,
-    name: &str,
-) {
+/// The node that fell back gets the new image without a reboot in between.
+async fn new_image_repairs_fallback(fixture: &Fixture, name: &str) {
     let edit = async |image: &str| {
         let edited = fixture.world.edit(name, json!({"image": image})).await;
         edited.unwrap();

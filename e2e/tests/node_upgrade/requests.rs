@@ -21,8 +21,9 @@ const FAILED: &str = "failed";
 /// to a Pod that is left there.
 const WHILE_OFF: usize = 50;
 
+/// No request is lost even if the replicas have local volumes, or no PDB.
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_lose_no_request_even_on_local_volumes_and_without_a_pdb() {
+async fn replicas_lose_no_request() {
     let fixture = Fixture::start().await;
     // The client runs on the first node.
     let workers = &NODES[1..];

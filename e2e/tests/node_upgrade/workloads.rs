@@ -21,8 +21,9 @@ const WORKLOADS: &str = include_str!("workloads.yaml");
 const GOOD_IMAGE: &str = "registry.example.com/kairos:good";
 const BAD_IMAGE: &str = "registry.example.com/kairos:without-module";
 
+/// Workloads stay available. An image that breaks a DaemonSet must stop at the first node.
 #[tokio::test(flavor = "multi_thread")]
-async fn workloads_stay_available_and_an_image_that_breaks_a_daemon_set_stops_at_the_first_node() {
+async fn broken_daemon_set_stops_upgrade() {
     let fixture = Fixture::start().await;
     let world = &fixture.world;
     fixture.image(GOOD_IMAGE, "v3.6.0", Upgrade::Works, 0);

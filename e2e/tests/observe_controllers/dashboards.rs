@@ -16,7 +16,7 @@ fn path(dashboard: &str) -> PathBuf {
 }
 
 #[test]
-fn the_dashboards_match_the_schemas_of_grafana() {
+fn dashboards_match_grafana_schemas() {
     let output = Command::new(assets::tool(Tool::CheckDashboards).unwrap())
         .args(DASHBOARDS.map(path))
         .output()
@@ -102,7 +102,7 @@ impl Panel {
 }
 
 /// Checks that every query has an answer, and that none shows a target that is not ours.
-pub(crate) async fn check_that_no_panel_is_empty_or_foreign(prometheus: &Prometheus) {
+pub(crate) async fn check_all_panels(prometheus: &Prometheus) {
     for dashboard in DASHBOARDS {
         for panel in Panel::all(dashboard) {
             let title = format!("{dashboard}, {}", panel.0["title"]);

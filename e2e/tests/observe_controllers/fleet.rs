@@ -80,7 +80,7 @@ fn series(now: u64) -> String {
 }
 
 #[tokio::test]
-async fn each_of_200_clusters_has_a_row_and_those_that_block_a_promotion_are_listed() {
+async fn lists_200_clusters_and_promotion_blockers() {
     let supervisor = Supervisor::start().unwrap();
     let directory = supervisor.directory();
     let file = directory.join("fleet.txt");

@@ -28,7 +28,7 @@ use world::{Running, World};
 
 /// Tests everything in one run, because the cluster and the work on it take most of the time.
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_dashboards_and_logs_describe_a_failed_and_a_running_upgrade() {
+async fn metrics_dashboards_and_logs_describe_upgrades() {
     let mut world = World::start().await;
     for controller in &world.controllers {
         listed::check_at_the_start(controller.name, &controller.metrics().await);
@@ -38,7 +38,7 @@ async fn metrics_dashboards_and_logs_describe_a_failed_and_a_running_upgrade() {
     Box::pin(world.work()).await;
 
     answers::check(&prometheus).await;
-    dashboards::check_that_no_panel_is_empty_or_foreign(&prometheus).await;
+    dashboards::check_all_panels(&prometheus).await;
     prometheus.rules_are_healthy().await;
     for controller in &world.controllers {
         let text = controller.metrics().await;

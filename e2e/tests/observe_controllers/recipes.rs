@@ -41,7 +41,7 @@ fn command(manifest: &str, name: &str) -> Command {
 }
 
 #[tokio::test]
-async fn the_silence_of_a_rollout_ends_with_it_and_others_stay() {
+async fn rollout_expires_only_its_own_silence() {
     let supervisor = Supervisor::start().unwrap();
     let directory = supervisor.directory();
     let config = directory.join("alertmanager.yml");
@@ -115,7 +115,7 @@ async fn the_silence_of_a_rollout_ends_with_it_and_others_stay() {
 }
 
 #[test]
-fn the_webhook_gets_the_result_as_json() {
+fn webhook_gets_result_as_json() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/hook", listener.local_addr().unwrap());
     let server = std::thread::spawn(move || {

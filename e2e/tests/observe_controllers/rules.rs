@@ -67,17 +67,17 @@ fn array(value: &Value) -> &[Value] {
 }
 
 #[test]
-fn promtool_accepts_the_alert_rules() {
+fn promtool_accepts_rules() {
     promtool(&["check", "rules", "--lint-fatal"], rule_files());
 }
 
 #[test]
-fn alerts_fire_when_they_should_and_not_otherwise() {
+fn alerts_fire_only_when_expected() {
     promtool(&["test", "rules"], test_files());
 }
 
 #[test]
-fn alerts_are_tested_with_series_that_controllers_show() {
+fn alert_tests_use_real_series() {
     for test in items(&test_files(), "tests") {
         for input in array(&test["input_series"]) {
             let series = input["series"].as_str().unwrap();
@@ -91,7 +91,7 @@ fn alerts_are_tested_with_series_that_controllers_show() {
 }
 
 #[test]
-fn every_alert_is_seen_to_fire_to_stay_and_to_resolve() {
+fn every_alert_fires_stays_and_resolves() {
     let tests = items(&test_files(), "tests");
     let groups = items(&rule_files(), "groups");
     let alerts = groups
@@ -113,7 +113,7 @@ fn every_alert_is_seen_to_fire_to_stay_and_to_resolve() {
 }
 
 #[test]
-fn the_chart_expects_only_the_controllers_that_it_installs() {
+fn chart_expects_only_installed_controllers() {
     let values = [
         "--set=prometheusRule.enabled=true,labeller.enabled=false",
         "--show-only=templates/monitoring/prometheus-rule.yaml",

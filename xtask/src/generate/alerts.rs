@@ -42,7 +42,7 @@ fn rules(text: &str) -> Vec<Rule> {
 }
 
 #[test]
-fn every_alert_says_what_it_means_and_has_a_section_in_its_runbook() {
+fn every_alert_has_description_and_runbook() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for rule in ALERTS.into_iter().flat_map(rules) {
         let has_annotation = |key: &str| {

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_charts_crds_are_kept() {
+    fn chart_keeps_crds() {
         let kept = crd(&json!({"metadata": {"name": "a", "annotations": {"b": "c"}}})).unwrap();
         assert_eq!(
             kept["metadata"]["annotations"],
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_has_the_version_of_the_workspace() {
+    fn chart_has_workspace_version() {
         let text = include_str!("../../../charts/kairos-operator/Chart.yaml");
         let chart: Value = serde_saphyr::from_str(text).unwrap();
         assert_eq!(chart["version"], env!("CARGO_PKG_VERSION"));

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_has_type_default_rules_and_meaning() {
+    fn row_has_type_default_rules_and_meaning() {
         let page = page(&crd(&json!({
             "size": {"type": "integer", "minimum": 1.0, "description": "How large,\nin units."},
             "mode": {
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_of_an_object_is_shown_at_its_fields() {
+    fn object_default_is_shown_per_field() {
         let force = json!({"type": "boolean", "default": true, "description": "d"});
         let drain = json!({"default": {"force": true}, "properties": {"force": force}});
         let page = page(&crd(&json!({"drain": drain}))).unwrap();
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_object_types_are_documented_in_a_table() {
+    fn only_own_types_get_tables() {
         let page = page(&crd(&json!({
             "steps": {
                 "type": "array", "description": "d",

@@ -92,8 +92,9 @@ fn keys(yaml: &str) -> Vec<Key> {
 mod tests {
     use super::*;
 
+    /// A section has no default.
     #[test]
-    fn a_row_is_a_described_value_and_a_section_has_no_default() {
+    fn described_values_become_rows() {
         let yaml = "# Not of a key.\n\n# All of it.\npart:\n  # How\n  # many.\n  count: 3\n  \
                     # As Kubernetes has them.\n  limits:\n    cpu: 1\nlist: # no comment above\n";
         let text = table(&yaml.replace("list: # no comment above\n", "")).unwrap();
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_a_comment_is_named() {
+    fn undocumented_value_is_reported() {
         let message = table("# Yes.\none: 1\ntwo: 2\n").unwrap_err().to_string();
         assert!(message.contains("two"), "{message}");
     }

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_name_every_directory_that_differs_from_machine_to_machine() {
+    fn flags_cover_machine_specific_directories() {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir_all(directory.path().join("registry/src/mirror-123")).unwrap();
         let flags = flags(Path::new("/barn"), directory.path()).unwrap();

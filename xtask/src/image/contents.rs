@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_controller_of_this_workspace_has_an_image_and_its_own_binary_is_started() {
+    fn each_controller_image_starts_its_binary() {
         let workspace = Workspace::load().unwrap();
         let images: Vec<(String, Vec<String>)> = for_workspace(&workspace)
             .into_iter()
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_label_exists_if_the_source_is_known() {
+    fn source_label_needs_known_source() {
         let contents = for_workspace(&Workspace::load().unwrap()).remove(0);
         let labels = contents.labels("abc", Some("https://example.com/repository"));
         for key in [

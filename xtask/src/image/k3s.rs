@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manifest_has_every_controller_with_an_image_of_the_registry() {
+    fn manifest_uses_registry_for_every_controller() {
         let workspace = Workspace::load().unwrap();
         let names = Names {
             registry: "localhost".into(),
@@ -141,8 +141,9 @@ mod tests {
         }
     }
 
+    /// k3s notices a new version by the modification time of the files.
     #[test]
-    fn the_files_have_a_time_by_which_k3s_notices_a_new_version() {
+    fn files_have_modification_time() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
         pack(&[(MANIFEST.to_owned(), b"a: 1".to_vec())], &path).unwrap();

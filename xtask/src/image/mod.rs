@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_binaries_make_the_same_archive() {
+    fn archive_is_reproducible() {
         // Written at other times and in other directories.
         let make = || {
             let directory = directory();
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_too_large_from_the_first_byte_over_the_limit() {
+    fn size_limit_is_exact() {
         let built = [0, 1].map(|more| BuiltImage {
             name: format!("{more} over"),
             archive: PathBuf::new(),
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_registry_to_push_to_names_the_images() {
+    fn push_registry_names_images() {
         #[derive(clap::Parser)]
         struct Command {
             #[command(flatten)]
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_sizes_and_digests() {
+    fn table_has_sizes_and_digests() {
         let built = [BuiltImage {
             name: "localhost/carrot:1.2.3".into(),
             archive: PathBuf::new(),
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn each_platform_of_an_index_has_its_own_binaries() {
+    fn each_platform_has_own_binaries() {
         use std::io::Read as _;
 
         let workspace = Workspace::load().unwrap();
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn the_containerfile_has_the_same_images_and_the_same_compiler() {
+    fn containerfile_has_same_images_and_compiler() {
         let containerfile = include_str!("../../../Containerfile");
         for image in contents::for_workspace(&Workspace::load().unwrap()) {
             let name = &image.name;

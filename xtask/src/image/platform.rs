@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_missing_part_of_a_toolchain_is_named_by_the_command_that_installs_it() {
+    fn missing_toolchain_parts_name_install_commands() {
         let native = Platform::native().unwrap();
         // The static C library is optional for these tests, and a package of its own on Fedora.
         let has_library = prints_existing_path("cc", &["-print-file-name=libc.a"]);

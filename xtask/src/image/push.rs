@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_archive_is_copied_to_its_reference_with_all_architectures() {
+    fn push_copies_all_architectures() {
         let reference = "example.com:5000/team/a:1.2.3";
         let command = Connection::default().skopeo(Path::new("images/a.tar"), reference);
         let arguments: Vec<_> = command.get_args().collect();

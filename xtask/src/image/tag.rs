@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_state_of_a_checkout_has_its_own_tag() {
+    fn each_checkout_state_has_own_tag() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let write = |name: &str, text: &str| fs::write(root.join(name), text).unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_that_a_registry_would_reject_is_an_error() {
+    fn invalid_tag_is_rejected() {
         for tag in ["", "-a", "v1+build", "a/b", &"a".repeat(129)] {
             assert!(parse(tag).is_err(), "{tag}");
         }

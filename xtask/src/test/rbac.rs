@@ -352,7 +352,7 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
     }
 
     #[test]
-    fn requests_of_controllers_have_names_where_permissions_do() {
+    fn requests_have_names_where_permissions_do() {
         let of = |verb: &str, object: &str| {
             let user = format!("{ACCOUNTS}nodeop-controller");
             let line = format!(
@@ -380,7 +380,7 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
     }
 
     #[test]
-    fn a_request_as_another_user_needs_only_the_permission_to_impersonate() {
+    fn impersonated_request_needs_only_impersonate() {
         let event = serde_json::json!({
             "verb": "get", "objectRef": {"resource": "pods"},
             "user": {"username": format!("{ACCOUNTS}c")}, "impersonatedUser": {"username": "u"},
@@ -389,7 +389,7 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {checks: 'true'}}]}
     }
 
     #[test]
-    fn every_controller_has_permissions_that_are_read() {
+    fn reads_permissions_of_every_controller() {
         let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
         let permissions = permissions(&deploy).unwrap();
         for controller in [

@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn the_closing_count_has_only_tests() {
+    fn total_counts_only_tests() {
         assert_eq!(report().lines().last().unwrap(), "650 passed, 0 failed");
         assert!(report().is_good());
     }
 
     #[test]
-    fn a_failed_check_fails_the_run_and_is_named_last() {
+    fn failed_check_fails_run_and_comes_last() {
         let mut report = report();
         report.checks[0].counts.failed = 1;
         assert_eq!(
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn required_tests_that_did_not_run_fail_the_run() {
+    fn skipped_required_tests_fail_run() {
         let mut report = report();
         report.required_but_not_run.push("real nodes".to_owned());
         assert_eq!(report.lines().last().unwrap(), "error: not run: real nodes");

@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_runners_summary_line_is_read() {
+    fn parses_summary_line() {
         let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; \
                     7 filtered out; finished in 0.01s";
         assert_eq!(
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_with_real_nodes_run_under_sudo() {
+    fn only_real_nodes_run_under_sudo() {
         let root = Root::Sudo(vec!["sudo".to_owned()]);
         let plan = Plan {
             files: Vec::new(),
@@ -296,8 +296,9 @@ mod tests {
         }
     }
 
+    /// Two cores run only one file with real nodes at a time.
     #[test]
-    fn the_unit_tests_run_first_and_two_cores_run_one_file_with_real_nodes_at_a_time() {
+    fn schedules_unit_first_and_real_nodes_serially() {
         let files = [
             "artifact_a",
             "node_b",
@@ -330,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_of_a_test_binary_is_known() {
+    fn recognizes_header_line() {
         assert!(is_header("running 1 test") && is_header("running 12 tests"));
         assert!(!is_header("running the tests") && !is_header("running 3 tests at once"));
     }
 
     #[test]
-    fn other_lines_are_not_a_summary() {
+    fn other_lines_are_no_summary() {
         for line in ["test a ... ok", "running 3 tests", "test result: ok", ""] {
             assert_eq!(summary(line), None, "{line}");
         }

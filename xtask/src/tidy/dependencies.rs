@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn controllers_on_the_foundation_are_fine() {
+    fn controllers_may_depend_on_foundation() {
         let layers = [
             layer("api-types", &[]),
             layer("carrot-controller", &["api-types", "operator-runtime"]),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn every_crate_except_the_foundation_may_depend_on_a_leaf_crate() {
+    fn leaf_crates_are_allowed_outside_foundation() {
         let layers = [
             layer("leaf", &[]),
             layer("node-agent", &["api-types", "leaf"]),
@@ -128,14 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn the_foundation_depends_on_no_workspace_crate() {
+    fn foundation_has_no_workspace_dependencies() {
         let findings = check(&[layer("operator-runtime", &["api-types"])]);
         assert_eq!(findings.len(), 1);
         assert!(findings[0].contains("operator-runtime must not depend on api-types"));
     }
 
     #[test]
-    fn no_controller_depends_on_another_or_on_the_tests() {
+    fn controllers_cannot_use_controllers_or_tests() {
         let findings = check(&[layer(
             "carrot-controller",
             &["api-types", "turnip-controller", "e2e"],

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_found_in_a_document_and_in_code() {
+    fn finds_other_version_in_docs_and_code() {
         let text = format!(
             "All of quay.io/kairos/hadron.\nUse `{}`.\nOr quay.io/kairos/ubuntu:v3.\n",
             IMAGES[0]
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_version_or_a_tested_buildah_that_has_fallen_behind_is_found() {
+    fn finds_outdated_default_or_tested_buildah() {
         let flags = include_str!("../../../crates/artifact-controller/src/args.rs");
         let buildah = include_str!("../../../e2e/assets/src/buildah.rs");
         for (path, text, version) in [(FLAGS, flags, "= \"v"), (TESTED_BUILDAH, buildah, "= \"1")] {

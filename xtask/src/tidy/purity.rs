@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_clocks_and_message_matching_are_found_in_pure_modules() {
+    fn finds_clients_clocks_and_message_matching() {
         let code = "use kube::Client;
 fn age() { Timestamp::now(); }
 \
@@ -113,7 +113,7 @@ fn age() { Timestamp::now(); }
     }
 
     #[test]
-    fn tests_and_other_modules_may_have_a_client_and_a_clock() {
+    fn tests_and_impure_modules_are_exempt() {
         let text = "use kube::Client;
 ";
         let tests = format!(
@@ -136,7 +136,7 @@ mod tests {{
     }
 
     #[test]
-    fn a_clock_in_the_real_selection_or_timeouts_is_found() {
+    fn finds_clock_in_real_pure_modules() {
         for module in ["rollout/selection", "state/timeouts"] {
             let path = format!("crates/nodeop-controller/src/{module}.rs");
             let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

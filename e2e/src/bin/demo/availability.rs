@@ -110,7 +110,7 @@ fn request(address: IpAddr, port: u16) -> io::Result<()> {
 }
 
 #[test]
-fn two_pods_that_are_down_at_once_fail_the_demo() {
+fn two_unavailable_pods_fail_demo() {
     let samples = |counts: [usize; 3]| counts.map(|ready| Sample { ready, failed: 1 });
     let text = summary(&samples([4, 3, 4])).unwrap();
     assert!(
@@ -121,7 +121,7 @@ fn two_pods_that_are_down_at_once_fail_the_demo() {
 }
 
 #[test]
-fn a_connection_that_closes_without_the_page_is_a_failed_request() {
+fn closed_connection_counts_as_failure() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || listener.accept().unwrap().0.read(&mut [0; 64]));

@@ -489,7 +489,7 @@ impl Shell {
 
 /// If this fails, run `cargo xtask demo --record docs/demo.svg`.
 #[test]
-fn the_recording_shows_the_commands_of_the_demo_and_their_results_within_25_seconds() {
+fn recording_shows_demo_within_25_seconds() {
     let svg = include_str!("../../../../docs/demo.svg");
     let (failure, repair) = svg.split_once(REPAIR).unwrap();
     assert!(failure.contains(UPGRADE) && failure.contains(WATCH));

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn output_is_escaped_wrapped_colored_and_redrawn_as_in_a_terminal() {
+    async fn output_renders_as_in_terminal() {
         let long = "x".repeat(usize::from(COLUMNS) + 1);
         let output = format!("Running\r\x1b[2K\x1b[31m<none> & more\x1b[m\r\n{long}\r\n");
         let mut scene = Scene::new();

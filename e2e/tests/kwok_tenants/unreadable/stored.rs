@@ -21,8 +21,9 @@ fn rejection(object: &Value) -> Option<Value> {
         .cloned()
 }
 
+/// The unreadable object is reported only once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stored_object_that_cannot_be_read_is_reported_once_and_blocks_no_other() {
+async fn unreadable_object_blocks_no_other() {
     let shared = shared().await;
     let client = shared.cluster.client().unwrap();
     let namespace = shared.cluster.temp_namespace("stored").await.unwrap();
