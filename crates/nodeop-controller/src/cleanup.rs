@@ -43,12 +43,13 @@ impl FailedPods {
     }
 }
 
-/// Reports whether this Pod of an operation reboots its node.
+/// Returns `true` if this Pod of an operation reboots its node.
 pub(crate) fn is_reboot_pod(pod: &Pod) -> bool {
     pod.labels().contains_key(LABEL_REBOOT)
 }
 
-/// Reports whether the NodeOp has this controller's finalizer. It has one while it may have claims.
+/// Returns `true` if the NodeOp has this controller's finalizer. It has one while it may have
+/// claims.
 pub(crate) fn has_finalizer(node_op: &impl Resource) -> bool {
     node_op
         .finalizers()
@@ -56,8 +57,8 @@ pub(crate) fn has_finalizer(node_op: &impl Resource) -> bool {
         .any(|name| name == FINALIZER_NODEOP)
 }
 
-/// Adds the finalizer, before the first claim. Returns false if the NodeOp has changed since it was
-/// read.
+/// Adds the finalizer, before the first claim. Returns `false` if the NodeOp has changed since it
+/// was read.
 pub(crate) async fn add_finalizer(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let mut names = node_op.finalizers().to_vec();
     names.push(FINALIZER_NODEOP.to_owned());
@@ -65,7 +66,7 @@ pub(crate) async fn add_finalizer(context: &Context, node_op: &NodeOp) -> Result
 }
 
 /// Removes our finalizer and that of the Go operator. `spec` is merged into the spec by the same
-/// patch. Returns false if the NodeOp has changed since it was read.
+/// patch. Returns `false` if the NodeOp has changed since it was read.
 pub(crate) async fn remove_finalizers(
     context: &Context,
     node_op: &impl Resource,
@@ -132,7 +133,7 @@ pub(crate) async fn delete_pod(context: &Context, pod: &Pod) -> Result<()> {
 }
 
 /// Cleans up after a finished operation. It then has no finalizer, and can be deleted without a
-/// controller. Returns false if the NodeOp has changed since it was read.
+/// controller. Returns `false` if the NodeOp has changed since it was read.
 pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
     // The cache may not show the last reboot Pod yet. Without a finalizer, this was done before.

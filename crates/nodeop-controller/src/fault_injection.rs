@@ -102,7 +102,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns true about once in `times` calls.
+    /// Returns `true` about once in `times` calls.
     fn rarely(&mut self, times: u32) -> bool {
         self.random.u32(..times) == 0
     }
@@ -209,7 +209,10 @@ impl Cluster {
         let nodes = self.objects.by_kind("nodes");
         let mut disrupted: Vec<String> = Vec::new();
         for node in nodes.into_iter().map(parse) {
-            let Some(by) = claimed_by(&node).filter(|_| is_control_plane(&node)) else {
+            if !is_control_plane(&node) {
+                continue;
+            }
+            let Some(by) = claimed_by(&node) else {
                 continue;
             };
             let owner = node_ops

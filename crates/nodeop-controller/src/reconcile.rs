@@ -357,7 +357,7 @@ fn with_new_nodes<T>(
     }))
 }
 
-/// Reports whether a finished operation has to continue because of `includeNewNodes`.
+/// Returns `true` if a finished operation has to continue because of `includeNewNodes`.
 fn has_new_nodes(context: &Context, node_op: &NodeOp) -> bool {
     let has_work = with_new_nodes(context, node_op, |view| {
         let selection = selection::select(view);
@@ -439,10 +439,12 @@ async fn apply_selection(
     selection: &Selection,
     entries: &mut Entries,
 ) -> Result<()> {
-    let forgotten = entries.extract_if(.., |name, entry| {
-        !is_finished(entry) && !is_in_progress(entry) && !selection.keeps(name)
-    });
-    let forgotten: Vec<String> = forgotten.map(|(name, _)| name).collect();
+    let forgotten: Vec<String> = entries
+        .extract_if(.., |name, entry| {
+            !is_finished(entry) && !is_in_progress(entry) && !selection.keeps(name)
+        })
+        .map(|(name, _)| name)
+        .collect();
     for name in forgotten {
         cleanup::delete_node_pods(pass.context, pass.node_op, &name, FailedPods::Delete).await?;
     }

@@ -83,7 +83,7 @@ impl Owner {
         format!("{}/{}", self.namespace, self.name)
     }
 
-    /// Reports whether both have the same namespace and name, as a NodeOp and its replacement do.
+    /// Returns `true` if both have the same namespace and name, as a NodeOp and its replacement do.
     pub(crate) fn has_same_name(&self, other: &Self) -> bool {
         self.namespace == other.namespace && self.name == other.name
     }
@@ -179,11 +179,13 @@ pub(crate) fn claimed_by(node: &Node) -> Option<Owner> {
 /// `spec.unschedulable` reveal that, even if no reconcile saw the node in between.
 pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
     let is_ours = cordon_managers(node).all(|manager| OWN_MANAGERS.contains(&manager));
-    let owner = Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?);
-    owner.filter(|_| is_cordoned(node) && is_ours)
+    if !is_cordoned(node) || !is_ours {
+        return None;
+    }
+    Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?)
 }
 
-/// Reports whether this is the Node with which the entry started, and not one that took its name.
+/// Returns `true` if this is the Node with which the entry started, and not one that took its name.
 pub(crate) fn is_same_node(node: &Node, entry: &NodeStatus) -> bool {
     entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
 }
@@ -324,7 +326,7 @@ pub(crate) async fn claim(
     Ok(is_written)
 }
 
-/// Reports whether two reads of a Node agree in all that a claim and its checks depend on.
+/// Returns `true` if two reads of a Node agree in all that a claim and its checks depend on.
 fn is_same_for_claim(checked: &Node, current: &Node) -> bool {
     checked.uid() == current.uid()
         && checked.labels() == current.labels()

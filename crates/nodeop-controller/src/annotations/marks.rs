@@ -33,7 +33,10 @@ use crate::state::observed::{annotation, boot_id};
 
 /// Returns the upgrade as `namespace/name`, if this NodeOp upgrades the active system for one.
 fn upgrade(node_op: &NodeOp) -> Option<String> {
-    let name = upgrade_name(node_op).filter(|_| node_op.spec.reboot_on_success)?;
+    if !node_op.spec.reboot_on_success {
+        return None;
+    }
+    let name = upgrade_name(node_op)?;
     Some(format!("{}/{name}", node_op.namespace()?))
 }
 
@@ -93,7 +96,7 @@ fn has_fallen_back(entry: &NodeStatus) -> bool {
     entry.report.as_deref().and_then(code_of) == Some(UpgradeCode::FellBack)
 }
 
-/// Reports whether the node has booted the image and failed with it. An administrator who sees
+/// Returns `true` if the node has booted the image and failed with it. An administrator who sees
 /// broken workloads may delete the upgrade before the timeout, which counts too.
 fn has_failed_with_image(entry: &NodeStatus) -> bool {
     let has_failed = entry.state.is_some() || entry.reason == Some(NodeReason::WorkloadsNotReady);
@@ -141,7 +144,7 @@ pub(crate) async fn set_record(
     annotate(context, node, &json!({ANNOTATION_WORKLOADS: record})).await
 }
 
-/// Reports whether the operation has to verify a node that is up to date, because an earlier one
+/// Returns `true` if the operation has to verify a node that is up to date, because an earlier one
 /// has left its cordon or its mark there.
 pub(crate) async fn needs_verification(
     context: &Context,
@@ -179,7 +182,7 @@ pub(crate) async fn clear(
     annotate(context, node, &annotations).await
 }
 
-/// Reports whether the node has rebooted since its next boot was marked.
+/// Returns `true` if the node has rebooted since its next boot was marked.
 pub(crate) fn is_outdated(node: &Node) -> bool {
     annotation(node, ANNOTATION_NEXT_BOOT).is_some()
         && NextBoot::from_node(node).is_none()

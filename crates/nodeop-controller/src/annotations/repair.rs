@@ -12,7 +12,7 @@ use operator_runtime::names::short_hash;
 use crate::annotations::claims::{claimed_by, cordoned_by};
 use crate::state::observed::{annotation, boot_id, is_cordoned};
 
-/// Reports whether the node needs a repair that an operation with this spec could be. Any
+/// Returns `true` if the node needs a repair that an operation with this spec could be. Any
 /// disruptive operation can remove a cordon, but only a reboot can replace the system.
 pub(crate) fn needs_repair(spec: &NodeOpSpec, node: &Node) -> bool {
     if has_cordon_of_failure(node) {
@@ -21,7 +21,7 @@ pub(crate) fn needs_repair(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.reboot_on_success && runs_failed_system(node) && !was_uncordoned_by_hand(node)
 }
 
-/// Reports whether the node has the cordon of an operation that no longer works on it.
+/// Returns `true` if the node has the cordon of an operation that no longer works on it.
 pub(crate) fn has_cordon_of_failure(node: &Node) -> bool {
     cordoned_by(node).is_some_and(|holder| Some(holder) != claimed_by(node))
 }

@@ -90,7 +90,7 @@ impl Reservation {
         Err(Unreadable(cause).into())
     }
 
-    /// Reports whether an object did not fit.
+    /// Returns `true` if an object did not fit.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.used_bytes > self.max_bytes
     }
@@ -113,9 +113,11 @@ impl PdbCache {
     /// Returns an empty cache for one list of these namespaces, with the room that this one has
     /// left. It only counts once the list is complete, by [`merge`](Self::merge).
     pub(crate) fn for_list(&self, namespaces: &BTreeSet<String>) -> Self {
-        let empty = namespaces.iter().map(|name| (name.clone(), Vec::new()));
         Self {
-            namespaces: empty.collect(),
+            namespaces: namespaces
+                .iter()
+                .map(|name| (name.clone(), Vec::new()))
+                .collect(),
             used_bytes: self.used_bytes,
         }
     }

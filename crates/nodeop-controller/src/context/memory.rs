@@ -66,7 +66,7 @@ impl Pacing {
         self.paces.lock().insert(uid.to_owned(), pace);
     }
 
-    /// Reports whether the operation has finished, and has not been edited since.
+    /// Returns `true` if the operation has finished, and has not been edited since.
     pub(crate) fn is_finished(&self, uid: &str, generation: Option<i64>) -> bool {
         matches!(self.paces.lock().get(uid), Some(Pace::Finished(known)) if *known == generation)
     }
@@ -83,10 +83,12 @@ impl Pacing {
             backoff.reset(uid);
             return None;
         }
-        let requested = errors.values().filter_map(ApiError::retry_after);
         Some(NodeErrors {
             nodes: errors.keys().cloned().collect(),
-            delay: requested.fold(backoff.fail(uid), Duration::max),
+            delay: errors
+                .values()
+                .filter_map(ApiError::retry_after)
+                .fold(backoff.fail(uid), Duration::max),
         })
     }
 
@@ -108,7 +110,7 @@ impl EvictionThrottles {
             .insert(node.to_owned(), Instant::now() + delay);
     }
 
-    /// Reports whether the evictions of the node have to wait.
+    /// Returns `true` if the evictions of the node have to wait.
     pub(crate) fn is_throttled(&self, node: &str) -> bool {
         let mut throttles = self.0.lock();
         throttles.retain(|_, end| Instant::now() < *end);
@@ -144,7 +146,7 @@ impl RecentReads {
         let mut steps = node_op
             .status
             .iter()
-            .flat_map(|it| it.node_statuses.values())
+            .flat_map(|status| status.node_statuses.values())
             .filter_map(|entry| entry.step)
             .peekable();
         let only_waits = steps.peek().is_some() && steps.all(|step| step == NodeStep::Running);

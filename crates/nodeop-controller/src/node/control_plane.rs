@@ -35,7 +35,7 @@ const DEFAULT_HEARTBEAT_SECONDS: i32 = 40;
 /// the next kube-controller-manager takes over, and then waits 50 s for each kubelet.
 const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 
-/// Reports whether the operation may disrupt a node of this role only while no other such node is
+/// Returns `true` if the operation may disrupt a node of this role only while no other such node is
 /// disrupted or down.
 pub(crate) fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
     spec.disrupts() && !spec.allow_control_plane_parallel && role == NodeRole::ControlPlane
@@ -78,7 +78,7 @@ pub(crate) fn other_down(
         .find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
 }
 
-/// Reports whether a control-plane node has joined in place of the one whose Node is gone, and
+/// Returns `true` if a control-plane node has joined in place of the one whose Node is gone, and
 /// works.
 pub(crate) fn has_replacement(
     nodes: &BTreeMap<String, Arc<Node>>,
@@ -106,9 +106,9 @@ fn remaining_report_delay(
 ) -> Option<SignedDuration> {
     let created = node_op.creation_timestamp();
     let is_older = created.is_none_or(|created| created.0 < now - leads_for);
-    let control_plane = nodes.values().filter(|node| is_control_plane(node));
+    let control_plane_nodes = nodes.values().filter(|node| is_control_plane(node)).count();
     let remaining = MAX_REPORT_DELAY - leads_for;
-    (is_older && control_plane.count() > 1 && remaining.is_positive()).then_some(remaining)
+    (is_older && control_plane_nodes > 1 && remaining.is_positive()).then_some(remaining)
 }
 
 /// Returns why the control plane cannot spare this node now. Reads every other control-plane node
@@ -153,7 +153,7 @@ pub(crate) async fn blocker(
     }))
 }
 
-/// Reports whether the claimed control-plane node `other` goes before the node `name`.
+/// Returns `true` if the claimed control-plane node `other` goes before the node `name`.
 ///
 /// Two such nodes are claimed at once only if an operation does not take the lock, or if a worker
 /// gets the role during its disruption. If both wait, the lock decides between two operations, and
@@ -179,7 +179,7 @@ async fn goes_first(
     }))
 }
 
-/// Reports whether the node's kubelet has renewed its Lease lately.
+/// Returns `true` if the node's kubelet has renewed its Lease lately.
 ///
 /// A dead node is shown as Ready for 50 s, and for longer after an outage of the API server. A
 /// kubelet renews its Lease four times per duration, so half the duration without a renewal is
@@ -224,7 +224,7 @@ pub(crate) async fn other_lock_holder(
     other_holder(context, lock.as_ref(), &Owner::from_node_op(node_op)).await
 }
 
-/// Makes sure that `node_op` holds the lock. Returns false if another operation does.
+/// Makes sure that `node_op` holds the lock. Returns `false` if another operation does.
 pub(crate) async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let lock = read_lock(context).await?;
     Ok(
@@ -234,7 +234,7 @@ pub(crate) async fn keep_lock(context: &Context, node_op: &NodeOp) -> Result<boo
 }
 
 /// Acquires the lock for `node_op`, whose status already has a control-plane node in progress.
-/// Returns false if another operation holds it.
+/// Returns `false` if another operation holds it.
 ///
 /// The Lease is written even if it names this operation already, so that another operation that has
 /// read it earlier gets a conflict.

@@ -194,7 +194,7 @@ fn check_node(
     readiness(node).err().map(Unmet::NodeNotReady)
 }
 
-/// Reports whether the node is Ready in another boot than the recorded one.
+/// Returns `true` if the node is Ready in another boot than the recorded one.
 pub(crate) fn has_rebooted(node: &Node, entry: &NodeStatus) -> bool {
     let boots = boot_id(node).zip(entry.boot_id.as_deref());
     readiness(node).is_ok() && boots.is_some_and(|(current, recorded)| current != recorded)

@@ -37,7 +37,7 @@ pub(crate) fn failed(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> 
         .map(|(name, _)| name)
 }
 
-/// Reports whether the node is in another boot than the one in which it was verified.
+/// Returns `true` if the node is in another boot than the one in which it was verified.
 pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
     boot_id(node)
         .zip(entry.verified_boot_id.as_deref())
@@ -82,7 +82,7 @@ pub(crate) fn reopen(
     entries
 }
 
-/// Reports whether a rechecked node is gone, or another operation has claimed it. What happens to
+/// Returns `true` if a rechecked node is gone, or another operation has claimed it. What happens to
 /// it from then on says nothing about this operation.
 pub(crate) fn is_abandoned(node: Option<&Node>, entry: &NodeStatus, owner: &Owner) -> bool {
     entry.recheck.is_some() && node.is_none_or(|node| is_taken_over(node, owner))

@@ -44,7 +44,7 @@ impl NodeJobs {
         }
     }
 
-    /// Reports whether the node has rebooted since its preflight started, or has got another Job.
+    /// Returns `true` if the node has rebooted since its preflight started, or has got another Job.
     pub(crate) fn has_preflight_expired(&self, entry: &NodeStatus, node: &Node) -> bool {
         // The status stores whole seconds.
         let second = |time: &Option<Time>| time.as_ref().map(|time| time.0.as_second());

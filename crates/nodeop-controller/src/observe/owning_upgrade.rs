@@ -99,8 +99,10 @@ pub(crate) async fn inherited_status(
 /// Reads the upgrade that owns the NodeOp from the API server. Of one that does not fit its type,
 /// only the metadata, the pause and the status are used.
 pub(crate) async fn read(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpUpgrade>> {
-    let Some(name) = upgrade_name(node_op).filter(|_| !node_op.owner_references().is_empty())
-    else {
+    if node_op.owner_references().is_empty() {
+        return Ok(None);
+    }
+    let Some(name) = upgrade_name(node_op) else {
         return Ok(None);
     };
     let namespace = node_op.namespace().unwrap_or_default();

@@ -51,7 +51,7 @@ pub(crate) struct ReconcileContext<'a> {
     pub due_nodes: BTreeSet<String>,
     /// The node whose recheck holds back all commands and reboots.
     pub earlier_node: Option<EarlierNode>,
-    /// True if failures forbid starting a further node.
+    /// `true` if failures forbid starting a further node.
     pub has_stopped: bool,
     /// The selected nodes that need repair, unless they are claimed or protected.
     pub repairs: BTreeSet<String>,
@@ -61,10 +61,10 @@ pub(crate) struct ReconcileContext<'a> {
     pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
-    /// True until the control plane has its results. Only a worker that needs repair starts
+    /// `true` until the control plane has its results. Only a worker that needs repair starts
     /// earlier.
     pub is_control_plane_pending: bool,
-    /// True if a new NodeOp takes the place of this one.
+    /// `true` if a new NodeOp takes the place of this one.
     pub is_replaced: bool,
     /// The time that counts against timeouts.
     pub observed: ObservedTime,
@@ -82,11 +82,12 @@ pub(crate) struct ReconcileContext<'a> {
 }
 
 impl ReconcileContext<'_> {
-    /// Reports whether no maintenance window is open, or whether that is unknown after an invalid
+    /// Returns `true` if no maintenance window is open, or whether that is unknown after an invalid
     /// edit.
     pub(crate) fn is_window_closed(&self) -> bool {
-        let mut reasons = self.closed_gates.iter().map(|gate| gate.reason);
-        reasons.any(|reason| matches!(reason, Reason::WindowClosed | Reason::InvalidSpec))
+        self.closed_gates
+            .iter()
+            .any(|gate| matches!(gate.reason, Reason::WindowClosed | Reason::InvalidSpec))
     }
 
     /// Returns the entry that a node had at the start of the pass.
@@ -94,7 +95,7 @@ impl ReconcileContext<'_> {
         self.node_op.status.as_ref()?.node_statuses.get(node)
     }
 
-    /// Reports whether Pods on the node test what the operation installs: the node has completed,
+    /// Returns `true` if Pods on the node test what the operation installs: the node has completed,
     /// is Ready, and no other operation works on it.
     pub(crate) fn is_upgraded(&self, name: &str) -> bool {
         let Some(node) = self.nodes.get(name) else {
@@ -128,7 +129,7 @@ impl ReconcileContext<'_> {
             .flat_map(|status| status.node_statuses.values())
     }
 
-    /// Reports whether an operation is draining the node, or is about to.
+    /// Returns `true` if an operation is draining the node, or is about to.
     pub(crate) fn is_losing_pods(&self, node: &str) -> bool {
         capacity::is_losing_pods(
             self.recorded_entry(node),

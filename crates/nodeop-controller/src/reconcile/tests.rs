@@ -546,8 +546,11 @@ async fn the_preview_of_a_paused_operation_names_its_closed_window_and_permanent
     add_workload(&world, "a", &json!([]));
     world.reconcile().await.unwrap();
     let preview = world.status().preview.unwrap();
-    let found = preview.blockers.iter().map(|found| &*found.reason);
-    let found: Vec<&str> = found.collect();
+    let found: Vec<&str> = preview
+        .blockers
+        .iter()
+        .map(|blocker| &*blocker.reason)
+        .collect();
     assert_eq!(found, ["WindowClosed", "DrainBlocked"]);
     assert_progressing(&world, Reason::Paused, "");
 }

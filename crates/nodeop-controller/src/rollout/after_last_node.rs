@@ -62,19 +62,23 @@ pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus)
             .as_ref()
             .and_then(|rollout| rollout.before_first_node)
             .is_some_and(PreRolloutJobState::was_created);
-    let state = if has_prepared || status.node_statuses.values().any(is_in_progress) {
+    let state = if spec.rollout.after_last_node.is_none() {
+        None
+    } else if has_prepared || status.node_statuses.values().any(is_in_progress) {
         Some(State::Pending)
     } else {
         // Any other state is about an earlier end of an operation that includes new nodes.
         before.filter(|state| *state == State::Pending || has_finished(&status.conditions))
     };
-    let state = state.filter(|_| spec.rollout.after_last_node.is_some());
     RolloutStatus::set_after_last_node(&mut status.rollout, state);
 }
 
 /// Creates the Job of a finished operation if it is due, and follows it.
 pub(crate) async fn advance(context: &Context, node_op: &NodeOp) -> Result<JobProgress> {
-    let rollout = node_op.status.as_ref().and_then(|it| it.rollout.as_ref());
+    let rollout = node_op
+        .status
+        .as_ref()
+        .and_then(|status| status.rollout.as_ref());
     let state = RolloutStatus::after_last_node_of(rollout);
     let unchanged = |recheck| Ok(JobProgress { state, recheck });
     match (state, &node_op.spec.rollout.after_last_node) {
@@ -99,11 +103,6 @@ async fn read_rollout(
     let Some(status) = &node_op.status else {
         return Ok(Rollout::NeedsNoJob);
     };
-    let failed_nodes = status
-        .node_statuses
-        .iter()
-        .filter(|(_, entry)| entry.phase == NodePhase::Failed)
-        .map(|(name, _)| name.clone());
     if upgrade_name(node_op).is_some() {
         let upgrade = owning_upgrade::read(context, node_op).await?;
         return Ok(match upgrade {
@@ -112,8 +111,14 @@ async fn read_rollout(
         });
     }
     let object = node_op.object_ref(&());
+    let failed_nodes = status
+        .node_statuses
+        .iter()
+        .filter(|(_, entry)| entry.phase == NodePhase::Failed)
+        .map(|(name, _)| name.clone())
+        .collect();
     Ok(match state {
-        Some(_) => ended(object, &status.conditions, failed_nodes.collect()),
+        Some(_) => ended(object, &status.conditions, failed_nodes),
         None => Rollout::NeedsNoJob,
     })
 }
@@ -125,7 +130,7 @@ fn rollout_of_upgrade(upgrade: &NodeOpUpgrade, node_op: &NodeOp, state: Option<S
     let own_end = node_op
         .status
         .as_ref()
-        .and_then(|it| it.completion_time.as_ref());
+        .and_then(|status| status.completion_time.as_ref());
     let Some(status) = upgrade.status.as_ref().filter(|status| {
         has_finished(&status.conditions) && status.completion_time.as_ref() >= own_end
     }) else {
@@ -163,7 +168,8 @@ fn ended(object: ObjectReference, all: &[Condition], failed_nodes: Vec<String>) 
 }
 
 fn upgrade_reference(node_op: &NodeOp) -> Option<ObjectReference> {
-    let owner = controller(&node_op.metadata).filter(|it| it.kind == NodeOpUpgrade::kind(&()))?;
+    let owner =
+        controller(&node_op.metadata).filter(|owner| owner.kind == NodeOpUpgrade::kind(&()))?;
     Some(ObjectReference {
         api_version: Some(owner.api_version.clone()),
         kind: Some(owner.kind.clone()),

@@ -30,7 +30,9 @@ pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
             None => tracing::info!(from, reason, "node completed"),
         }
     }
-    if let Some(phase) = after.phase.filter(|_| after.phase != before.phase) {
+    if after.phase != before.phase
+        && let Some(phase) = after.phase
+    {
         tracing::info!(?phase, "operation entered a phase");
     }
 }

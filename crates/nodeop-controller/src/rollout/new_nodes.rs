@@ -25,7 +25,7 @@ pub(crate) fn exclusion(view: &View<'_>, selection: &Selection) -> Option<String
     has_stopped.then(|| "No new node is included, because the operation has stopped.".to_owned())
 }
 
-/// Reports whether the operation has finished for another reason than that no node was left.
+/// Returns `true` if the operation has finished for another reason than that no node was left.
 fn has_finished_early(node_op: &NodeOp) -> bool {
     let Some(status) = &node_op.status else {
         return false;
@@ -39,8 +39,8 @@ fn has_finished_early(node_op: &NodeOp) -> bool {
     }
 }
 
-/// Reports whether a finished operation has work again: a node that it has not seen, or counts that
-/// still include pruned entries.
+/// Returns `true` if a finished operation has work again: a node that it has not seen, or counts
+/// that still include pruned entries.
 pub(crate) fn has_work(view: &View<'_>, selection: &Selection) -> bool {
     let status = view.node_op.status.as_ref();
     let counts = status.and_then(|status| status.summary.as_ref());

@@ -80,8 +80,8 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     }
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
-        if let Some(next_boot) =
-            NextBoot::from_node(node).filter(|_| pass.node_op.spec.reboot_on_success)
+        if pass.node_op.spec.reboot_on_success
+            && let Some(next_boot) = NextBoot::from_node(node)
         {
             warnings.push(PreviewBlocker {
                 node: Some((*name).clone()),
@@ -107,10 +107,11 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     blockers.truncate(MAX_SHOWN);
     warnings.truncate(MAX_SHOWN);
     let group = |name: &str, role: NodeRole| {
-        let nodes = selected
+        let nodes: Vec<String> = selected
             .iter()
-            .filter(|(name, node)| role_of(node) == role && !blocked.contains(name));
-        let nodes: Vec<String> = nodes.map(|(name, _)| (*name).clone()).collect();
+            .filter(|(name, node)| role_of(node) == role && !blocked.contains(name))
+            .map(|(name, _)| (*name).clone())
+            .collect();
         PreviewGroup {
             name: name.to_owned(),
             nodes: signed(nodes.len()),
@@ -148,12 +149,12 @@ async fn operation_blockers(
     first_node: Option<&str>,
 ) -> Result<Vec<PreviewBlocker>> {
     let spec = &pass.node_op.spec;
-    let mut found = Vec::new();
-    let closed = pass
+    let mut found: Vec<PreviewBlocker> = pass
         .closed_gates
         .iter()
-        .filter(|closed| closed.reason != Reason::Paused);
-    found.extend(closed.map(|closed| blocker(closed.reason.as_str(), closed.message.clone())));
+        .filter(|gate| gate.reason != Reason::Paused)
+        .map(|gate| blocker(gate.reason.as_str(), gate.message.clone()))
+        .collect();
     if let Some(node) = first_node
         && let Some(why) = admission::dry_run(pass, node).await?
     {
@@ -372,9 +373,11 @@ async fn without_ready_pod<'a>(
 ) -> Result<Vec<PreviewBlocker>> {
     let own_namespace = &pass.context.requests.lease_namespace;
     for found in [&mut interrupted, &mut evicted] {
-        found.retain(|it, _| {
-            it.namespace != *own_namespace
-                || !OWN_DEPLOYMENTS.iter().any(|own| it.name.ends_with(own))
+        found.retain(|workload, _| {
+            workload.namespace != *own_namespace
+                || !OWN_DEPLOYMENTS
+                    .iter()
+                    .any(|own| workload.name.ends_with(own))
         });
     }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();

@@ -35,13 +35,17 @@ fn request_hash(node_op: &NodeOp) -> String {
 
 /// Returns how the operation ended before it was restored, unless it has a status.
 pub(crate) fn earlier_end(node_op: &NodeOp, now: Timestamp) -> Option<Finished> {
-    if node_op.status.as_ref().is_some_and(|it| it.phase.is_some()) {
+    if node_op
+        .status
+        .as_ref()
+        .is_some_and(|status| status.phase.is_some())
+    {
         return None;
     }
     Finished::from_annotation(node_op, &request_hash(node_op), now)
 }
 
-/// Reports whether a finished operation lacks its record. The NodeOp of an upgrade needs none,
+/// Returns `true` if a finished operation lacks its record. The NodeOp of an upgrade needs none,
 /// because it never runs without that upgrade.
 pub(crate) fn lacks_record(node_op: &impl Resource) -> bool {
     !node_op.annotations().contains_key(ANNOTATION_FINISHED) && upgrade_name(node_op).is_none()

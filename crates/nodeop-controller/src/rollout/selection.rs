@@ -140,7 +140,7 @@ impl Selection {
         self.blocker = Some(blocker);
     }
 
-    /// Reports whether the operation keeps the entry of a node that has no slot.
+    /// Returns `true` if the operation keeps the entry of a node that has no slot.
     pub(crate) fn keeps(&self, name: &String) -> bool {
         self.stop.is_none() && (self.pending.contains(name) || self.start.contains(name))
     }
@@ -228,7 +228,9 @@ pub(crate) fn start_time(
     nodes: &BTreeMap<String, Arc<Node>>,
     now: Timestamp,
 ) -> Timestamp {
-    let earliest = node_op.creation_timestamp().map_or(now, |it| it.0.max(now));
+    let earliest = node_op
+        .creation_timestamp()
+        .map_or(now, |created| created.0.max(now));
     nodes
         .values()
         .filter_map(|node| Some(node.creation_timestamp()?.0))
@@ -236,7 +238,7 @@ pub(crate) fn start_time(
         .fold(now, Timestamp::max)
 }
 
-/// Reports whether the Node was created after the operation had started.
+/// Returns `true` if the Node was created after the operation had started.
 pub(crate) fn has_joined_later(node_op: &NodeOp, node: &Node) -> bool {
     let status = node_op.status.as_ref();
     let start = status.and_then(|status| status.start_time.as_ref());
@@ -246,7 +248,7 @@ pub(crate) fn has_joined_later(node_op: &NodeOp, node: &Node) -> bool {
         .is_some_and(|(created, start)| created > start)
 }
 
-/// Reports whether the node has the cordon of an earlier NodeOp with the name of this one.
+/// Returns `true` if the node has the cordon of an earlier NodeOp with the name of this one.
 pub(crate) fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
     cordoned_by(node).is_some_and(|other| other != *owner && other.has_same_name(owner))
 }
@@ -256,13 +258,16 @@ pub(crate) fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
 fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
     let status = view.node_op.status.as_ref();
     let recorded = status.and_then(|status| status.scope).unwrap_or_default();
-    let workers = selected.iter().filter(|(_, node)| !is_control_plane(node));
+    let workers = selected
+        .iter()
+        .filter(|(_, node)| !is_control_plane(node))
+        .count();
     let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     OperationScope {
         cordons: view.node_op.spec.cordons(),
         nodes: recorded.nodes.max(signed(selected.len())),
-        workers: recorded.workers.max(signed(workers.count())),
-        resumed: recorded.resumed || status.is_some_and(|it| it.completion_time.is_some()),
+        workers: recorded.workers.max(signed(workers)),
+        resumed: recorded.resumed || status.is_some_and(|status| status.completion_time.is_some()),
         pruned_failures: recorded.pruned_failures,
     }
 }
@@ -272,12 +277,16 @@ fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
         return 0;
     }
     let nodes = usize::try_from(scope.nodes).unwrap_or_default();
-    let in_progress = view.entries.values().filter(|entry| is_in_progress(entry));
+    let in_progress = view
+        .entries
+        .values()
+        .filter(|entry| is_in_progress(entry))
+        .count();
     let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);
-    slots.saturating_sub(in_progress.count())
+    slots.saturating_sub(in_progress)
 }
 
-/// Reports whether a node without a slot is not down, and waits for no other operation or node.
+/// Returns `true` if a node without a slot is not down, and waits for no other operation or node.
 fn is_preparing(entry: &NodeStatus) -> bool {
     let is_unavailable = matches!(
         entry.reason,
@@ -360,7 +369,7 @@ pub(crate) fn next_repair(view: &View<'_>) -> Option<String> {
     (!has_stopped(view)).then(|| name.clone())
 }
 
-/// Reports whether the node needs repair, and could start.
+/// Returns `true` if the node needs repair, and could start.
 fn awaits_repair(view: &View<'_>, name: &str, node: &Node) -> bool {
     needs_repair(&view.node_op.spec, node)
         && claimed_by(node).is_none()
@@ -417,12 +426,12 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     (has_failed_control_plane || failed_workers > max).then_some(Stop::TooManyFailures)
 }
 
-/// Reports whether no further node will ever start.
+/// Returns `true` if no further node will ever start.
 pub(crate) fn has_stopped(view: &View<'_>) -> bool {
     stop(view, scope(view, &selected(view))).is_some()
 }
 
-/// Reports whether a selected control-plane node has no result yet.
+/// Returns `true` if a selected control-plane node has no result yet.
 pub(crate) fn is_control_plane_pending(view: &View<'_>) -> bool {
     matches!(
         workers(view, &selected(view), |_, _| true),
@@ -469,8 +478,9 @@ fn workers<'a>(
         return Workers::WaitFor(name);
     }
     // A kubelet must not get newer than its API server.
-    let mut entries = view.control_plane_entries();
-    if let Some((name, _)) = entries.find(|(_, entry)| entry.phase == NodePhase::Failed)
+    if let Some((name, _)) = view
+        .control_plane_entries()
+        .find(|(_, entry)| entry.phase == NodePhase::Failed)
         && (spec.reboot_on_success || spec.advanced.require_control_plane)
     {
         return Workers::NeverStart(name);
@@ -488,9 +498,9 @@ struct FreeSlots {
     slots: usize,
     /// Number of further preflights that may run ahead of their slot.
     preflights: usize,
-    /// True once a node waits for its preflight, so that no later node starts before it.
+    /// `true` once a node waits for its preflight, so that no later node starts before it.
     is_order_held: bool,
-    /// True if a control-plane node is being disrupted.
+    /// `true` if a control-plane node is being disrupted.
     is_control_plane_busy: bool,
 }
 
@@ -514,10 +524,14 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     };
     let workers = workers(view, &selected, may_start);
     let slots = free_slots(view, scope);
-    let preparing = view.entries.values().filter(|entry| is_preparing(entry));
+    let preparing = view
+        .entries
+        .values()
+        .filter(|entry| is_preparing(entry))
+        .count();
     let mut capacity = FreeSlots {
         slots,
-        preflights: MAX_AHEAD.max(slots).saturating_sub(preparing.count()),
+        preflights: MAX_AHEAD.max(slots).saturating_sub(preparing),
         is_order_held: false,
         is_control_plane_busy: view
             .control_plane_entries()
@@ -640,7 +654,7 @@ fn advance(
     selection.start.extend(selection.pending.pop());
 }
 
-/// Reports whether a new Node has appeared during a reboot that has not ended yet. It may be the
+/// Returns `true` if a new Node has appeared during a reboot that has not ended yet. It may be the
 /// same machine after a reset.
 fn may_be_a_rebooting_machine(view: &View<'_>, node: &Node) -> bool {
     let created = node.metadata.creation_timestamp.as_ref();

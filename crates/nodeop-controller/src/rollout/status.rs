@@ -38,7 +38,7 @@ const MAX_CONDITION_BYTES: usize = 1024;
 /// Maximum bytes of one node's message in the message of the operation.
 const MAX_NODE_BYTES: usize = 400;
 
-/// Reports whether the operation has finished.
+/// Returns `true` if the operation has finished.
 pub(crate) fn is_terminal(node_op: &NodeOp) -> bool {
     let status = node_op.status.as_ref();
     status.is_some_and(|status| has_finished(&status.conditions))
@@ -58,7 +58,10 @@ pub(crate) fn with_scope(mut node_op: NodeOp) -> NodeOp {
 pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> {
     let mut after = node_op.status.clone()?;
     let is_ours = conditions::find(&after.conditions, types::COMPLETE).is_some();
-    let phase = after.phase.filter(|_| !is_ours)?;
+    if is_ours {
+        return None;
+    }
+    let phase = after.phase?;
     let summary = Summary {
         phase: if phase == Phase::Completed {
             phase
@@ -180,9 +183,11 @@ pub(crate) fn next(
         image: before.image,
         current: current(&entries),
         rollout: Some(rollout).filter(|rollout| *rollout != RolloutStatus::default()),
-        preview: before
-            .preview
-            .filter(|_| node_op.spec.paused && !has_started),
+        preview: if node_op.spec.paused && !has_started {
+            before.preview
+        } else {
+            None
+        },
         node_statuses: entries,
         last_updated: before.last_updated,
         conditions: before.conditions,
@@ -265,7 +270,7 @@ fn set_conditions(status: &mut NodeOpStatus, summary: &Summary, now: Timestamp) 
     refine_reason(known, &status.node_statuses);
 }
 
-/// Reports whether both statuses say the same, whenever they were written.
+/// Returns `true` if both statuses say the same, whenever they were written.
 pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
     let timeless = |status: &NodeOpStatus| NodeOpStatus {
         last_updated: None,
@@ -372,7 +377,7 @@ fn summary(
     }
 }
 
-/// Reports whether the operation does nothing on the node now.
+/// Returns `true` if the operation does nothing on the node now.
 fn is_idle_node(entry: &NodeStatus) -> bool {
     let is_unavailable = entry.step == Some(NodeStep::Preflight)
         && matches!(
@@ -510,10 +515,12 @@ fn why_all_were_skipped(
     entries: &BTreeMap<String, NodeStatus>,
     counts: &NodeCounts,
 ) -> Option<String> {
-    let skipped = entries
+    if counts.skipped != counts.total {
+        return None;
+    }
+    let (name, entry) = entries
         .iter()
-        .find(|(_, entry)| entry.reason == Some(NodeReason::Skipped));
-    let (name, entry) = skipped.filter(|_| counts.skipped == counts.total)?;
+        .find(|(_, entry)| entry.reason == Some(NodeReason::Skipped))?;
     Some(format!(" {name}: {}", entry.message.as_ref()?))
 }
 
@@ -670,9 +677,18 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
     for entry in entries.values_mut() {
         if entry.phase.is_terminal() {
             let is_watched = entry.watched_until.is_some();
+            if !is_watched {
+                entry.verified_boot_id = None;
+            }
+            if !is_watched && !spec.rollout.include_new_nodes {
+                entry.node_uid = None;
+            }
+            if entry.phase != NodePhase::Failed {
+                entry.report = None;
+            }
             *entry = NodeStatus {
                 watched_until: entry.watched_until.take(),
-                verified_boot_id: entry.verified_boot_id.take().filter(|_| is_watched),
+                verified_boot_id: entry.verified_boot_id.take(),
                 recheck: entry.recheck,
                 phase: entry.phase,
                 reason: entry.reason,
@@ -680,14 +696,8 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                 state: entry.state,
                 cordon: entry.cordon,
                 role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
-                node_uid: entry
-                    .node_uid
-                    .take()
-                    .filter(|_| spec.rollout.include_new_nodes || is_watched),
-                report: entry
-                    .report
-                    .take()
-                    .filter(|_| entry.phase == NodePhase::Failed),
+                node_uid: entry.node_uid.take(),
+                report: entry.report.take(),
                 ..NodeStatus::default()
             };
         } else {

@@ -70,7 +70,7 @@ impl Window {
         })
     }
 
-    /// Reports whether the opening depends on the cluster.
+    /// Returns `true` if the opening depends on the cluster.
     pub(crate) fn is_spread(&self) -> bool {
         !self.spread.is_zero()
     }

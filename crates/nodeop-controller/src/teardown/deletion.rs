@@ -132,7 +132,9 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
             .delete::<Job>(&owner.namespace, &name, uid.as_deref(), params)
             .await?;
         // The Job controller may be creating a Pod right now.
-        if let Some(node) = label(job, LABEL_NODE).filter(|_| job_result(job).is_none()) {
+        if job_result(job).is_none()
+            && let Some(node) = label(job, LABEL_NODE)
+        {
             waits.insert(node.to_owned(), format!("the end of Job {name}"));
         }
     }
@@ -146,7 +148,10 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
         let can_disrupt = is_reboot_pod(&pod) || (is_of_job && !has_finished);
         let gone_by = pod.metadata.deletion_timestamp.as_ref();
         let is_overdue = gone_by.is_some_and(|time| now.duration_since(time.0) >= MAX_POD_WAIT);
-        if let Some(node) = label(&pod, LABEL_NODE).filter(|_| can_disrupt && !is_overdue) {
+        if can_disrupt
+            && !is_overdue
+            && let Some(node) = label(&pod, LABEL_NODE)
+        {
             let what = format!(
                 "the end of Pod {}, until five minutes after its grace period",
                 pod.name_any()
@@ -163,6 +168,9 @@ fn changed_nodes<'a>(
     node_op: &'a NodeOp,
     waits: &Waits,
 ) -> Vec<(&'a String, &'a NodeStatus)> {
+    if !node_op.spec.reboot_on_success {
+        return Vec::new();
+    }
     // In Starting, the Job may exist before the status says so.
     let has_job = |name: &String, entry: &NodeStatus| {
         entry.step.is_some_and(NodeStep::has_created_job)
@@ -172,7 +180,6 @@ fn changed_nodes<'a>(
     node_op
         .status
         .iter()
-        .filter(|_| node_op.spec.reboot_on_success)
         .flat_map(|status| &status.node_statuses)
         .filter(|(name, entry)| is_disrupted(entry) && has_job(name, entry))
         .collect()
@@ -218,12 +225,11 @@ async fn control_plane_waits(
 fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> Timestamp {
     let is_counting = entry.step == Some(NodeStep::Rebooting)
         || entry.reason == Some(NodeReason::ControlPlaneNodeLost);
-    let recorded = entry.deadline.as_ref().filter(|_| is_counting);
+    if is_counting && let Some(recorded) = &entry.deadline {
+        return recorded.0;
+    }
     let timeout = SignedDuration::from_secs(node_op.spec.reboot_timeout_seconds.into());
-    recorded.map_or_else(
-        || deleted.checked_add(timeout).unwrap_or(deleted),
-        |time| time.0,
-    )
+    deleted.checked_add(timeout).unwrap_or(deleted)
 }
 
 fn may_be_rebooting(node: &Node, entry: &NodeStatus, now: Timestamp) -> bool {

@@ -132,7 +132,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     Ok(())
 }
 
-/// Reports whether an upgrade is going to create another NodeOp of this name. That can take long,
+/// Returns `true` if an upgrade is going to create another NodeOp of this name. That can take long,
 /// if its controller is down or a policy rejects the NodeOp.
 async fn awaits_successor(context: &Context, owner: &Owner) -> Result<bool> {
     let found = stored::read::<NodeOpUpgrade>(&context.requests, &owner.namespace, &owner.name);

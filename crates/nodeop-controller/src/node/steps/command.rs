@@ -238,14 +238,14 @@ fn failed(
         .spec
         .as_ref()
         .and_then(|spec| spec.active_deadline_seconds);
-    let message = match deadline.filter(|_| reason == DEADLINE_EXCEEDED && !is_ended(job)) {
-        Some(seconds) => format!(
+    let message = match deadline {
+        Some(seconds) if reason == DEADLINE_EXCEEDED && !is_ended(job) => format!(
             "The command did not finish within {seconds} s (spec.activeDeadlineSeconds){}.",
             cause
                 .map(|cause| format!(": {}", as_clause(&cause)))
                 .unwrap_or_default()
         ),
-        None => cause.unwrap_or_else(|| format!("The Job failed with {reason}: {message}.")),
+        _ => cause.unwrap_or_else(|| format!("The Job failed with {reason}: {message}.")),
     };
     StepOutcome::Failed(FailureReason::CommandFailed, message)
 }
@@ -259,7 +259,7 @@ fn as_clause(failure: &str) -> String {
     result.to_string().trim_end_matches('.').to_owned()
 }
 
-/// Reports whether these are all Pods that the Job has had, and an init container has ended each
+/// Returns `true` if these are all Pods that the Job has had, and an init container has ended each
 /// one before its command.
 fn has_only_failed_in_init(job: &Job, pods: &[Arc<Pod>]) -> bool {
     let failed_in_init = |pod: &Arc<Pod>| {
@@ -376,7 +376,7 @@ async fn unfinished(
     }
 }
 
-/// Reports whether the Job of a node should have a Pod by now, and has none.
+/// Returns `true` if the Job of a node should have a Pod by now, and has none.
 pub(super) fn lacks_pod(pass: &ReconcileContext<'_>, node: &str, entry: &NodeStatus) -> bool {
     entry.step == Some(NodeStep::Running)
         && time_in_step(pass, entry) >= MIN_AGE

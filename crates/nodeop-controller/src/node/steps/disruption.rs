@@ -85,8 +85,8 @@ pub(super) async fn draining(
     Ok(otherwise)
 }
 
-/// Once the node is claimed, a pause lets it go on. So does a stop, unless the command itself may be
-/// what has failed on another node.
+/// Once the node is claimed, a pause lets it go on. So does a stop, unless the command itself may
+/// be what has failed on another node.
 fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     if entry.claim_time.is_none() {
         return pass.has_stopped || !pass.closed_gates.is_empty();
@@ -97,7 +97,7 @@ fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
             .any(NodeStatus::has_failed_after_command)
 }
 
-/// Reports whether the node is empty, and the caches show no reason to check its preconditions
+/// Returns `true` if the node is empty, and the caches show no reason to check its preconditions
 /// again before its replacements are Ready.
 fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)

@@ -124,7 +124,11 @@ pub(crate) async fn uncordon_last_nodes(
         .iter()
         .filter(|(_, entry)| entry.cordon == Some(CordonOwner::Operation))
         .map(|(name, _)| name.clone())
-        .filter(|name| pass.nodes.get(name).is_some_and(|it| readiness(it).is_ok()))
+        .filter(|name| {
+            pass.nodes
+                .get(name)
+                .is_some_and(|node| readiness(node).is_ok())
+        })
         .filter(|name| !has_substitute(&pass.nodes, name, is_available))
         .collect();
     for (name, entry) in entries.iter_mut().filter(|(name, _)| needed.contains(name)) {
@@ -162,10 +166,10 @@ fn describe(
         _ => None,
     };
     let complete = |cause: String| {
-        let state = entry.state.filter(|_| node.is_some());
+        let state = if node.is_some() { entry.state } else { None };
         let cordon = match entry.cordon {
             Some(CordonOwner::Operation)
-                if node.is_some_and(|it| RecordedWorkloads::from_node(it).evicts_pinned) =>
+                if node.is_some_and(|node| RecordedWorkloads::from_node(node).evicts_pinned) =>
             {
                 Some("stays cordoned, so evicted Pods that fit no other node stay Pending")
             }

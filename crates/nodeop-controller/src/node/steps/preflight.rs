@@ -114,8 +114,8 @@ async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Ver
     image::observe(&mut *pass.image.lock().await, &observation)
 }
 
-/// Reports whether the registry may still answer in time: the kubelet has had only a few attempts,
-/// no node may start anyway, or another node is pulling without an error.
+/// Returns `true` if the registry may still answer in time: the kubelet has had only a few
+/// attempts, no node may start anyway, or another node is pulling without an error.
 fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
     let is_another_node_pulling = pass
         .node_op
@@ -162,7 +162,7 @@ async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
     Ok(build(version.as_deref()))
 }
 
-/// Reports whether a worker's preflight has failed only because its repair came first.
+/// Returns `true` if a worker's preflight has failed only because its repair came first.
 fn is_ahead_of_control_plane(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> bool {
     pass.is_control_plane_pending
         && !is_control_plane(node)

@@ -42,7 +42,11 @@ pub(super) async fn verifying(
     if cordoned_by(node).is_some() && is_needed_for_pods(pass, &name, entry) {
         claims::uncordon(pass.context, &name, &pass.owner).await?;
     }
-    let boot = boot_id(node).filter(|_| spec.reboot_on_success);
+    let boot = if spec.reboot_on_success {
+        boot_id(node)
+    } else {
+        None
+    };
     let mut pod = verify_pod(pass.node_op, &name, &pass.context.settings);
     pod.annotations_mut()
         .extend(boot.map(|boot| (ANNOTATION_BOOT_ID.to_owned(), boot.to_owned())));
@@ -62,7 +66,9 @@ pub(super) async fn verifying(
     if matches!(progress(&pod), Progress::Succeeded(_)) {
         entry.verified_boot_id = boot.map(str::to_owned);
     }
-    if let Some(report) = pods::report(&pod).filter(|_| spec.verify.is_some()) {
+    if spec.verify.is_some()
+        && let Some(report) = pods::report(&pod)
+    {
         entry.report = Some(report);
     }
     if let Some(warning) = pods::warning(&pod) {
@@ -111,7 +117,7 @@ fn kubernetes_minor(text: &str) -> Option<u16> {
     rest.split('.').next()?.parse().ok()
 }
 
-/// Reports whether the node is uncordoned before its verification. A graceful shutdown ends all
+/// Returns `true` if the node is uncordoned before its verification. A graceful shutdown ends all
 /// Pods, and the verify Pod may depend on one that can only run here, such as an admission webhook.
 fn is_needed_for_pods(pass: &ReconcileContext<'_>, name: &str, entry: &NodeStatus) -> bool {
     if !pass.node_op.spec.reboot_on_success {
@@ -125,8 +131,8 @@ fn is_needed_for_pods(pass: &ReconcileContext<'_>, name: &str, entry: &NodeStatu
     }
 }
 
-/// Reports whether the node has rebooted since its verification. A cache may show an earlier boot,
-/// so the API server has to confirm it.
+/// Returns `true` if the node has rebooted since its verification. A cache may show an earlier
+/// boot, so the API server has to confirm it.
 pub(super) async fn has_expired(
     pass: &ReconcileContext<'_>,
     cached: &Node,
@@ -161,7 +167,7 @@ pub(super) async fn confirm(
     )
 }
 
-/// Reports whether the node has to wait for workloads after its verification.
+/// Returns `true` if the node has to wait for workloads after its verification.
 fn has_workloads(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.reboot_on_success
         && spec.rollout.workload_timeout() > 0

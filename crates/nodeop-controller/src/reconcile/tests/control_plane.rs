@@ -138,7 +138,7 @@ fn running() -> Value {
     json!({"phase": "Running", "step": "Running"})
 }
 
-/// Reports whether the control plane can spare `cp-2`.
+/// Returns `true` if the control plane can spare `cp-2`.
 async fn can_spare(world: &mut World) -> bool {
     world.fill_caches();
     let node_op: NodeOp = parse(&world.get(NODE_OP));

@@ -293,7 +293,9 @@ pub(super) async fn replace(world: &mut World) {
     assert!(world.status().completion_time.is_some());
     let entries = world.status().node_statuses;
     world.patch(UPGRADE, json!({"status": {"nodeStatuses": entries}}));
-    create_again(world, |it| it["metadata"]["annotations"] = json!({}));
+    create_again(world, |node_op| {
+        node_op["metadata"]["annotations"] = json!({});
+    });
 }
 
 pub(super) fn mark(world: &World, node: &str, annotation: &str) -> Value {

@@ -47,8 +47,9 @@ impl Log {
         let reasons = status
             .node_statuses
             .values()
-            .filter_map(|entry| entry.reason);
-        self.reasons.extend(reasons.map(<&str>::from));
+            .filter_map(|entry| entry.reason)
+            .map(<&str>::from);
+        self.reasons.extend(reasons);
     }
 
     /// Records a wait, and the failure at its deadline.

@@ -49,7 +49,9 @@ async fn a_restored_operation_runs_again_only_for_another_request() {
         world.end_jobs("Complete");
         world.reconcile().await.unwrap();
         let finished = world.status().completion_time;
-        create_again(&mut world, |it| it["spec"]["command"] = json!([command]));
+        create_again(&mut world, |node_op| {
+            node_op["spec"]["command"] = json!([command]);
+        });
         world.reconcile_after(60).await;
         world.reconcile().await.unwrap();
         assert_eq!(world.paths("/jobs/").len(), usize::from(runs), "{command}");
@@ -76,8 +78,8 @@ async fn the_record_of_the_end_is_written_again_and_does_not_stop_a_copy() {
 
     let original_annotations = written.to_string().replace("rollout", "original");
     let original_annotations: Value = serde_json::from_str(&original_annotations).unwrap();
-    create_again(&mut world, |it| {
-        it["metadata"]["annotations"] = original_annotations
+    create_again(&mut world, |node_op| {
+        node_op["metadata"]["annotations"] = original_annotations;
     });
     world.reconcile().await.unwrap();
     assert_eq!(world.paths("/jobs/").len(), 1);

@@ -143,7 +143,7 @@ async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
         let warnings = world.status().preview.unwrap().warnings;
         let is_named = warnings
             .iter()
-            .any(|it| it.message.contains("boots os:v2 next"));
+            .any(|warning| warning.message.contains("boots os:v2 next"));
         assert_eq!(is_named, reboots, "{warnings:?}");
     }
 }
@@ -177,7 +177,7 @@ async fn the_status_of_the_only_node_names_our_own_controllers_and_its_preview_d
         move_to(&world, &pod_path("it-0"), namespace);
         world.reconcile().await.unwrap();
         let warnings = world.status().preview.unwrap().warnings;
-        let is_previewed = warnings.iter().any(|it| it.reason == "PodsKept");
+        let is_previewed = warnings.iter().any(|warning| warning.reason == "PodsKept");
         assert_eq!(is_previewed, is_foreign, "{namespace}/{app}: {warnings:?}");
 
         world.patch(NODE_OP, json!({"spec": {"paused": false}}));
@@ -211,8 +211,15 @@ async fn the_preview_of_an_upgrade_names_a_control_plane_without_nodes() {
         world.reconcile().await.unwrap();
         let reason = Reason::NoControlPlaneNodes.as_str();
         let warnings = world.status().preview.unwrap().warnings;
-        assert_eq!(warnings.iter().any(|it| it.reason == reason), is_named);
+        assert_eq!(
+            warnings.iter().any(|warning| warning.reason == reason),
+            is_named
+        );
         let events = world.paths("/events/");
-        assert!(events.iter().all(|it| world.get(it)["reason"] != reason));
+        assert!(
+            events
+                .iter()
+                .all(|path| world.get(path)["reason"] != reason)
+        );
     }
 }

@@ -124,8 +124,9 @@ async fn all_late_pods_are_explained_by_one_list_of_events() {
     let requests = world.server.requests();
     let lists = requests
         .iter()
-        .filter(|call| call.path == "/api/v1/namespaces/shop/events");
-    assert_eq!(lists.count(), 1);
+        .filter(|call| call.path == "/api/v1/namespaces/shop/events")
+        .count();
+    assert_eq!(lists, 1);
     assert_eq!(
         world.entry("a").message.as_deref(),
         Some("A Pod cannot start: FailedMount.")
@@ -142,8 +143,8 @@ async fn a_list_of_events_that_fails_is_not_repeated_for_each_late_pod() {
     world.reject(EVENTS, 403);
     world.reconcile_after(20).await;
     let requests = world.server.requests();
-    let lists = requests.iter().filter(|call| call.path == EVENTS);
-    assert_eq!(lists.count(), 1);
+    let lists = requests.iter().filter(|call| call.path == EVENTS).count();
+    assert_eq!(lists, 1);
     for node in ["a", "b", "c"] {
         let entry = world.entry(node);
         assert_eq!(entry.step, Some(NodeStep::Preflight));

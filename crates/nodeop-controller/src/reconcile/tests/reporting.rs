@@ -88,9 +88,13 @@ async fn the_preview_names_rejected_pods_and_a_missing_cron_job() {
     world.reject("POST /api/v1/namespaces/shop/pods", 403);
     world.reconcile().await.unwrap();
     let preview = world.status().preview.unwrap();
-    let found = preview.blockers.iter().map(|found| &*found.reason);
+    let found: Vec<&str> = preview
+        .blockers
+        .iter()
+        .map(|blocker| &*blocker.reason)
+        .collect();
     let expected = ["PodRejected", "BeforeFirstNodeFailed"];
-    assert_eq!(found.collect::<Vec<_>>(), expected);
+    assert_eq!(found, expected);
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,7 +33,7 @@ async fn is_quoted_safely(world: &mut World, field: &str) -> bool {
     let stored = world.get(NODE_OP);
     let written = json!([stored["status"], events]);
     for text in strings(&written) {
-        let is_plain = text.chars().all(|it| matches!(it, ' '..='~' | '…'));
+        let is_plain = text.chars().all(|c| matches!(c, ' '..='~' | '…'));
         assert!(
             is_plain && text.len() <= 4096,
             "{field}: {:?}",

@@ -262,7 +262,9 @@ async fn the_command_is_told_that_an_earlier_image_was_not_verified() {
         let mut world = upgrade(json!({}), &["a"]);
         world.reach("a", NodeStep::Verifying).await;
         verify(&mut world, "a", code, "").await;
-        create_again(&mut world, |it| it["spec"]["image"] = json!("os:v3"));
+        create_again(&mut world, |node_op| {
+            node_op["spec"]["image"] = json!("os:v3");
+        });
         world.reach("a", NodeStep::Running).await;
         let job = world.get(&world.paths("/jobs/")[0]).to_string();
         assert_eq!(job.contains("NODE_IS_UNVERIFIED"), code == 1);
@@ -276,5 +278,10 @@ async fn the_warning_of_a_verification_is_in_the_status() {
     verify(&mut world, "a", 0, "Upgraded v2\nwarning: Not checked.").await;
     let entry = world.entry("a");
     assert_eq!(entry.phase, NodePhase::Completed);
-    assert!(entry.warnings.iter().any(|it| it.message == "Not checked."));
+    assert!(
+        entry
+            .warnings
+            .iter()
+            .any(|warning| warning.message == "Not checked.")
+    );
 }
