@@ -34,9 +34,28 @@ fn documents(text: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(text).unwrap()
 }
 
+/// Checks that each dashboard's ConfigMap holds exactly its file from the chart, and replaces the
+/// JSON with the path of that file. The JSON would otherwise be most of the snapshot.
+fn elide_dashboards(rendered: &str) -> String {
+    let elide = |line: &str| {
+        let entry = line.strip_prefix("  kairos-");
+        let Some((name, quoted)) = entry.and_then(|entry| entry.split_once(".json: ")) else {
+            return line.to_owned();
+        };
+        let path = format!("dashboards/{name}.json");
+        let content: String = serde_json::from_str(quoted).unwrap();
+        let expected = fs::read_to_string(chart::directory().join(&path)).unwrap();
+        assert_eq!(content, expected, "the ConfigMap differs from {path}");
+        format!("  kairos-{name}.json: <content of {path}>")
+    };
+    let lines: Vec<String> = rendered.split('\n').map(elide).collect();
+    lines.join("\n")
+}
+
 #[test]
 fn every_option_has_its_effect() {
-    insta::assert_snapshot!("all-options", render(&[&all_options()]));
+    let rendered = render(&[&all_options()]);
+    insta::assert_snapshot!("all-options", elide_dashboards(&rendered));
 }
 
 #[test]
