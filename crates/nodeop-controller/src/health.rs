@@ -30,7 +30,8 @@ use read::{Failure, describe_target};
 
 /// How long a result is reused, and so the delay until a failing check is repeated.
 pub const INTERVAL: Duration = Duration::from_secs(10);
-/// The same for a check that exceeded a limit, which is expensive and rarely passes later.
+/// How long the result is reused if a check has exceeded a limit. Such a check is expensive, and
+/// rarely passes later.
 const INTERVAL_AFTER_LIMIT: Duration = Duration::from_mins(5);
 /// Time after which a check counts as slow. This is the longest that it delays a fast check.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
@@ -43,7 +44,8 @@ const MAX_RUNS: usize = 64;
 /// Extra validity of a result that no reconcile has read yet. Without it, a slow run could expire
 /// between two reconciles every time.
 const UNREAD_GRACE: Duration = Duration::from_secs(20);
-/// Minimum validity after the first read, so that a node gets from the gate to its cordon.
+/// Minimum validity after the first read, so that a node that was selected with this result can
+/// still be cordoned with it.
 const READ_GRACE: Duration = Duration::from_secs(5);
 /// How long an expired run is kept, so that its failure can be shown during the next one.
 const RETENTION: Duration = Duration::from_mins(2);
@@ -86,7 +88,7 @@ struct Slots {
 #[derive(Clone, Copy)]
 enum Speed {
     Fast,
-    /// Its last run has exceeded a limit.
+    /// The previous run of the check has exceeded a limit.
     Slow,
 }
 
@@ -130,7 +132,7 @@ struct Run {
 struct CachedHealth {
     health: Health,
     expires: Instant,
-    /// Where the next run starts.
+    /// The slot in which the next run starts.
     speed: Speed,
 }
 

@@ -92,7 +92,7 @@ pub fn agent_image<'a>(spec: &'a NodeOpSpec, settings: &'a BuildSettings) -> Opt
         .or(settings.agent_image.as_deref())
 }
 
-/// Returns the role that the commands of an operation are told for this node.
+/// Returns the role of this node, as it is passed to the commands of an operation.
 pub fn role_of(node: &Node) -> NodeRole {
     if is_control_plane(node) {
         NodeRole::ControlPlane
@@ -101,9 +101,9 @@ pub fn role_of(node: &Node) -> NodeRole {
     }
 }
 
-/// Returns the name of the Job for one node. It follows from the uid of the NodeOp and the name of
-/// the node, so the Job cannot be created twice. A Node that has joined later may have the name of
-/// a deleted one, whose Job may still exist, so its UID counts too.
+/// Returns the name of the Job for one node. The name is derived from the NodeOp's UID and the
+/// node's name, so the Job cannot be created twice. A Node that has joined later may reuse the name
+/// of a deleted Node whose Job still exists, so in that case the Node's UID is included too.
 pub fn job_name(node_op: &NodeOp, node: &str) -> String {
     let status = node_op.status.as_ref();
     let entry = status.and_then(|status| status.node_statuses.get(node));
@@ -166,7 +166,8 @@ fn metadata(node_op: &NodeOp, node: &str, name: String, purpose: Option<&str>) -
         namespace: node_op.namespace(),
         labels: Some(labels),
         annotations: Some(annotations),
-        // Without `blockOwnerDeletion`, which needs a right on the finalizers of NodeOps.
+        // Do not set `blockOwnerDeletion`, which needs an RBAC permission on the finalizers of
+        // NodeOps.
         owner_references: node_op.controller_owner_ref(&()).map(|owner| vec![owner]),
         ..ObjectMeta::default()
     }
@@ -311,11 +312,11 @@ fn with_mounted_agent(spec: &NodeOpSpec, settings: &BuildSettings, mut pod: PodS
     pod
 }
 
-/// Gives the main container of a Pod the environment variables and the volumes of the spec. They
-/// come last, so that a value can refer to `$(NODE_NAME)`.
+/// Adds the environment variables and the volumes of the spec to the main container of a Pod. These
+/// variables come after the controller's own, so that a value can refer to `$(NODE_NAME)`.
 fn with_inputs(spec: &NodeOpSpec, mut pod: PodSpec) -> PodSpec {
     let inputs = &spec.inputs;
-    // The prefix keeps them apart from our own volumes.
+    // The prefix prevents collisions with the names of our own volumes.
     let volume_name = |name: &str| format!("user-{name}");
     let volumes = inputs.volumes.iter().map(|volume| Volume {
         name: volume_name(&volume.name),
@@ -382,7 +383,7 @@ pub fn dry_run_pod(job: Job) -> Pod {
     }
 }
 
-/// Returns the Pod that comes before anything is changed on a node. It pulls each image of the
+/// Returns the Pod that runs before anything is changed on a node. It pulls each image of the
 /// operation, and then runs the preflight command. The kubelet keeps the images as long as the Pod
 /// exists. `api_server_version` is needed if the control plane has no Nodes.
 pub fn preflight_pod(
@@ -419,7 +420,7 @@ pub fn preflight_pod(
         ));
         containers.push(container);
     }
-    // The last one is the main container, and says what became of the Pod.
+    // The last container becomes the main container, whose result is the result of the Pod.
     let main = containers.pop().map(|last| Container {
         name: CONTAINER_NAME.to_owned(),
         ..last
@@ -430,8 +431,8 @@ pub fn preflight_pod(
         volumes: Some(vec![host_volume(), agent_volume()]),
         ..PodSpec::default()
     };
-    // Also without a preflight command, so that the kubelet reports a missing Secret before the
-    // node is cordoned.
+    // Add the inputs even without a preflight command, so that the kubelet reports a missing Secret
+    // before the node is cordoned.
     let pod_spec = with_inputs(spec, pod_spec);
     let purpose = Some(LABEL_PREFLIGHT);
     pod(node_op, node, settings, "preflight", purpose, pod_spec)
@@ -476,8 +477,9 @@ fn image_containers(node_op: &NodeOp, settings: &BuildSettings) -> Vec<Container
     containers
 }
 
-/// Returns what a preflight cannot find out without a token: the role of its node, the versions of
-/// Kubernetes in the cluster, and whether other nodes take the Pods of its node.
+/// Returns the variables for what a preflight cannot find out without a ServiceAccount token: the
+/// role of its node, the versions of Kubernetes in the cluster, and whether other nodes take the
+/// Pods of its node.
 fn cluster_variables(
     node_op: &NodeOp,
     node: &str,
@@ -512,7 +514,8 @@ fn cluster_variables(
     ]
 }
 
-/// Returns what tells a preflight that its node came to the operation late.
+/// Returns the variables that tell a preflight when its Node was created, and whether the operation
+/// has resumed for new nodes.
 fn new_node_variables(node_op: &NodeOp, node: Option<&Node>) -> impl Iterator<Item = EnvVar> {
     let created = node.and_then(Node::creation_timestamp);
     let created =
@@ -541,7 +544,8 @@ fn minor_versions<'a>(versions: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Returns the Pod that has to succeed on a node after the command and the reboot. Without a verify
-/// command, it only has to start: a node whose network plugin is broken is Ready too.
+/// command, the Pod only has to start. That is still a test, because a node whose network plugin is
+/// broken may be Ready too.
 pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod {
     let spec = &node_op.spec;
     let container = match &spec.verify {
@@ -612,7 +616,7 @@ pub fn reboot_pod(
         ..agent_container(&node_op.spec, settings, &arguments)
     };
     let pod_spec = PodSpec {
-        // Process 1 of the host leads to the host's root, boot ID and `reboot`.
+        // Through PID 1 of the host, the agent reaches the host's root, boot ID and `reboot`.
         host_pid: Some(true),
         active_deadline_seconds: Some(limit.seconds),
         restart_policy: Some("OnFailure".to_owned()),
@@ -623,8 +627,8 @@ pub fn reboot_pod(
     pod(node_op, node, settings, REBOOT_SUFFIX, purpose, pod_spec)
 }
 
-/// Returns the Job that has to succeed before the first node, as `kubectl create job --from` makes
-/// it of the `CronJob`. It belongs to the NodeOp.
+/// Returns the Job that has to succeed before the first node. It is built from the `CronJob` as
+/// `kubectl create job --from` does, but belongs to the NodeOp.
 pub fn pre_rollout_job(node_op: &NodeOp, cron_job: CronJob) -> Job {
     let template = cron_job.spec.job_template;
     let template_metadata = template.metadata.unwrap_or_default();
@@ -701,7 +705,7 @@ fn user_container(
     }
 }
 
-/// Makes a container of a user's command a check: it sees the root of the host read-only.
+/// Turns the container of a user's command into a check, which sees the root of the host read-only.
 fn check_container(spec: &NodeOpSpec, container: Container) -> Container {
     Container {
         security_context: Some(root_with_host_files()),
@@ -725,7 +729,8 @@ fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&st
     }
 }
 
-/// Returns these arguments as they are: the kubelet replaces `$(NAME)`, and turns `$$` into `$`.
+/// Escapes `$` so that the arguments reach the process unchanged. The kubelet expands `$(NAME)`,
+/// and turns `$$` into `$`.
 fn escape_arguments(arguments: &[&str]) -> Vec<String> {
     arguments
         .iter()
@@ -768,7 +773,7 @@ fn root_with_host_files() -> SecurityContext {
     }
 }
 
-/// Gives a container nothing but the volume with the node agent.
+/// Removes all privileges from a container, and mounts only the volume with the node agent.
 fn without_privileges(container: Container) -> Container {
     Container {
         security_context: Some(SecurityContext {

@@ -4,8 +4,8 @@
 //! before its command for their `replacements` on upgraded nodes, and in the `soak` after its
 //! reboot. Both waits have three stages:
 //!
-//! 1. `read` counts the Pods of the recorded workloads into a `counts`.
-//! 2. `evaluate` turns the census into a verdict. **Start there** to learn the rules.
+//! 1. `read` counts the Pods of the recorded workloads into `counts`.
+//! 2. `evaluate` turns the counts into a verdict. **Start there** to learn the rules.
 //! 3. The wait acts on the verdict, and `fail_nodes` fails the nodes on which Pods do not start.
 //!
 //! May use `observe` and what it uses.

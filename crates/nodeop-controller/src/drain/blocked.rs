@@ -1,5 +1,5 @@
-//! Tells a blocked drain from a healthy one. Every drain meets closed PodDisruptionBudgets (PDBs),
-//! so a denied eviction alone is no reason for a warning.
+//! Distinguishes a blocked drain from a healthy one. PodDisruptionBudgets (PDBs) deny some
+//! evictions in most drains, so a denied eviction alone is no reason for a warning.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);
 const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 impl DrainPlan {
-    /// Returns `true` if a drain in which no Pod may leave now is likely to go on by itself.
+    /// Returns `true` if a drain that cannot evict any Pod now is likely to continue by itself.
     pub(super) async fn is_about_to_advance(
         &self,
         pass: &ReconcileContext<'_>,
@@ -37,9 +37,9 @@ impl DrainPlan {
             pdb::custom_owner(&pod.metadata).is_some() || pdb::is_managed(&self.pdbs, pod)
         });
         let patience = match entry.reason {
-            // It stays blocked until a Pod leaves, which saves the requests below.
+            // A blocked drain stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
-            // Longhorn's PDB stays closed while the drain itself delays a Pod with a volume.
+            // Longhorn's PDB allows no eviction while the drain itself delays a Pod with a volume.
             _ if needs_operator && self.delays_pod_with_volume() => return Ok(true),
             _ if needs_operator => STALL_THRESHOLD,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
@@ -49,8 +49,9 @@ impl DrainPlan {
             return Ok(true);
         }
 
-        // A primary waits for a replica that has another PDB, and a Ceph monitor for a Pod of
-        // another Deployment.
+        // The awaited Pod need not share both the PDB and the workload of the denied Pod. A
+        // database's primary waits for a replica that has another PDB, and a Ceph monitor waits for
+        // a Pod of another Deployment.
         let workloads: BTreeSet<Workload> = denied().filter_map(Workload::for_pod).collect();
         let namespaces: BTreeSet<String> = self
             .pdbs
@@ -72,7 +73,7 @@ impl DrainPlan {
         Ok(is_any_coming)
     }
 
-    /// Returns `true` if a Pod with a volume is evicted only when some replacement is Ready.
+    /// Returns `true` if the eviction of a Pod with a PVC has to wait until a replacement is Ready.
     fn delays_pod_with_volume(&self) -> bool {
         let choice = &self.choice;
         let has_pvc = |(pod, _): &(Pod, _)| pvc_names(pod).next().is_some();
@@ -82,8 +83,7 @@ impl DrainPlan {
     }
 }
 
-/// Returns `true` if the Pod or its replacement will soon count for its PDB, as far as one can
-/// tell.
+/// Returns `true` if the Pod or its replacement is likely to count as healthy for its PDB soon.
 fn may_become_ready_soon(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
     if pod.metadata.deletion_timestamp.is_some() {
         return !is_late(pod, pass.now);

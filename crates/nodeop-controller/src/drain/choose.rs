@@ -16,7 +16,7 @@ use crate::workloads::workload::{ReadyCounts, Workload};
 /// Maximum number of Pods that the warning about a restart in place names.
 const KEPT_PODS_SHOWN: usize = 10;
 
-/// The Pods of a node that matter, by what happens to them.
+/// The Pods of a node, grouped by what the drain does with them. Ignored Pods are omitted.
 #[derive(Debug, Default)]
 pub(super) struct PodChoice {
     /// Pods to evict.
@@ -31,7 +31,7 @@ pub(super) struct PodChoice {
     pub held: Vec<RemainingPod>,
     /// Pods that the options forbid evicting, and that may not stay either.
     pub forbidden: Vec<RemainingPod>,
-    /// The kept and held Pods that have a volume claim.
+    /// The kept and held Pods that have a PVC.
     pub with_pvcs: Vec<RemainingPod>,
     /// The workloads that have a Pod here whose PDB requires Pods.
     pub protected: BTreeSet<Workload>,
@@ -39,9 +39,9 @@ pub(super) struct PodChoice {
     pub leaving_ready: ReadyCounts,
     /// The PDBs of the Pods that cannot run until the node is back, as `namespace/name`.
     pub staying_pdbs: BTreeSet<String>,
-    /// How many of those Pods are Ready, by workload.
+    /// The number of Ready Pods of each workload that cannot run until the node is back.
     pub staying_ready: ReadyCounts,
-    /// True if some of those Pods are evicted.
+    /// `true` if the drain evicts a Pod that cannot run until the node is back.
     pub evicts_pinned: bool,
 }
 
@@ -131,7 +131,7 @@ impl PodChoice {
 pub(super) struct KeptPod {
     pub left: RemainingPod,
     rule: Rule,
-    /// The Deployment of this operator to which it belongs.
+    /// The Deployment of this operator to which the Pod belongs, if any.
     own_deployment: Option<&'static str>,
 }
 
@@ -146,8 +146,8 @@ impl KeptPods {
         self
     }
 
-    /// Names the Pods that will restart in place, those of this operator last. `None` if there are
-    /// none.
+    /// Returns a message that names the Pods that will restart in place, with this operator's own
+    /// Pods last. Returns `None` if there are no such Pods.
     pub(crate) fn message(&self) -> Option<String> {
         let mut kept: Vec<&KeptPod> = self.0.iter().collect();
         kept.sort_unstable_by_key(|kept| (kept.own_deployment, &kept.left));

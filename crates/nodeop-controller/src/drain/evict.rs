@@ -1,4 +1,4 @@
-//! Evicts the Pods of a plan, and explains why those that remain have not gone.
+//! Evicts the Pods of a plan, and explains why the remaining Pods are still on the node.
 
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
@@ -24,10 +24,11 @@ use crate::state::reason::WaitReason;
 const EVICTIONS_IN_FLIGHT: usize = 8;
 /// Maximum size of the API server's message about a denied eviction, in bytes.
 const MAX_DENIAL_BYTES: usize = 250;
-/// Cause in a 429 by a PodDisruptionBudget. A 429 without it is throttling.
+/// The cause in a 429 response if a PodDisruptionBudget has denied the eviction. Throttling also
+/// results in a 429, but without this cause.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/#how-api-initiated-eviction-works>
 const CAUSE_PDB: &str = "DisruptionBudget";
-/// Why a Pod is left after a 429 with `Retry-After`.
+/// The explanation for a Pod whose eviction got a 429 with `Retry-After`.
 const THROTTLED: &str = "the API server is throttling evictions";
 /// Priority classes of Pods that others depend on, such as storage and DNS.
 const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
@@ -35,12 +36,12 @@ const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-cri
 /// The progress of a drain.
 #[derive(Debug)]
 pub(crate) struct Drain {
-    /// The Pods that still have to go. The drain is done if there are none.
+    /// The Pods that the drain still waits for. The drain is done if there are none.
     pub left: Vec<RemainingPod>,
     pub progress: Progress,
 }
 
-/// Whether a drain gets ahead.
+/// Whether a drain is making progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// A Pod has just been evicted, or is shutting down.
@@ -73,7 +74,7 @@ impl DrainPlan {
         Some(context.requests.evict(&eviction).await)
     }
 
-    /// Evicts the Pods that have to leave, and returns those that are still there.
+    /// Evicts the Pods that have to leave, and returns the Pods that are still on the node.
     pub(crate) async fn evict(
         self,
         pass: &ReconcileContext<'_>,
@@ -82,11 +83,13 @@ impl DrainPlan {
     ) -> Result<Drain> {
         let context = pass.context;
         let choice = &self.choice;
-        // A plan holds memory that the drains of other nodes wait for, so stop evicting in time.
+        // The drains of other nodes may be waiting for the memory that this plan has reserved, so
+        // stop sending evictions after half the request timeout.
         let deadline = Instant::now() + context.requests.timeout / 2;
         let (critical, others): (Vec<_>, Vec<_>) =
             choice.evict.iter().partition(|(pod, _)| is_critical(pod));
-        // The replacement of a last Ready Pod may need a pinned database in order to start.
+        // The replacement of a last Ready Pod may need a pinned database in order to start, so
+        // defer the eviction of pinned Pods that only have to free a volume.
         let awaits_replacement = choice.last_ready.iter().any(|(pod, _)| !is_critical(pod));
         let (deferred, others): (Vec<_>, Vec<_>) = others
             .into_iter()
@@ -94,8 +97,8 @@ impl DrainPlan {
         let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
         let one = |pod| self.evict_one(context, node, pod, deadline);
         left.extend(run_evictions(others.into_iter().map(one).collect()).await);
-        // Critical Pods wait until the others are gone, but not for those that are blocked:
-        // Longhorn's PDB, for example, may be waiting for the volume of a critical Pod.
+        // Critical Pods are evicted after the other Pods are gone, but do not wait for blocked
+        // Pods: Longhorn's PDB, for example, may be waiting for the volume of a critical Pod.
         let mut is_advancing = left.iter().any(|left| !left.is_blocked);
         if !is_advancing && !awaits_replacement {
             left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
@@ -222,7 +225,8 @@ fn may_be_denied_by_pdb(error: &ApiError) -> bool {
             .any(|cause| cause.reason == CAUSE_PDB)
 }
 
-/// Returns the eviction of a Pod. It names the UID, so that a later Pod of the same name is safe.
+/// Returns the Eviction for a Pod. The UID is a precondition, so that a later Pod with the same
+/// name is not evicted.
 pub(super) fn eviction(pod: &Pod, options: &DrainOptions) -> Eviction {
     Eviction {
         metadata: ObjectMeta {

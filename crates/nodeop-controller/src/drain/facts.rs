@@ -28,7 +28,7 @@ pub(super) type PvcName = (String, String);
 pub(super) struct Facts<'a> {
     pub target: &'a Target<'a>,
     pub constraints: &'a Constraints,
-    /// What the reboot costs each PDB of the node.
+    /// For each PDB of the node, the Pods that it loses during the reboot.
     pub losses: Vec<Loss<'a>>,
     /// The workloads of pinned Pods that are fully Ready, and have replicas on other nodes which
     /// are not being drained.
@@ -47,9 +47,10 @@ impl Facts<'_> {
 
     /// Returns the PDBs that have to allow the Pod to be down until its node is back.
     ///
-    /// An operator's PDB always counts. Any other counts if it requires Pods, and another node
-    /// tolerates a replica: with one tainted server and one worker, no second replica ever starts.
-    /// In a cluster of one node, no PDB counts.
+    /// An operator's PDB always counts. Any other PDB counts if it requires Pods and the Pod
+    /// tolerates the taints of another node. With one tainted control-plane node and one worker,
+    /// for example, no second replica can ever start, so waiting would not help. In a single-node
+    /// cluster, no PDB counts.
     pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
         if phase(pod) != Some("Running") || self.target.is_only_node() {
             return Vec::new();
@@ -77,11 +78,11 @@ pub(super) struct Target<'a> {
     /// All Nodes.
     pub nodes: &'a BTreeMap<String, Arc<Node>>,
     pub options: &'a DrainOptions,
-    /// True if the node reboots after the drain.
+    /// `true` if the node reboots after the drain.
     pub reboots: bool,
-    /// True if an administrator has cordoned the node, so that no evicted Pod can return.
+    /// `true` if an administrator has cordoned the node, so that no evicted Pod can return.
     pub stays_cordoned: bool,
-    /// All NodeOps and their Jobs, whose Pods work on the node.
+    /// All NodeOps and their Jobs. The drain ignores the Pods that they own.
     pub own_controllers: BTreeSet<OwnerId>,
     /// Namespace of this controller.
     pub own_namespace: &'a str,
@@ -124,7 +125,7 @@ impl Target<'_> {
         belongs_to_operation || self.own_deployment(pod) == Some(env!("CARGO_PKG_NAME"))
     }
 
-    /// Returns the one of [`OWN_DEPLOYMENTS`] to which the Pod belongs.
+    /// Returns the entry of [`OWN_DEPLOYMENTS`] to which the Pod belongs.
     pub(super) fn own_deployment(&self, pod: &Pod) -> Option<&'static str> {
         let app = pod.labels().get(LABEL_APP)?;
         let is_in_own_namespace = pod.namespace().as_deref() == Some(self.own_namespace);
@@ -214,8 +215,8 @@ impl Constraints {
         }
     }
 
-    /// Returns `true` if the Pod's PDBs lose it until the node is back from its reboot. They have
-    /// already lost a broken Pod.
+    /// Returns `true` if the Pod's PDBs lose it until the node is back from its reboot. An unready
+    /// Pod whose eviction they deny does not count, because they have lost it already.
     pub(super) fn goes_down_with_node(&self, pod: &Pod, target: &Target<'_>) -> bool {
         if !target.reboots || !target.is_candidate(pod) {
             return false;

@@ -40,8 +40,8 @@ pub(super) fn replicated(
         .collect()
 }
 
-/// Returns for how long the last Pod waits for a replacement that is not on an upgraded node. That
-/// leaves time to evict it before the drain times out.
+/// Returns how long the last Ready Pod waits for a replacement that is not on an upgraded node.
+/// This is at most half the drain timeout, which leaves time to evict the Pod.
 fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
     let timeout = spec.rollout.workload_timeout();
     let seconds = match options.timeout_seconds {
@@ -69,7 +69,8 @@ pub(super) async fn find(
         .iter()
         .any(|pod| is_candidate(pod) && pvc_names(pod).next().is_some())
     {
-        // No replacement can start elsewhere while the last Pod holds the volume that they share.
+        // If the replicas share an exclusive volume, no replacement can start elsewhere while the
+        // last Pod holds that volume, so the Pod must not wait.
         let sharing = read::sharing_exclusive_volume(pass, target.node, pods, &candidates).await?;
         candidates = &candidates - &sharing;
     }
@@ -123,8 +124,8 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
         pdb::covering(&constraints.pdbs, pod).is_empty()
             && constraints.mobility(pod, target) == Mobility::Movable
     });
-    // A database may have a PDB only for its primary, which cannot hand over until the replica
-    // beside it has moved. That replica must not wait in turn.
+    // A database may have a PDB only for its primary, which cannot hand over until the replica on
+    // the same node has moved. If that replica waited too, the drain would deadlock.
     let protected = workloads_where(&|pod| pdb::is_protected(&constraints.pdbs, pod));
     &movable - &protected
 }
@@ -134,13 +135,13 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
 struct Replicas {
     /// The Ready Pod on which the workload relies during drains.
     survivor: Option<ReadyPod>,
-    /// Of its unready Pods, the one that is the best reason to wait.
+    /// The highest-ranking state among the workload's unready Pods.
     replacement: Replacement,
 }
 
-/// Ranks the Ready Pods of a workload, so that the highest one stays: a Pod whose node is not being
-/// drained, and otherwise the newest. All drains come to the same choice, so two of them never rely
-/// on each other's Pod.
+/// Ranks the Ready Pods of a workload, and the highest one stays: a Pod whose node is not being
+/// drained, and otherwise the newest. All drains choose the same Pod, so two concurrent drains
+/// never rely on each other's Pod.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ReadyPod {
     is_safe_from_drains: bool,

@@ -1,5 +1,6 @@
-//! What a reboot costs each PodDisruptionBudget (PDB). The API server counts only evictions, so
-//! the drain itself has to count the Pods that go down with the node. Pure.
+//! Counts the Pods that each PodDisruptionBudget (PDB) loses in a reboot. The API server checks
+//! only evictions, so the drain itself has to account for the Pods that go down with the node.
+//! Pure.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -9,17 +10,17 @@ use super::pdb;
 use crate::state::observed::phase;
 use crate::workloads::pods::is_available;
 
-/// A PDB, with those of its Pods that go down with the node.
+/// A PDB, with the number of its Pods that go down with the node.
 pub(super) struct Loss<'a> {
     pub pdb: &'a PodDisruptionBudget,
     running: usize,
     ready: usize,
-    /// The number of its Pods that are missing or not Ready, apart from those on this node.
+    /// The number of the PDB's Pods that are missing or not Ready, excluding the Pods on this node.
     unhealthy_elsewhere: usize,
 }
 
 impl<'a> Loss<'a> {
-    /// Counts the loss of a PDB. `pods` are all Pods of the node, and `staying` are those that
+    /// Counts the loss of a PDB. `pods` are all Pods of the node, and `staying` are the Pods that
     /// cannot run elsewhere.
     pub(super) fn new(pdb: &'a PodDisruptionBudget, pods: &[Pod], staying: &[&Pod]) -> Self {
         let unhealthy_here = pods
@@ -39,7 +40,7 @@ impl<'a> Loss<'a> {
     }
 
     /// Returns `true` if waiting can help: the PDB allows the loss when all its Pods are healthy,
-    /// or an operator may lift the PDB. An unreadable PDB is waited for too.
+    /// or an operator may lift the PDB. The drain also waits for an unreadable PDB.
     pub(super) fn may_become_allowed(&self, pod: &Pod) -> bool {
         pdb::custom_resource(self.pdb, pod).is_some()
             || untrusted::unreadable_reason(self.pdb).is_some()

@@ -14,8 +14,8 @@ use super::pod::pvc_names;
 use crate::state::observed::phase;
 use crate::workloads::pods::runs_to_completion;
 
-/// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. All others
-/// belong to custom resources.
+/// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. An owner in
+/// any other named group counts as a custom resource.
 const BUILT_IN: [&str; 3] = ["apps/", "batch/", "policy/"];
 
 /// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
@@ -36,8 +36,8 @@ pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
         && selector.is_some_and(|selector| matches(selector, pod.labels()))
 }
 
-/// Unlike kube's `Selector`, this copies nothing. It runs for every pair of Pod and PDB, whose
-/// number and size a tenant chooses.
+/// Matches labels without copying the selector, which kube's `Selector` would do. This runs for
+/// every pair of Pod and PDB, and a tenant controls their number and size.
 fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     selector
         .match_labels
@@ -84,8 +84,9 @@ pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<St
 }
 
 /// Returns why these PDBs will block the Pod's eviction permanently, unless an administrator acts.
-/// A storage or database operator may lift its PDB after the cordon, so its PDBs do not count.
-/// Nor does the PDB of a Job, which makes a drain wait for its end.
+/// The PDB of a storage or database operator does not count, because the operator may lift it after
+/// the cordon. The PDB of a Job does not count either, because it only makes the drain wait until
+/// the Job has finished.
 pub(crate) fn permanent_blocker(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     match pod_pdbs {
         [pdb] if !never_allows_eviction(pdb) || custom_resource(pdb, pod).is_some() => None,
@@ -139,8 +140,8 @@ pub(crate) fn unhealthy(pdb: &PodDisruptionBudget) -> usize {
     counter(pdb, |status| status.expected_pods).saturating_sub(healthy)
 }
 
-/// Returns `true` if finished Pods may have inflated the PDB's `status.expectedPods`. Kubernetes
-/// expects every Pod that it selects if `minAvailable` is a number.
+/// Returns `true` if finished Pods may have inflated the PDB's `status.expectedPods`. If
+/// `minAvailable` is a number, Kubernetes counts every Pod that the PDB selects.
 pub(crate) fn may_expect_finished_pods(pdb: &PodDisruptionBudget) -> bool {
     let minimum = pdb
         .spec
@@ -149,12 +150,13 @@ pub(crate) fn may_expect_finished_pods(pdb: &PodDisruptionBudget) -> bool {
     matches!(minimum, Some(IntOrString::Int(_))) && unhealthy(pdb) > 0
 }
 
-/// Returns `true` if the PDB requires any Pod to be healthy. What cannot be read is assumed to.
+/// Returns `true` if the PDB requires at least one healthy Pod. An unreadable PDB is assumed to
+/// require one.
 pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
     counter(pdb, |status| status.desired_healthy) > 0 || untrusted::unreadable_reason(pdb).is_some()
 }
 
-/// Returns `true` if the PDB requires as many healthy Pods as there can be.
+/// Returns `true` if the PDB requires all its expected Pods to be healthy.
 fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     let status = pdb.status.as_ref();
     status.is_some_and(|status| {
@@ -176,8 +178,9 @@ pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     allowed_now(pdb) == 0 && !is_exempt
 }
 
-/// Returns `true` if the Pod is not Ready, and its PDBs deny its eviction all the same. Only a
-/// repair of the workload would end that, unless an operator manages the PDB.
+/// Returns `true` if the Pod is not Ready and a PDB still denies its eviction, so that only a
+/// repair of the workload would unblock the drain. Returns `false` if a PDB of the Pod is
+/// unreadable, or is managed by an operator, which may lift it.
 pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     let pod_pdbs = covering(pdbs, pod);
     let is_plain = |pdb: &&PodDisruptionBudget| {
@@ -207,17 +210,18 @@ pub(crate) fn is_protected(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     covering(pdbs, pod).into_iter().any(requires_pods)
 }
 
-/// Returns `true` if a PDB of a custom resource covers the Pod. Its operator decides when it may
-/// go.
+/// Returns `true` if a PDB of a custom resource covers the Pod. The operator of that resource
+/// decides when the Pod may be evicted.
 pub(crate) fn is_managed(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     covering(pdbs, pod)
         .iter()
         .any(|pdb| custom_resource(pdb, pod).is_some())
 }
 
-/// Returns `true` if an operator may keep this Pod's PDB closed until the node's volumes are
-/// detached, as Longhorn does for its instance managers. A Pod with a claim, such as a database or
-/// a Kafka broker, only uses storage. Rook runs Deployments, and does not wait for a detach.
+/// Returns `true` if an operator may block this Pod's eviction until the node's volumes are
+/// detached, as Longhorn does for its instance managers. A Pod with a PVC, such as a database or a
+/// Kafka broker, does not count, because it consumes storage rather than providing it. Rook's Pods
+/// do not count either: they belong to Deployments, and Rook does not wait for a detach.
 pub(super) fn may_await_detach(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     is_managed(pdbs, pod)
         && custom_owner(&pod.metadata).is_some()

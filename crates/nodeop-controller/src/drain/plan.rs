@@ -23,14 +23,14 @@ pub(crate) struct DrainPlan {
     pub(super) options: DrainOptions,
     /// The PodDisruptionBudgets that select a Pod of the node.
     pub(super) pdbs: Vec<PodDisruptionBudget>,
-    /// The memory of the Pods and PDBs.
+    /// Keeps the memory for the Pods and PDBs reserved until the plan is dropped.
     _reservation: Reservation,
 }
 
 /// Reads the Pods of a node and plans its drain. `entry` is `None` until the node is claimed.
 ///
-/// Returns `None` if the operation does not drain. Drop the plan before making another one, which
-/// may have to wait for its memory.
+/// Returns `None` if the operation does not drain. Drop the plan before making another one, because
+/// the next plan may have to wait for the memory that this plan has reserved.
 pub(crate) async fn plan(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -118,16 +118,16 @@ impl DrainPlan {
         self.choice.leaving_ready.clone()
     }
 
-    /// Names the Pods whose PDBs would make the drain wait now, apart from
-    /// [those of operators](Self::operator_wait). `None` if there are none.
+    /// Returns a message that names the Pods whose PDBs would make the drain wait now, or `None` if
+    /// there are none. [`Self::operator_wait`] reports the PDBs that an operator manages.
     pub(crate) fn current_blocker(&self) -> Option<String> {
         let mut blocked = self.denied(|pod| !pdb::is_managed(&self.pdbs, pod));
         blocked.extend_from_slice(&self.choice.held);
         would_wait_for(&blocked)
     }
 
-    /// Names the Pods whose PDBs an operator keeps closed until the cordon, as it does in a healthy
-    /// cluster. `None` if there are none.
+    /// Returns a message that names the Pods whose eviction an operator's PDB denies now, or `None`
+    /// if there are none. That is normal before the cordon, even in a healthy cluster.
     pub(crate) fn operator_wait(&self) -> Option<String> {
         would_wait_for(&self.denied(|pod| pdb::is_managed(&self.pdbs, pod)))
     }

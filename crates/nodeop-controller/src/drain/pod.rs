@@ -10,8 +10,8 @@ use crate::state::text::first_few;
 
 /// Time from the end of a Pod's grace period after which it should be gone.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
-/// How long after its eviction a Pod whose containers have exited delays a reboot. Only the reboot
-/// frees volumes that cannot be unmounted.
+/// Maximum time after its eviction for which a Pod whose containers have exited delays a reboot.
+/// The Pod may be stuck on a volume that cannot be unmounted, which only the reboot frees.
 const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
 /// Annotation of a mirror Pod, which is the API server's copy of a static Pod.
 pub(super) const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
@@ -19,11 +19,11 @@ pub(super) const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RemainingPod {
-    /// True if the Pod may not leave now, or should be gone already.
+    /// `true` if the Pod may not leave now, or should be gone already.
     pub is_blocked: bool,
     /// The Pod, as `namespace/name`.
     pub pod: String,
-    /// The reason.
+    /// Why the Pod is still there, as the status shows it.
     pub why: String,
 }
 
@@ -63,7 +63,7 @@ pub(super) fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
         .flat_map(|spec| spec.volumes.iter().flatten())
 }
 
-/// Returns namespace and name of the volume claims of a Pod.
+/// Returns the namespace and name of each PVC of a Pod.
 pub(super) fn pvc_names(pod: &Pod) -> impl Iterator<Item = (String, String)> {
     let namespace = pod.namespace().unwrap_or_default();
     volumes(pod).filter_map(move |volume| {
@@ -77,7 +77,8 @@ pub(super) fn is_terminal(pod: &Pod) -> bool {
     matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
 }
 
-/// Returns `true` if the Pod was deleted minutes ago, and still exists although nothing of it runs.
+/// Returns `true` if the Pod was deleted minutes ago, and still exists although all its containers
+/// have exited.
 pub(super) fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
     let grace = SignedDuration::from_secs(grace_seconds(pod));
     all_containers_exited(pod)

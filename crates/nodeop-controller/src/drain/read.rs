@@ -126,8 +126,9 @@ pub(super) async fn constraints(
         );
     }
 
-    // Only its owner shows that a Pod bypasses the scheduler. That is worth a request if the Pod
-    // has appeared since the cordon, or if its PDB would otherwise fail the node.
+    // Only the owner's Pod template shows that a Pod bypasses the scheduler. Reading the owner is
+    // worth a request if the Pod has appeared since the cordon, or if its PDB would otherwise fail
+    // the node.
     let blocks = |pod: &Pod| pdb::permanent_blocker(&pdb::covering(&pdbs, pod), pod).is_some();
     let possibly_bound = may_leave
         .into_iter()
@@ -193,7 +194,7 @@ pub(super) fn staying<'a>(
         .collect()
 }
 
-/// Returns those of the workloads whose Pod template names the node.
+/// Returns the `candidates` whose Pod template names the node.
 async fn bound_workloads(
     context: &Context,
     node: &str,
@@ -271,7 +272,8 @@ async fn awaited_volumes(
     }
 }
 
-/// Subtracts the finished Pods from what the PDBs of staying Pods expect. They never become Ready.
+/// Subtracts finished Pods from `status.expectedPods` of the PDBs that select a staying Pod.
+/// Finished Pods never become Ready, so the drain would otherwise wait for them forever.
 async fn discount_finished_pods(
     context: &Context,
     staying: &[&Pod],
@@ -299,8 +301,8 @@ async fn discount_finished_pods(
     Ok(())
 }
 
-/// Reserves memory. Other drains hold it while they wait for the API server, so the wait has the
-/// same timeout as a request.
+/// Reserves memory for a plan. Other drains hold their reservations while they wait for the API
+/// server, so this wait has the same timeout as a request.
 async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
     let reservation = async { Ok(context.drain_memory.reserve(size).await) };
     let action = "list pods after the drains of other nodes";
@@ -379,15 +381,15 @@ async fn volumes_of_cluster<'a>(
         .await
 }
 
-/// Returns namespace and name of the claim that is bound to a volume.
+/// Returns the namespace and name of the PVC that is bound to a volume.
 fn bound_pvc(volume: &PersistentVolume) -> Option<PvcName> {
     let pvc = volume.spec.as_ref()?.claim_ref.as_ref()?;
     pvc.namespace.clone().zip(pvc.name.clone())
 }
 
-/// Returns those of the `candidates` whose Pods share a volume that is attached to this node, and
-/// cannot be attached to a second one. Kubernetes does not enforce `ReadWriteOnce` for others, such
-/// as NFS.
+/// Returns the `candidates` whose Pods share a volume that is attached to this node, and cannot be
+/// attached to a second node. Kubernetes does not enforce `ReadWriteOnce` for volumes that are
+/// never attached, such as NFS.
 pub(super) async fn sharing_exclusive_volume(
     pass: &ReconcileContext<'_>,
     node: &str,
@@ -441,7 +443,8 @@ fn on_node(node: &str) -> ListParams {
     ListParams::default().fields(&format!("spec.nodeName={node}"))
 }
 
-/// Drops what a drain does not read. A node runs only so many Pods, but finished ones pile up.
+/// Drops the fields that a drain does not read. Returns `None` for a finished Pod, because the
+/// kubelet limits the number of running Pods, but finished Pods can pile up.
 pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
     if is_terminal(&pod) {
         return None;
@@ -500,7 +503,7 @@ pub(super) async fn remove_pods_with_sibling_outside(
     Ok(())
 }
 
-/// Returns namespace and name of the claims whose volumes are attached to the node.
+/// Returns the namespace and name of each PVC whose volume is attached to the node.
 async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<PvcName>> {
     let attachments = pass
         .context
@@ -522,15 +525,15 @@ async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeS
         .collect())
 }
 
-/// Returns `true` if a volume is still attached to the node that no Pod there uses. While the node
-/// is down, a Pod with this volume could not start elsewhere for minutes.
+/// Returns `true` if a volume is still attached to the node although no Pod there uses it. If the
+/// node rebooted now, a Pod with this volume could not start elsewhere for minutes.
 pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
     let context = pass.context;
     let mut unused = attached_pvcs(pass, node).await?;
     if unused.is_empty() {
         return Ok(false);
     }
-    // No Pod is held in memory.
+    // The filter keeps no Pod, so memory does not grow with the list.
     let remove_used = |pod: Pod| {
         if !is_terminal(&pod) {
             for pvc in pvc_names(&pod) {

@@ -20,7 +20,8 @@ use crate::workloads::workload::Workload;
 /// The kinds of Pods in a drain before a reboot. The first rule that matches decides.
 ///
 /// Without a reboot, nothing restarts in place: a Pod that an option protects is `Forbidden`, and a
-/// pinned one counts as `Movable`. A test keeps the table in `docs/behavior/nodeop.md` equal to this.
+/// pinned Pod counts as `Movable`. A test checks that the table in `docs/behavior/nodeop.md`
+/// matches the doc comments of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter, IntoStaticStr)]
 #[cfg_attr(test, derive(strum::EnumMessage))]
 pub(super) enum Rule {
@@ -58,7 +59,7 @@ pub(super) enum Rule {
     /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
     NeverEvictable,
     /// Pinned, with an attached volume, on a node with a storage Pod such as Longhorn's instance
-    /// manager: one that a custom resource owns, with a PDB and without a volume claim.
+    /// manager: one that a custom resource owns, with a PDB and without a PVC.
     FreesVolume,
     /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
     /// Pods, or replicas on other nodes that are all Ready and not being drained.
@@ -230,6 +231,7 @@ fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
         .is_some_and(|last| last == name(pod))
 }
 
+/// Returns `true` if the Pod looks like a database instance in a switchover, and may be evicted.
 /// CloudNativePG, for example, takes its primary out of all PDBs during a switchover.
 fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
     let target = facts.target;

@@ -93,9 +93,9 @@ impl Expression {
     }
 }
 
-/// Returns `true` if any index in the expression is not a literal. The error does not say which
-/// index failed, so its key could then be a value of the object, even if the expression has the
-/// same word.
+/// Returns `true` if any index in the expression is not a literal. A `NoSuchKey` error does not say
+/// which index failed. With a computed index, its key could be a secret value of the object, even
+/// if the same word occurs in the expression.
 fn has_computed_index(tree: &IdedExpr) -> bool {
     let in_entry = |entry: &IdedEntryExpr| match &entry.expr {
         EntryExpr::StructField(field) => has_computed_index(&field.value),

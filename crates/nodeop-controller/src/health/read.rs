@@ -1,4 +1,4 @@
-//! Reads the objects of a health check as a user of its own, and explains each failure.
+//! Reads the objects of a health check as a dedicated user, and explains each failure.
 
 use std::io;
 use std::time::Duration;

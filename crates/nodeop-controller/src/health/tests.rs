@@ -14,7 +14,7 @@ fn server(answer: impl Fn(&Call) -> (u16, Value) + Send + 'static) -> (Requests,
     slow_server(Duration::ZERO, answer)
 }
 
-/// The same with a delay before each response.
+/// Like `server`, with a delay before each response.
 fn slow_server(
     delay: Duration,
     answer: impl Fn(&Call) -> (u16, Value) + Send + 'static,

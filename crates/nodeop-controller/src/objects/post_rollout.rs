@@ -26,7 +26,8 @@ pub(crate) struct RolloutEnd {
     pub failed_nodes: Vec<String>,
 }
 
-/// Returns the name of the Job. An operation that includes new nodes has one for each of its ends.
+/// Returns the name of the Job. An operation that includes new nodes can finish several times, and
+/// gets a new Job each time.
 pub(crate) fn post_rollout_job_name(node_op: &NodeOp) -> String {
     let status = node_op.status.as_ref();
     let end = status.and_then(|status| status.completion_time.as_ref());
@@ -51,7 +52,7 @@ pub(crate) fn post_rollout_job(node_op: &NodeOp, cron_job: CronJob, end: &Rollou
     for container in containers {
         let env = container.env.get_or_insert_default();
         env.retain(|own| variables.iter().all(|ours| ours.name != own.name));
-        // They come first, so that the container's own variables can refer to them.
+        // Our variables come first, so that the container's own variables can refer to them.
         env.splice(..0, variables.clone());
     }
     job

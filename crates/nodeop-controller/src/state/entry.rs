@@ -48,13 +48,13 @@ pub(crate) fn is_finished(entry: &NodeStatus) -> bool {
     entry.phase.is_terminal()
 }
 
-/// Returns `true` if the node holds a slot. Before it does, nothing has changed there.
+/// Returns `true` if the node holds a slot. Nothing changes on a node before it gets a slot.
 pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
     !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
 }
 
 /// Returns `true` if the node holds a slot and is no longer waiting for its claim. A node that is
-/// only verified again gets none.
+/// only verified again is never claimed, so it does not count.
 pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
     is_in_progress(entry)
         && entry.recheck.is_none()
@@ -71,15 +71,15 @@ pub(crate) fn has_started(entry: &NodeStatus) -> bool {
     }
 }
 
-/// Returns `true` if a worker counts against `stopOnFailure` and `maxFailures`. A worker that was
-/// never Ready says nothing about the operation.
+/// Returns `true` if a worker counts against `stopOnFailure` and `maxFailures`. A worker that
+/// failed as not Ready before it started does not count, because the operation cannot be the cause.
 pub(crate) fn is_failed_worker(entry: &NodeStatus) -> bool {
     let was_never_ready = entry.reason == Some(NodeReason::NodeNotReady) && !has_started(entry);
     entry.phase == NodePhase::Failed && !was_never_ready
 }
 
 /// Returns `true` if the Node has disappeared, or has not come back from its reboot, while the
-/// operation was working on it. A command that resets machines does that, and they then join as new
+/// operation was working on it. This happens if the command resets machines, which then join as new
 /// nodes.
 pub(crate) fn is_lost(entry: &NodeStatus) -> bool {
     let is_deleted = matches!(

@@ -1,10 +1,10 @@
 //! Makes all nodes of an operation run one image (guarantee G8). Pure functions.
 //!
 //! The controller has no registry client. Preflight Pods ask the registry through their kubelets,
-//! and the first digest that one of them reports is recorded in `status.image`. All later Pods name
-//! that digest. If no node reaches the registry, the nodes use their own copies, which must
-//! have the same ID. A kubelet does not say whether it has found a copy or pulled the image after
-//! all, so the registry is asked once more when the first node has it.
+//! and the first digest that a Pod reports is recorded in `status.image`. All later Pods name that
+//! digest. If no node reaches the registry, the nodes use their local copies, which must have the
+//! same ID. A kubelet does not say whether it has used a local copy or has pulled the image after
+//! all. So when the first node reports the image, one more Pod asks the registry.
 
 use api_types::nodeop::{ImageSource, NodeOp, PendingLookup, ResolvedImage, digest_in};
 
@@ -27,7 +27,8 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Returns the request as the value of an annotation. The cache keeps no containers.
+    /// Returns the request as the value of an annotation. Cached Pods have no containers, so the
+    /// request cannot be read from the Pod's spec.
     pub(crate) fn to_annotation(&self) -> String {
         format!("{} {}", self.policy, self.reference)
     }
@@ -57,12 +58,12 @@ pub(crate) enum Pull<'a> {
     Done(&'a str),
 }
 
-/// What follows for a preflight Pod.
+/// What to do with a preflight Pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Its result counts.
+    /// The Pod's result counts.
     Keep,
-    /// It has to make way for a Pod with the current [`request`].
+    /// The Pod has to be replaced by a Pod with the current [`request`].
     Replace,
     /// The node has another image under the same name. Contains the message for its status.
     Mismatch(String),
@@ -108,14 +109,14 @@ pub(crate) struct Observation<'a> {
     pub pull: Pull<'a>,
     /// The CPU architecture of the node.
     pub architecture: &'a str,
-    /// True if it is too early to do without the registry.
+    /// `true` if it is too early to give up on the registry and use local copies.
     pub waits_for_registry: bool,
-    /// True if the result of the Pod counts only if it knew the digest.
+    /// `true` if the result of the Pod counts only if it knew the digest.
     pub needs_digest: bool,
 }
 
-/// Records what a Pod shows, unless an earlier Pod has decided it, and judges the Pod by the
-/// record.
+/// Records the image that a Pod reports, unless an earlier Pod has determined the image. Then
+/// compares the Pod's image with the record.
 pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>) -> Verdict {
     let new = |source| ResolvedImage {
         name: pod.name.to_owned(),
@@ -200,7 +201,8 @@ fn compare(record: &mut ResolvedImage, pod: &Observation<'_>, id: &str) -> Verdi
         // One image can have several digests, of which the runtime reports any. So the ID counts
         // only for a Pod that did not ask for the digest.
         let has_asked = pod.request.reference == record.reference();
-        // Under another repository, the Job would have to pull the image after the drain.
+        // If the node has the digest only under another repository, the Job would have to pull the
+        // image after the drain.
         let has_it = found == digest && is_of_repository(id, &record.name);
         return if has_asked || has_it && !pod.needs_digest {
             Verdict::Keep

@@ -1,4 +1,4 @@
-//! What Nodes, Jobs and Pods say. Pure functions of the objects as the API server has them.
+//! Interprets Nodes, Jobs and Pods. Pure functions of the objects as the API server has them.
 
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use api_types::names::{
@@ -20,7 +20,7 @@ use operator_runtime::text::identifier;
 
 use crate::state::image::Pull;
 
-/// Condition by which k3s says whether the etcd of a server has a vote.
+/// Condition by which k3s says whether a control-plane node is a voting etcd member.
 const ETCD_IS_VOTER: &str = "EtcdIsVoter";
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
 /// Kubernetes.
@@ -33,11 +33,11 @@ const IMAGE_REASONS: [&str; 7] = [
     "RegistryUnavailable",
     "SignatureValidationFailed",
 ];
-/// Reasons of terminated containers whose command did not get to its own result: the node rebooted
-/// under it, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
+/// Reasons of terminated containers whose command did not exit by itself: the node rebooted while
+/// it ran, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
 /// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
 const INTERRUPTED_REASONS: [&str; 3] = ["Unknown", "ContainerStatusUnknown", "StartError"];
-/// Beginning of the names of containers that only pull and check an image.
+/// Prefix of the names of containers that only pull and check an image.
 pub(crate) const IMAGE_CONTAINER: &str = "image-";
 /// The `activeDeadlineSeconds` by which the controller ends a Job.
 pub(crate) const DEADLINE_IN_THE_PAST: i64 = 1;
@@ -55,8 +55,8 @@ pub(crate) fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     owners.iter().find(|owner| owner.controller == Some(true))
 }
 
-/// The identity of an owner. An owner reference proves nothing until it equals that of a real
-/// object.
+/// The identity of an owner. Anyone can forge an owner reference, so trust it only if it equals the
+/// identity of a real object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwnerId {
     namespace: Option<String>,
@@ -88,7 +88,8 @@ impl OwnerId {
     }
 }
 
-/// Drops the field managers of a Node that have not cordoned it: the controller caches all Nodes.
+/// Drops the field managers of a Node that have not cordoned it. This saves memory, because the
+/// controller caches all Nodes.
 pub(crate) fn trim_node(node: &mut Node) {
     if let Some(managers) = &mut node.metadata.managed_fields {
         managers.retain(manages_cordon);
@@ -126,7 +127,7 @@ pub(crate) fn readiness(node: &Node) -> Result<(), String> {
     Err(cause.trim_end_matches('.').to_owned())
 }
 
-/// Returns since when the node is Ready, or since when it is not Ready. None if that is unknown.
+/// Returns when the node's Ready condition last changed, or `None` if that is unknown.
 pub(crate) fn readiness_since(node: &Node) -> Option<Timestamp> {
     let since = condition(node, "Ready")?.last_transition_time.as_ref()?;
     Some(since.0)
@@ -180,8 +181,8 @@ fn info(node: &Node) -> Option<&NodeSystemInfo> {
     node.status.as_ref()?.node_info.as_ref()
 }
 
-/// Returns the ID of the boot that the kubelet reports. None if it reports none: an empty ID would
-/// differ from every other, and so prove a reboot.
+/// Returns the boot ID that the kubelet reports, or `None` if it is empty. An empty ID would differ
+/// from the recorded ID, and be mistaken for a reboot.
 pub(crate) fn boot_id(node: &Node) -> Option<&str> {
     Some(identifier(&info(node)?.boot_id)).filter(|id| !id.is_empty())
 }
@@ -223,7 +224,7 @@ pub(crate) fn is_control_plane(node: &Node) -> bool {
         .any(|(key, _)| CONTROL_PLANE_LABELS.contains(&key.as_str()))
 }
 
-/// Returns why the node can run no command of an operation, if it has no Linux.
+/// Returns a message if the node cannot run commands, because it is not a Linux machine.
 pub(crate) fn unsuitable(node: &Node) -> Option<String> {
     let labels = node.metadata.labels.as_ref();
     let is_virtual = labels
@@ -253,8 +254,8 @@ pub(crate) enum JobResult<'a> {
     },
 }
 
-/// Returns the result of a Job, if it has one. `FailureTarget` is no result: it comes before
-/// `Failed`, while Pods are still ending.
+/// Returns the result of a Job, if it has one. The condition `FailureTarget` does not count,
+/// because it is set before `Failed`, while Pods are still terminating.
 pub(crate) fn job_result(job: &Job) -> Option<JobResult<'_>> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
     let holds = |name: &str| {
@@ -286,11 +287,11 @@ pub(crate) fn phase(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.phase.as_deref()
 }
 
-/// How far a Pod of this controller has come.
+/// The progress of a Pod that this controller has created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Progress {
-    /// No container of the Pod runs that matters. Contains what it waits for, if a container says
-    /// so.
+    /// The container `nodeop` has not started. Contains what the Pod waits for, if a container
+    /// reports a reason.
     Starting(Option<WaitingContainer>),
     /// The container `nodeop` runs.
     Running,
@@ -303,14 +304,14 @@ pub(crate) enum Progress {
 /// A container that does not start.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WaitingContainer {
-    /// True if its image cannot be pulled.
+    /// `true` if its image cannot be pulled.
     pub is_image: bool,
     /// The reason and the message of the kubelet.
     pub message: String,
 }
 
-/// Returns how far the Pod has come. Only our own containers count: a service mesh may have added
-/// one that never exits.
+/// Returns the progress of the Pod. Only our own containers count, because a service mesh may have
+/// added a container that never exits.
 pub(crate) fn progress(pod: &Pod) -> Progress {
     let command = state(pod, CONTAINER_NAME);
     let ended = command.and_then(|state| state.terminated.as_ref());
@@ -328,8 +329,8 @@ pub(crate) fn progress(pod: &Pod) -> Progress {
     }
 }
 
-/// Returns `true` if the Pod failed for a reason that is not its own: the kubelet has given it up,
-/// for example because the node had no memory left, or another client has deleted it.
+/// Returns `true` if the Pod failed for an external reason: the kubelet has stopped it, for example
+/// because the node had no memory left, or another client has deleted it.
 pub(crate) fn is_lost(pod: &Pod) -> bool {
     let restarts = pod
         .spec
@@ -403,7 +404,8 @@ fn explanation(ended: &ContainerStateTerminated) -> Option<StepResult> {
     })
 }
 
-/// Returns the name and the end of an injected init container that has kept ours from running.
+/// Returns the name and the terminated state of an injected init container that has kept our
+/// containers from running.
 fn failed_injected_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminated)> {
     let has_run = state(pod, CONTAINER_NAME).is_some_and(|state| state.terminated.is_some());
     if phase(pod) != Some("Failed") || has_run || failed_container(pod).is_some() {
@@ -533,7 +535,7 @@ pub(crate) fn architecture(node: &Node) -> &str {
 }
 
 /// Returns why the Pod does not start, if a container says so. `PodInitializing` and
-/// `ContainerCreating` do not count, because every Pod begins with them.
+/// `ContainerCreating` do not count, because they are part of a normal start.
 fn waiting_container(pod: &Pod) -> Option<WaitingContainer> {
     let (reason, waiting) = containers(pod)
         .filter_map(|container| container.state.as_ref()?.waiting.as_ref())
@@ -545,7 +547,7 @@ fn waiting_container(pod: &Pod) -> Option<WaitingContainer> {
     })
 }
 
-/// Returns «REASON: MESSAGE», or only the reason if there is no message.
+/// Returns `REASON: MESSAGE`, or only the reason if there is no message.
 pub(crate) fn explained(reason: &str, message: Option<&str>) -> String {
     match message.filter(|message| !message.is_empty()) {
         Some(message) => format!("{reason}: {}", last_part(message, MAX_OUTPUT_BYTES)),

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 
 use crate::state::observed::name;
 
-/// Prefixes of taints for the state of a node, and of taints that last only while it starts.
+/// Prefixes of taints that reflect the state of a node, or last only while the node starts.
 const TEMPORARY_PREFIXES: [&str; 5] = [
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
@@ -62,7 +62,7 @@ pub(crate) fn tolerates_taints(node: &Node, spec: &PodSpec) -> bool {
 }
 
 /// Returns `true` if another node is available and has no taint that this node lacks. The Pods may
-/// be evicted already, so the node's own taints stand for what they tolerate.
+/// be evicted already, so they are assumed to tolerate exactly the taints of this node.
 pub(crate) fn has_substitute(
     nodes: &BTreeMap<String, Arc<Node>>,
     node: &str,
@@ -75,8 +75,8 @@ pub(crate) fn has_substitute(
     })
 }
 
-/// Returns `true` if every Pod that tolerates the lasting taints of `origin` tolerates those of
-/// `node`.
+/// Returns `true` if every Pod that tolerates the lasting taints of `origin` also tolerates the
+/// lasting taints of `node`.
 fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
     persistent_taints(node).all(|taint| {
         persistent_taints(origin)
@@ -84,8 +84,8 @@ fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
     })
 }
 
-/// Returns the taints that keep Pods off the node, without those that go away by themselves. The
-/// caller judges the node's state, such as its cordon.
+/// Returns the taints that keep Pods off the node, excluding taints that go away by themselves. The
+/// caller has to check the node's state, such as its cordon.
 fn persistent_taints(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec
         .iter()
@@ -129,7 +129,7 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
         }
 }
 
-/// One of the terms has to match. Within a term, all requirements have to.
+/// Returns `true` if any term of the selector matches. A term matches if all its requirements hold.
 fn selects(selector: &NodeSelector, node: &Node) -> bool {
     let matches = |term: &NodeSelectorTerm| {
         let labels = node.metadata.labels.as_ref();

@@ -16,9 +16,9 @@ use crate::state::entry::{has_preflight, is_finished, is_in_progress};
 const SOON: Duration = Duration::from_secs(1);
 /// Delay if nothing is known to happen.
 const RESYNC: Duration = Duration::from_mins(5);
-/// Delay while nodes are in progress. Most of what they do is a watch event.
+/// Delay while nodes are in progress. It can be long, because most progress triggers a watch event.
 const IN_PROGRESS: Duration = Duration::from_secs(15);
-/// Delay for waits that no watch reports the end of. `kubectl drain` retries evictions at this
+/// Delay for waits whose end triggers no watch event. `kubectl drain` retries evictions at this
 /// rate.
 const POLL: Duration = Duration::from_secs(5);
 /// First delay while evicted Pods terminate, and while volumes are detached.
@@ -84,7 +84,8 @@ pub(crate) fn after_pass(
     let has_lost_slot = advanced.iter().any(|(then, entry)| {
         then.is_some_and(is_in_progress) && !is_in_progress(entry) && !is_finished(entry)
     });
-    // Otherwise the Jobs of a plain command that finish one by one would each get a status write.
+    // For a plain command, a node that starts running or finishes needs no immediate pass.
+    // Otherwise, Jobs that finish one by one would each cause a status write.
     let needs_action = advanced.iter().any(|(_, entry)| {
         has_preflight(spec) || !matches!(entry.step, None | Some(NodeStep::Running))
     });
@@ -120,8 +121,8 @@ pub(crate) fn after_pass(
 }
 
 fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {
-    // The longer a wait has lasted, the less a few more seconds matter. The status rounds its start
-    // down to a whole second.
+    // Poll less often as a wait gets longer. The status rounds the start of the wait down to a
+    // whole second, so one second is subtracted below.
     let since = entry
         .since
         .as_ref()

@@ -13,7 +13,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::state::observed::is_schedulable;
 
-/// Time in which the scheduler and operators react to a cordon or an eviction.
+/// Time without a change after which a node counts as stalled. The scheduler and operators should
+/// have reacted to a cordon or an eviction by then.
 pub(crate) const STALL_THRESHOLD: SignedDuration = SignedDuration::from_secs(90);
 
 /// Records that the node waits, with this number of Pods left. The time starts again whenever a Pod

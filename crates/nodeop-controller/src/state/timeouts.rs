@@ -1,8 +1,45 @@
 //! The timeout of every wait, and the timers that count against it. Pure functions.
 //!
-//! [`Timeouts::for_wait`] maps each pair of step and reason to a deadline, "requested" or "queued". Each
-//! deadline has a timer whose seconds are kept in the node's entry, so neither a flapping condition
-//! nor a restart of the controller resets it. Only the controller's clock is used.
+//! A node must never wait forever by accident. [`Timeouts::for_wait`] therefore maps each pair of
+//! step and reason to a [`Timeout`]: a deadline, a wait that the user has requested, or a wait in
+//! the queue behind other nodes.
+//!
+//! # Why waiting time accumulates
+//!
+//! Measuring a timeout from the start of the current wait would not work. A node that flaps between
+//! Ready and not Ready starts a new wait each time, and would never time out. Measuring from the
+//! start of the step would not work either: a node would fail because it was paused or queued for
+//! an hour, or because the controller was down.
+//!
+//! So each deadline has a [`Timer`], which works like a stopwatch. At most one timer of a node runs
+//! at a time. When the node starts to wait for something else, the timer stops and keeps its
+//! seconds in the node's entry in the status. For example, with a drain timeout of 300 s and a
+//! `nodeReadyTimeoutSeconds` of 600:
+//!
+//! ```text
+//! time   event                       running     drain  nodeReady  deadline
+//! 10:00  the drain starts            drain         0 s        0 s  10:05
+//! 10:02  the node is not Ready       nodeReady   120 s        0 s  10:12
+//! 10:03  the node is Ready again     drain       120 s       60 s  10:06
+//! 10:04  the node is not Ready       nodeReady   180 s       60 s  10:13
+//! ```
+//!
+//! After each reconcile of a node, [`Timeouts::apply`] checks whether the deadline has passed, and
+//! [`Timeouts::record`] switches timers and updates the deadline in the entry. If a Job has to be
+//! ended or workloads have to be evaluated first, `apply` leaves the outcome unchanged, and the
+//! step itself checks [`Timeouts::remaining`].
+//!
+//! # What must stay true
+//!
+//! - A timer advances only during [`ObservedTime`], while this process is the leader and can reach
+//!   the API server. Only the controller's clock is used, because a node's clock may be wrong.
+//! - A restart of the controller resets no timer. Each change of the timers is a status write, so a
+//!   running timer is saved only once a minute, and a crash loses at most that minute.
+//! - Moving back and forth between steps resets no timer. The timers are cleared only when the node
+//!   leaves its group of steps; see [`first_step_of_loop`].
+//! - Otherwise, only [`restart_preflight`], [`restart_drain`], [`restart_workloads`] and
+//!   [`Timeouts::interrupt_soak`] reset timers. A caller must make sure that something else still
+//!   bounds the wait.
 
 use std::ops::Range;
 
@@ -16,13 +53,15 @@ use strum::AsRefStr;
 use crate::state::entry::{self, MAX_MESSAGE_BYTES, StepOutcome, is_finished};
 use crate::state::reason::{FailureReason, WaitReason};
 
-/// Minimum time for which the Pods on the node must stay Ready: ten seconds, and one that the
-/// status may round off. A container without a readiness probe is Ready until it crashes.
+/// Minimum time for which the Pods on the node must stay Ready, because a container without a
+/// readiness probe is Ready until it crashes. This is ten seconds, plus one second because the
+/// status rounds times down.
 pub(crate) const SETTLE_TIME: SignedDuration = SignedDuration::from_secs(11);
 /// Time that a pull may take as long as it reports no error.
 const PULL_SECONDS: i64 = 2 * 3600;
-/// Time after which no Job is created any more: the first one may have run, and Kubernetes may have
-/// deleted it after its TTL, which is at least this long.
+/// Time after which the controller stops trying to create the Job. An earlier attempt may have
+/// succeeded, and Kubernetes may have deleted that Job after its TTL, which is at least this long.
+/// Creating the Job again would then run the command twice.
 pub(crate) const JOB_CREATION_SECONDS: i64 = 600;
 /// Time that a check Pod may take if the spec has no command for it.
 const DEFAULT_CHECK_SECONDS: i64 = 300;
@@ -32,9 +71,9 @@ const DETACH_SECONDS: i64 = 120;
 const SIDECAR_SECONDS: i64 = 60;
 /// Time that the Pod of a command may take to terminate after its grace period.
 pub(crate) const TERMINATION_SECONDS: i64 = 600;
-/// Maximum time limit of a reboot Pod. It covers the five minutes before a forced reset.
+/// Maximum time in which a reboot Pod may act. It covers the five minutes before a forced reset.
 const MAX_REBOOT_POD_SECONDS: i64 = 600;
-/// Time of an interrupted soak that always counts against the timeout for workloads.
+/// Up to this much of an interrupted soak always counts against the timeout for workloads.
 const SHORT_SOAK_SECONDS: i64 = 60;
 /// A running timer is saved once per period. A crash of the controller loses at most this much.
 const CHECKPOINT_SECONDS: i64 = 60;
@@ -91,25 +130,26 @@ pub(crate) enum Expiry {
     Next(NodeStep),
     /// The step ends the Job. The node gets its result when no Pod can run the command any more.
     EndJob,
-    /// The step looks at all workloads, and decides by what is still missing.
+    /// The step counts all workloads, and decides based on the replicas that are still missing.
     EvaluateWorkloads,
 }
 
 /// Whether a node that has not started could start now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
-    /// Only its own preflight keeps it from starting, or it has started.
+    /// The node has started, or only its own preflight keeps it from starting.
     Due,
-    /// It pulls its images ahead of time. A registry outage now is no reason to fail it.
+    /// The node pulls its images ahead of time, so a registry outage is no reason to fail it yet.
     Ahead,
 }
 
-/// The time in which this process has watched the cluster. No other time counts.
+/// The time in which this process has watched the cluster. A running timer advances only during
+/// this time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObservedTime {
     /// How long this process has been the leader.
     pub leads_for: SignedDuration,
-    /// When it could not reach the API server.
+    /// The periods in which this process could not reach the API server.
     pub outages: Vec<Range<Timestamp>>,
 }
 
@@ -132,7 +172,7 @@ pub(crate) struct Timeouts<'a> {
     pub spec: &'a NodeOpSpec,
     /// Seconds that a Pod may fail to start.
     pub pod_start_seconds: i64,
-    /// The time that counts.
+    /// The time during which timers advance.
     pub observed: &'a ObservedTime,
     /// Whether the node could start now.
     pub position: Position,
@@ -311,7 +351,8 @@ impl Timeouts<'_> {
             return None;
         };
         let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
-        // An edit may shorten the timeout, but not the time in which the reboot Pod may act.
+        // An edit may shorten the reboot timeout, but the node must not time out while its reboot
+        // Pod may still act.
         if timer == Timer::Reboot
             && let Some(not_after) = &entry.reboot_not_after
         {
@@ -321,9 +362,10 @@ impl Timeouts<'_> {
         Some(remaining)
     }
 
-    /// Ends a soak in which a Pod has restarted. Its time counts against the timeout for workloads,
-    /// so that a crash loop ends there. A long soak costs only half of what is left, so that one
-    /// crash does not.
+    /// Ends a soak in which a Pod has restarted. The time spent in the soak is added to the timer
+    /// for workloads, so that a crash loop eventually times out. A long soak adds at most half of
+    /// the remaining timeout, or one minute if that is more, so that a single crash does not use it
+    /// all.
     pub(crate) fn interrupt_soak(&self, entry: &mut NodeStatus, now: Timestamp) {
         let Some(soak) = entry.soak.take() else {
             return;
@@ -343,7 +385,7 @@ impl Timeouts<'_> {
         }
     }
 
-    /// Returns the time limit for a reboot Pod that is created now. It leaves a third of the
+    /// Returns the deadline for a reboot Pod that is created now. It leaves at least a third of the
     /// remaining reboot timeout for the boot.
     pub(crate) fn reboot_not_after(&self, entry: &NodeStatus, now: Timestamp) -> Timestamp {
         let timeout = i64::from(self.spec.reboot_timeout_seconds);
@@ -442,7 +484,8 @@ impl Timeouts<'_> {
                 elapsed_seconds: [].into(),
             });
         };
-        // All nodes of an operation reach a checkpoint in the same write.
+        // Checkpoints are aligned to the clock, so that one status write saves the timers of all
+        // nodes.
         let period = |time: Timestamp| time.as_second() / CHECKPOINT_SECONDS;
         let seconds = self.observed.seconds(timers.updated.0, now);
         let is_checkpoint = period(timers.updated.0) != period(now)
@@ -470,7 +513,8 @@ pub(crate) fn min_ready(spec: &NodeOpSpec) -> SignedDuration {
     SignedDuration::from_secs(spec.rollout.min_ready_seconds.unwrap_or_default().into())
 }
 
-/// Resets the timers for a preflight that runs again. A node that keeps rebooting still times out.
+/// Resets the pull and check timers for a preflight that runs again. The timer for a node that is
+/// not Ready keeps its seconds, so a node that keeps rebooting still times out.
 pub(crate) fn restart_preflight(entry: &mut NodeStatus) {
     if let Some(timers) = &mut entry.timers {
         for timer in [Timer::Pull, Timer::Check] {
@@ -484,8 +528,9 @@ pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Drain, now);
 }
 
-/// Resets the timer of the wait for workloads, in another boot or once they have settled. A node
-/// that keeps rebooting still times out, because its verifications add up.
+/// Resets the timer of the wait for workloads, for example after another boot or once the workloads
+/// have settled. A node that keeps rebooting still times out, because the time of its verifications
+/// adds up.
 pub(crate) fn restart_workloads(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Workloads, now);
 }
@@ -499,8 +544,8 @@ fn restart(entry: &mut NodeStatus, timer: Timer, now: Timestamp) {
     }
 }
 
-/// A node can move back and forth between some steps. Those share their timers, so that such a loop
-/// cannot reset a timeout.
+/// Returns the first step of the group to which `step` belongs. A node can move back and forth
+/// within a group, so these steps share their timers. Otherwise, such a loop would reset a timeout.
 fn first_step_of_loop(step: NodeStep) -> NodeStep {
     match step {
         NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting => {

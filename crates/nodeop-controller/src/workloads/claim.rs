@@ -1,4 +1,5 @@
-//! Records the workloads of a node for its claim, and decides what its release leaves of them.
+//! Records the workloads of a node when it is claimed, and decides which part of that record
+//! remains when the node is released.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +39,8 @@ pub(crate) async fn record(
             .filter(|other| claimed_by(other).is_some())
             .map(|other| RecordedWorkloads::from_node(other))
             .collect();
-        // A Pod that an earlier drain is waiting for must not count as broken all along.
+        // If an earlier drain is waiting for an unready Pod, do not record that Pod as already
+        // unready, or this node would ignore it.
         let is_awaited = |workload: &Workload, pod: &Pod| {
             others
                 .iter()
@@ -56,16 +58,16 @@ pub(crate) async fn record(
     Ok(record.bounded())
 }
 
-/// Returns `true` if the node waits for the addons wherever their Pods run. The first server with a
-/// new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
+/// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
+/// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
 pub(super) fn waits_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
     upgrade_name(pass.node_op).is_some()
         && pass.node_op.spec.reboot_on_success
         && is_control_plane(node)
 }
 
-/// Replaces the node's counts by those of the whole cluster, and adds the addons and the Pods that
-/// are already unready. Takes one list for each namespace.
+/// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
+/// already unready. Sends one list request for each namespace.
 async fn count_in_cluster(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -92,7 +94,8 @@ async fn count_in_cluster(
             if !is_addon && !totals.contains_key(&workload) {
                 return;
             }
-            // An addon's Pod fails this node wherever it crashes, so it must have been stable.
+            // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
+            // is recorded as already unready.
             let is_unstable = is_addon
                 && (may_be_between_crashes(pod, soak, pass.now) || is_crash_looping(pod, pass.now));
             if !is_available(pod) || is_unstable {

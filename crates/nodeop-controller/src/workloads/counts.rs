@@ -10,11 +10,11 @@ use super::record::RecordedWorkloads;
 use super::unready::UnreadyPod;
 use super::workload::Workload;
 
-/// Maximum number of upgraded nodes that fail at once because of another node's workloads. An
-/// application's own outage shows on many nodes.
+/// Maximum number of upgraded nodes that fail at once because of another node's workloads. Without
+/// a limit, an outage of the application itself would fail every node that runs it.
 pub(super) const MAX_FAILED_UPGRADED_NODES: usize = 3;
 
-/// What one count of the workloads of a node has found.
+/// The result of counting the Pods of a node's workloads.
 #[derive(Debug, Default)]
 pub(super) struct WorkloadCounts {
     pub missing_replicas: Vec<MissingReplicas>,
@@ -25,7 +25,7 @@ pub(super) struct WorkloadCounts {
     pub runs: Runs,
 }
 
-/// Where a Pod is, seen from the node whose workloads are counted.
+/// Where a Pod is, relative to the node whose workloads are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(
     clippy::enum_variant_names,
@@ -33,7 +33,7 @@ pub(super) struct WorkloadCounts {
 )]
 pub(super) enum Location {
     ThisNode,
-    /// This node has completed the operation.
+    /// Another node, with this name, that has completed the operation.
     UpgradedNode(String),
     /// Another node that works, as far as the operator knows.
     OtherNode,
@@ -42,24 +42,24 @@ pub(super) enum Location {
     UnavailableNode,
 }
 
-/// What the Pods of one workload show.
+/// The Pods of one workload, counted by state.
 #[derive(Debug, Default)]
 pub(super) struct PodCounts {
     pub ready: u32,
     /// How many of the Ready Pods are on this node.
     pub ready_here: u32,
-    /// The unready Pods that have a node, without those that were unready before the drain.
+    /// The unready Pods that have a node, excluding the Pods that were unready before the drain.
     pub starting: u32,
     /// The Pods without a node.
     pub unscheduled: u32,
-    /// True if a Pod on this node has restarted or stopped being Ready since the previous census.
+    /// `true` if a Pod on this node has restarted or stopped being Ready since the previous check.
     pub has_restarted: bool,
     /// One unready Pod for each location that has any.
     pub unready: BTreeMap<Location, UnreadyPod>,
 }
 
 impl PodCounts {
-    /// Counts a Pod. `runs` are those of the previous census.
+    /// Counts a Pod. `runs` comes from the previous check.
     pub(super) fn add(
         &mut self,
         pod: &Pod,
@@ -114,7 +114,8 @@ impl PodCounts {
     }
 }
 
-/// A workload that has fewer Ready Pods than it had, and than it still asks for.
+/// A workload that has fewer Ready Pods than before the disruption, and fewer than its owner wants
+/// now.
 #[derive(Debug)]
 pub(super) struct MissingReplicas {
     pub workload: Workload,

@@ -1,5 +1,5 @@
-//! Decides what a node does about workloads that are short of Ready Pods, and which node is to
-//! blame. Pure.
+//! Decides what a node does about workloads that are missing Ready Pods, and which node fails
+//! because of them. Pure.
 //!
 //! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
 //! `docs/behavior/rollouts.md` has the same rules for users.
@@ -42,21 +42,22 @@ pub(super) struct BeforeCommand<'a> {
 /// What a node does about the replacements of its evicted Pods.
 #[derive(Debug)]
 pub(super) enum DrainVerdict<'a> {
-    /// No replacement holds the node up.
+    /// The node does not have to wait for any replacement.
     Proceed,
     /// It is not known yet where a replacement for this workload will run.
     AwaitScheduling(&'a Workload),
     /// A replacement has to become Ready on an upgraded node.
     AwaitReady(&'a MissingReplicas),
-    /// The replacements may need something that is broken on this other node, so it goes first.
+    /// The replacements may need something that is broken on the named node, so that node is
+    /// repaired first.
     RepairFirst(&'a str),
     /// The upgraded nodes on which these workloads do not start fail. This node is released.
     FailUpgradedNodes(Vec<&'a MissingReplicas>),
 }
 
 impl<'a> BeforeCommand<'a> {
-    /// Returns `true` if the shortfall can change the verdict, so that its owner is worth a
-    /// request.
+    /// Returns `true` if the missing replicas can change the verdict. Only then is the workload's
+    /// owner read.
     pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
         missing.is_unready_on_upgraded_node()
             || missing.is_down_without_node()
@@ -81,12 +82,13 @@ impl<'a> BeforeCommand<'a> {
         }
 
         // A pinned database that was evicted is down until this node is back. Its clients cannot
-        // start either, and waiting for them only prolongs the outage. A Ceph monitor looks the
-        // same, but its PDB has confirmed that the others serve.
+        // start either, so waiting for them would only prolong the outage. An evicted Ceph monitor
+        // is also down without a node, but is no outage, because its PDB has confirmed that the
+        // other monitors are serving.
         let has_outage = missing_replicas.iter().any(|missing| {
             missing.is_down_without_node() && !self.protected.contains(&missing.workload)
         });
-        // Even then, a drain does not take the Pods that keep a workload alive.
+        // Even during such an outage, the drain does not evict the Pods that keep a workload alive.
         let still_serves_here = |missing: &MissingReplicas| {
             self.phase == WorkloadPhase::Evicting && missing.pods.ready_here > 0
         };
@@ -109,7 +111,7 @@ impl<'a> BeforeCommand<'a> {
 /// Whether a Pod without a node may be waiting for a node that will come back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capacity {
-    /// No node is away, so waiting brings no further capacity.
+    /// No other node is expected back, so waiting brings no further capacity.
     Complete,
     /// This operation has cordoned another node.
     NodeInProgress,
@@ -122,7 +124,7 @@ pub(super) enum Capacity {
 pub(super) struct AfterReboot<'a> {
     pub phase: WorkloadPhase,
     pub capacity: Capacity,
-    /// True for a control-plane node in an upgrade, because a new server rolls out the addons.
+    /// `true` for a control-plane node in an upgrade, which may roll out new addons.
     pub waits_for_addons: bool,
     /// If this reboot was a repair: the node whose repair comes next.
     pub next_repair: Option<&'a str>,
@@ -131,14 +133,15 @@ pub(super) struct AfterReboot<'a> {
 /// What a rebooted node does about its workloads.
 #[derive(Debug)]
 pub(super) enum SoakVerdict<'a> {
-    /// No workload that matters is short.
+    /// No workload that the node waits for is missing replicas.
     Back,
     Wait(&'a MissingReplicas),
-    /// The timeout starts again. Only the return of the other node shows whether the Pod needs that
-    /// node, or a device that the image has lost.
+    /// The timeout starts again. A Pod has no node, and only the return of the other cordoned node
+    /// shows whether the Pod needs that node, or needs a device that the new image no longer
+    /// supports.
     WaitForOtherNode(&'a MissingReplicas),
-    /// The workloads may need something that is broken on this other node. They are judged after
-    /// its repair.
+    /// The workloads may need something that is broken on the named node, so they are evaluated
+    /// after its repair.
     RepairFirst(&'a str),
     /// This node fails because of these workloads, and so do upgraded nodes with unready Pods.
     FailThisNode(Vec<Evidence<'a>>),
@@ -148,13 +151,13 @@ pub(super) enum SoakVerdict<'a> {
     Warn,
 }
 
-/// A shortfall for which a node is to blame, with the Pod that shows it. A DaemonSet may have none.
+/// A workload that fails a node, with an unready Pod as an example. A DaemonSet may have no Pod.
 pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl<'a> AfterReboot<'a> {
-    /// Returns `true` if the node waits for this shortfall. While its workloads return, it waits
-    /// for each. Later, the drains of other nodes cause shortfalls too, so it waits only for one
-    /// that would fail a node.
+    /// Returns `true` if the node waits for these missing replicas. While its workloads return, the
+    /// node waits for all of them. Later, the drains of other nodes also remove replicas, so the
+    /// node waits only for missing replicas that would fail a node.
     pub(super) fn matters(self, missing: &MissingReplicas) -> bool {
         self.phase == WorkloadPhase::Returning
             || self.against_this_node(missing).is_some()

@@ -44,8 +44,9 @@ pub(super) fn failure(
     StepOutcome::Failed(reason, result.to_string())
 }
 
-/// Fails the upgraded nodes that have unready Pods of these workloads, which are from `record`.
-/// Their entries get into the status at the end of the pass.
+/// Fails the upgraded nodes that have unready Pods of the workloads in `missing_replicas`, which
+/// were counted from `record`. The entries of these nodes are added to the status at the end of the
+/// pass.
 pub(super) async fn fail_upgraded_nodes(
     pass: &ReconcileContext<'_>,
     record: &RecordedWorkloads,
@@ -117,7 +118,7 @@ async fn completed_entry(pass: &ReconcileContext<'_>, name: &str) -> Result<Node
         .await?
         .and_then(|upgrade| upgrade.status?.node_statuses.remove(name))
         .unwrap_or_default();
-    // The Job was deleted with that attempt, and its warnings have been published.
+    // The Job was deleted with the earlier NodeOp, and the warnings have been published already.
     Ok(NodeStatus {
         job_name: None,
         warnings: Vec::new(),
@@ -141,7 +142,8 @@ fn next_step(
         Some(pod) => pod.next_step(),
         None => "Check the Events of the DaemonSet.".to_owned(),
     };
-    // On a node that had the image before, a rollback would boot a system of unknown age.
+    // Suggest a rollback only if this operation has rebooted the node. On a node that already had
+    // the image, a rollback would boot a passive image of unknown age.
     let has_written = entry.reboot_status == Some(RebootStatus::Completed);
     match upgrade_name(node_op) {
         Some(_) if has_written => format!(

@@ -1,5 +1,5 @@
-//! Keeps nodes apart whose Pods cannot move and share a PodDisruptionBudget (PDB). A PDB is busy
-//! while the record of a claimed node names it.
+//! Prevents two nodes from being disrupted at once if their Pods cannot move and share a
+//! PodDisruptionBudget (PDB). A PDB is busy while the record of a claimed node names it.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 
-/// Returns the wait for a node in the cache that has made one of these PDBs busy.
+/// Returns a wait if the cache has another node that has made one of these PDBs busy.
 pub(crate) fn cached_pdb_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -26,7 +26,7 @@ pub(crate) fn cached_pdb_wait(
         .find_map(|other| pdb_wait(node, other, pdbs))
 }
 
-/// Does the same with the Nodes as the API server has them.
+/// Like [`cached_pdb_wait`], but reads the claimed Nodes from the API server.
 pub(crate) async fn live_pdb_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -42,8 +42,9 @@ pub(crate) async fn live_pdb_wait(
     Ok(wait)
 }
 
-/// Two nodes could otherwise each evict a replica of another database, and then wait for each
-/// other's uncordon. And the API server does not account for Pods that restart in place.
+/// Returns a wait if `other` has made one of these PDBs busy. Without this wait, two nodes could
+/// each evict a replica of a different database, and then wait for each other's uncordon. The API
+/// server also does not account for Pods that restart in place.
 fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOutcome> {
     if pdbs.is_empty() || name(other) == name(node) {
         return None;
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
     use crate::testing::parse;
 
-    /// A cache may still show the claim that the node has had.
+    /// The cache may still show an earlier claim of the same node.
     #[test]
     fn node_does_not_wait_for_itself() {
         let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/rollout@1",

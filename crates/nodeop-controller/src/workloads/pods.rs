@@ -1,4 +1,4 @@
-//! What the status of a workload's Pod says. Pure.
+//! Interprets the status of a workload's Pod. Pure.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use operator_runtime::names::short_hash;
 use crate::state::observed::phase;
 use crate::state::timeouts::SETTLE_TIME;
 
-/// A run after which a container is not in a crash loop. The kubelet resets its back-off then.
+/// A container that has run for this long is not in a crash loop. The kubelet resets its back-off
+/// after the same time.
 const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
 /// Maximum number of Pods whose restarts are noticed, which is the default limit of a node.
 const MAX_RUNS: usize = 110;
@@ -46,8 +47,9 @@ pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
 }
 
-/// The current runs of some Pods, short enough for the status: one word for each Pod, which starts
-/// with a hash of its UID.
+/// Identifies the current run of each of some Pods, compactly enough for the status. A run is one
+/// word: a hash of the Pod's UID, followed by a hash of its restart count and its last change of
+/// readiness.
 #[derive(Debug, Default)]
 pub(crate) struct Runs(BTreeSet<String>);
 
@@ -74,8 +76,8 @@ impl Runs {
         }
     }
 
-    /// Returns `true` if this is one of the Pods, and has since restarted or stopped being Ready. A
-    /// Pod that has replaced another one has not.
+    /// Returns `true` if the Pod has restarted or changed its readiness since its run was added. A
+    /// replacement Pod has another UID, so it does not count as interrupted.
     pub(crate) fn is_interrupted(&self, pod: &Pod) -> bool {
         let id = pod_id(pod);
         self.0.iter().any(|run| run.starts_with(&id)) && !self.0.contains(&run_id(pod))
@@ -87,7 +89,8 @@ pub(super) fn pod_id(pod: &Pod) -> String {
     format!("{:.5}", short_hash(&[&pod.uid().unwrap_or_default()]))
 }
 
-/// The node's clock may be wrong, so its times are only compared with their own earlier values.
+/// Returns the word for the Pod's current run. The node's clock may be wrong, so its timestamp is
+/// only compared with its own earlier value.
 fn run_id(pod: &Pod) -> String {
     let since = readiness_changed_at(pod)
         .map(|time| time.to_string())
@@ -99,8 +102,8 @@ fn run_id(pod: &Pod) -> String {
 /// Returns `true` if the Pod has not yet been Ready for as long as the `soak` will require, and the
 /// previous run of a container was short. If the node's clock is wrong, the Pod counts as stable.
 ///
-/// A restart alone says nothing: every reboot restarts the containers, and their Pods become Ready
-/// anew whenever the node does.
+/// A restart alone proves nothing: every reboot restarts the containers, and their Pods become
+/// Ready again whenever the node does.
 pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Timestamp) -> bool {
     has_readiness_changed_within(pod, soak.clamp(SETTLE_TIME, STABLE_RUN), now)
         && containers(pod)

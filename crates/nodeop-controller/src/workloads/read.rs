@@ -21,8 +21,8 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{name, readiness};
 use crate::state::placement;
 
-/// Maximum number of workloads that are counted on one node. No record has room for so many, so it
-/// notices that it is incomplete.
+/// Maximum number of workloads that are counted on one node. This is more than fit into a record,
+/// so the record still reports that it has omitted some.
 const MAX_PER_NODE: usize = 2000;
 
 /// The Pods that one request lists.
@@ -54,8 +54,8 @@ pub(crate) async fn visit_pods(
     context.list_filtered(&params, keep_none).await.map(drop)
 }
 
-/// Returns the workloads that have Ready Pods on a node, with the number of those. A Pod that may
-/// be between two crashes does not count.
+/// Returns the number of Ready Pods that each workload has on a node. A Pod that may be between two
+/// crashes does not count.
 pub(crate) async fn ready_on_node(
     context: &Context,
     node: &str,
@@ -97,15 +97,16 @@ pub(crate) async fn ready_in_cluster(
     Ok(counts)
 }
 
-/// How many shortfalls a census finds.
+/// Whether [`count_workloads`] stops at the first workload with missing replicas.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
     First,
     All,
 }
 
-/// Compares the Ready Pods of the workloads in `record` with their counts. `runs` are those of the
-/// previous census. An owner is read only for a shortfall that `matters`.
+/// Compares the Ready Pods of the workloads in `record` with the recorded counts. `runs` comes from
+/// the previous check. A workload's owner is read only if `matters` returns `true` for its missing
+/// replicas.
 pub(super) async fn count_workloads(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -169,7 +170,7 @@ fn locate(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Location {
     }
 }
 
-/// Adds a shortfall to the census, unless its workload no longer asks for the missing Pods.
+/// Adds `missing` to `counts`, unless the workload no longer wants the missing Pods.
 fn add_if_still_wanted(
     counts: &mut WorkloadCounts,
     mut missing: MissingReplicas,
@@ -187,7 +188,7 @@ fn add_if_still_wanted(
             u32::from(placement::admits_spec(node, spec, &[]))
         }
         Desired::Pods(replicas, _) => *replicas,
-        // Only its Pods show how many a custom resource wants.
+        // The owner cannot be read, so assume that it wants as many Pods as it has.
         Desired::Unknown => pods.ready + pods.starting + pods.unscheduled,
     };
     if matches!(desired, Desired::Unknown) && wanted < *expected {
@@ -202,11 +203,12 @@ fn add_if_still_wanted(
 /// What the owner of a workload's Pods asks for now.
 #[derive(Debug)]
 pub(crate) enum Desired {
-    /// It has been deleted.
+    /// The owner has been deleted.
     Nothing,
     /// This number of Pods with this spec. A DaemonSet asks for one, on each node that it selects.
     Pods(u32, Box<PodSpec>),
-    /// It is unreadable, or a custom resource, which the controller may not read.
+    /// The owner is unreadable, or is a custom resource, which the controller has no permission to
+    /// read.
     Unknown,
 }
 

@@ -1,8 +1,8 @@
 //! What ran on a node before its disruption. Pure.
 //!
-//! The [`RecordedWorkloads`] is an annotation of the Node, not a part of the status: it is written by the
-//! patch that claims the node, other operations read it, it outlives a failed operation, and the
-//! records of thousands of nodes would not fit into one object.
+//! [`RecordedWorkloads`] is stored in an annotation of the Node, not in the status, for four
+//! reasons: it is written by the patch that claims the node, other operations read it, it outlives
+//! a failed operation, and the records of thousands of nodes would not fit into one object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -15,13 +15,13 @@ use super::pods::pod_id;
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;
 
-/// Maximum size of the names of the workloads in a record, and of those of its PDBs, in bytes. It
-/// is enough for the default maximum of 110 Pods per node.
+/// Maximum total size of the workload names in a record, in bytes. The PDB names have the same
+/// limit. It is enough for the default maximum of 110 Pods per node.
 const MAX_NAMES_BYTES: usize = 8 << 10;
-/// Maximum number of Pods that a record knows to have been unready.
+/// Maximum number of unready Pods in a record.
 pub(super) const MAX_UNREADY: usize = 100;
 
-/// What an operation has found on a node before it claimed it.
+/// The workloads that an operation found on a node before it claimed the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct RecordedWorkloads {
@@ -29,12 +29,12 @@ pub(crate) struct RecordedWorkloads {
     /// For a DaemonSet, only the node counts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ready: ReadyCounts,
-    /// Those whose Pods on the node had a PodDisruptionBudget (PDB) that requires Pods. Rook, for
-    /// example, deletes that PDB after the eviction, so it cannot be looked up later.
+    /// The workloads whose Pods on the node had a PodDisruptionBudget (PDB) that requires Pods.
+    /// Rook, for example, deletes that PDB after the eviction, so it cannot be looked up later.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<Workload>,
-    /// The IDs of their Pods that had a node but were not Ready, such as standbys. No node is blamed
-    /// for those.
+    /// The IDs of the workloads' Pods that had a node but were not Ready, such as standbys. No node
+    /// fails because these Pods stay unready.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unready: BTreeSet<String>,
     /// The number of further workloads for which `ready` has no room.
@@ -43,13 +43,13 @@ pub(crate) struct RecordedWorkloads {
     /// The PDBs of Pods that cannot run until the node is back, as `namespace/name`.
     #[serde(rename = "budgets", skip_serializing_if = "BTreeSet::is_empty")]
     pub pdbs: BTreeSet<String>,
-    /// True if the drain evicts Pods that fit no other node.
+    /// `true` if the drain evicts Pods that fit no other node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub evicts_pinned: bool,
-    /// True if `ready` includes what an earlier operation had found before it failed on the node.
+    /// `true` if `ready` includes what an earlier operation had found before it failed on the node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
-    /// True if this is what is left of the record of a drain that is to be repeated.
+    /// `true` if this record remains from an interrupted drain that will be repeated.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
 }
@@ -113,8 +113,8 @@ impl RecordedWorkloads {
         )
     }
 
-    /// Returns what the next drain has to know of an interrupted one. The evicted Pods are gone, but
-    /// their replacements still have to become Ready.
+    /// Returns the part of the record that the next drain needs after an interruption. The evicted
+    /// Pods are gone, but their replacements still have to become Ready.
     pub(super) fn for_interrupted_drain(&self) -> Self {
         Self {
             interrupted: true,
@@ -122,8 +122,8 @@ impl RecordedWorkloads {
         }
     }
 
-    /// Adds the workloads of a failed operation or an interrupted drain. What those have taken down
-    /// is not Ready now, and would otherwise count as broken all along.
+    /// Adds the workloads of a failed operation or an interrupted drain. The Pods that were
+    /// disrupted then are not Ready now, so this operation would otherwise not wait for them.
     pub(crate) fn inherit(&mut self, earlier: Self) {
         self.evicts_pinned |= earlier.evicts_pinned;
         self.pdbs.extend(earlier.pdbs);
@@ -136,8 +136,8 @@ impl RecordedWorkloads {
         }
     }
 
-    /// Raises the counts to those of another node in progress. The Pods that its drain has evicted
-    /// are missing now, but will be back.
+    /// Raises each count to the count in the record of another node in progress. The Pods that the
+    /// other drain has evicted are missing now, but will be back.
     pub(crate) fn align_with(&mut self, other: &Self) {
         for (workload, count) in &mut self.ready {
             *count = other
@@ -148,8 +148,9 @@ impl RecordedWorkloads {
         }
     }
 
-    /// Drops what does not fit. DaemonSets and addons come first, because the rest needs them.
-    /// Anyone can forge an owner, so short names precede long ones.
+    /// Truncates the record to its size limits. DaemonSets and addons are kept first, because other
+    /// workloads depend on them. Then short names precede long names, so that a tenant cannot fill
+    /// the record with a few forged owners.
     pub(crate) fn bounded(self) -> Self {
         let bytes = |workload: &Workload| workload.to_string().len();
         let total = self

@@ -1,7 +1,8 @@
 //! Before its command, a node waits until the replacements of its Pods are Ready on upgraded nodes.
 //!
-//! The first node is empty after its drain, so nothing but DaemonSets tests its image. The Pods of
-//! the second node do, while that node is still unchanged.
+//! The first node is empty after its drain, so only DaemonSets test its new image. The Pods that
+//! are evicted from the second node are the first real test, and run while the second node is still
+//! unchanged.
 
 use api_types::nodeop::{NodeStatus, NodeStep, WorkloadPhase, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
@@ -21,7 +22,7 @@ use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::state::timeouts::restart_workloads;
 
-/// Time in which a replacement has to appear and get a node, in order to be waited for.
+/// The node waits only for replacements that appear and are scheduled within this time.
 const SCHEDULING_TIME: SignedDuration = SignedDuration::from_secs(10);
 /// Range of the time between two checks, while something else holds up the drain.
 const MIN_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
@@ -33,14 +34,14 @@ pub(crate) enum Outcome {
     Proceed,
     /// The node waits, with this message.
     Wait(String),
-    /// Upgraded nodes have failed. This one is unchanged, and gives up its slot.
+    /// Upgraded nodes have failed. The draining node is unchanged, and gives up its slot.
     Release,
     /// The node gives up its slot until this other node is repaired.
     YieldTo(String),
 }
 
-/// Returns `true` if the node waits for replacements. A node that needs repair does not, because
-/// they may need what is broken there.
+/// Returns `true` if the node waits for replacements. A node that needs repair does not wait,
+/// because the replacements may need what is broken on that node.
 pub(crate) fn are_awaited(pass: &ReconcileContext<'_>, node: &Node) -> bool {
     let spec = &pass.node_op.spec;
     spec.drains()
@@ -49,8 +50,8 @@ pub(crate) fn are_awaited(pass: &ReconcileContext<'_>, node: &Node) -> bool {
         && pass.nodes.keys().any(|name| pass.is_upgraded(name))
 }
 
-/// Starts the wait again, because a Pod has left. Replicas that a PodDisruptionBudget lets go one by
-/// one thus each have the whole timeout.
+/// Restarts the wait after a Pod has left. If a PodDisruptionBudget allows only one eviction at a
+/// time, each replica thus gets the whole timeout.
 pub(crate) fn restart(entry: &mut NodeStatus, now: Timestamp) {
     entry.workloads = None;
     restart_workloads(entry, now);
@@ -73,8 +74,8 @@ pub(crate) async fn after_drain(
     check_all(pass, node, entry, wait).await
 }
 
-/// Checks whether replacements are why a drain does not advance. A PDB may be waiting for one, and
-/// so may an operator or an admission webhook that has moved.
+/// Checks whether unready replacements are what holds up a drain. A PDB may be waiting for a
+/// replacement, or the drain may depend on an operator or an admission webhook that it has evicted.
 pub(crate) async fn during_drain(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -174,8 +175,9 @@ async fn observe<'a>(
     Ok((situation, counts))
 }
 
-/// Returns whether the wait has timed out. Its time starts only when the nodes that were cordoned
-/// before it are back, because a replacement may need a database that is down with one of them.
+/// Returns whether the wait has timed out. The timer restarts as long as a node that was cordoned
+/// before the wait started is still out of service, because a replacement may need a database that
+/// is down with that node.
 fn deadline(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -209,7 +211,7 @@ fn current_phase(wait: &WorkloadWait, now: Timestamp) -> WorkloadPhase {
     }
 }
 
-/// Returns the state and the message of the wait, if the verdict is one.
+/// Returns the state and the message of the wait, or `None` if the verdict is not to wait.
 fn next_wait(wait: &WorkloadWait, verdict: &DrainVerdict<'_>) -> Option<(WorkloadWait, String)> {
     let mut next = wait.clone();
     let message = match verdict {

@@ -91,10 +91,11 @@ fn forget_runs(wait: &mut WorkloadWait) {
     wait.runs.clear();
 }
 
-/// Checks the workloads in the node's record, if that is due. Returns `None` if the soak goes on.
+/// Checks the workloads in the node's record, if a check is due. Returns `None` if the soak
+/// continues.
 ///
-/// The status of a Pod may still be that of the previous boot when the node becomes Ready. It no
-/// longer is by now, because the kubelet has since reported the verify Pod.
+/// When a node becomes Ready, its Pods may still have their status from the previous boot. By this
+/// step the status is current, because the kubelet has since reported the verify Pod.
 async fn check_workloads(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -128,8 +129,8 @@ async fn check_workloads(
         timeouts.interrupt_soak(entry, pass.now);
         forget_runs(&mut wait);
     }
-    // A Pod may need a database that is down with another node. A DaemonSet is judged without
-    // delay.
+    // An application may need a database that is down with another node, so its timeout restarts
+    // until that node is back. A missing DaemonSet Pod gets no extra time.
     let lacks_application = counts
         .missing_replicas
         .iter()
@@ -147,11 +148,11 @@ async fn check_workloads(
     act(pass, node, entry, wait, &record, &counts, verdict).await
 }
 
-/// Returns `true` if a node that was cordoned before this one came back is still being written or
-/// rebooted. One that waits for its reboot counts only if the user holds it back, because otherwise
-/// it may be waiting for this node.
+/// Returns `true` if another node, which was cordoned before this node came back, is still running
+/// its command, rebooting or being verified. A node that waits for its reboot counts only if it is
+/// paused or protected, because otherwise it may be waiting for this node.
 fn is_slower_node_disrupted(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
-    let is_away = |other: &NodeStatus| match other.step {
+    let is_unavailable = |other: &NodeStatus| match other.step {
         Some(NodeStep::Running | NodeStep::Rebooting | NodeStep::Verifying) => true,
         Some(NodeStep::AwaitingReboot) => {
             matches!(
@@ -162,7 +163,7 @@ fn is_slower_node_disrupted(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> 
         _ => false,
     };
     pass.recorded_entries()
-        .any(|other| is_away(other) && other.claim_time <= entry.since)
+        .any(|other| is_unavailable(other) && other.claim_time <= entry.since)
 }
 
 async fn act(
@@ -183,7 +184,8 @@ async fn act(
             if has_settled(pass, entry) {
                 restart_workloads(entry, pass.now);
             }
-            // Pods here may crash, and an operator or a new server may be about to create Pods.
+            // Pods on this node may crash, and an operator or an upgraded control plane may be
+            // about to create Pods.
             let may_change = !counts.runs.is_empty()
                 || counts.may_grow.is_some()
                 || (waits_for_addons(pass, node) && record.ready.keys().any(Workload::is_addon));
@@ -262,8 +264,8 @@ fn wait_for(missing: &MissingReplicas, entry: &mut NodeStatus, wait: WorkloadWai
 }
 
 /// Returns `true` if no Pod on the node has restarted for a minute. The timeout then starts again,
-/// so that a slow start and one later crash do not add up. Late in the step it no longer does, or a
-/// Pod that crashes every few minutes would never reach the timeout.
+/// so that a slow start and one later crash do not add up. Late in the step this returns `false`,
+/// because a Pod that crashes every few minutes would otherwise never time out.
 fn has_settled(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     let spec = &pass.node_op.spec;
     let timeout = SignedDuration::from_secs(spec.rollout.workload_timeout().into());
@@ -281,7 +283,7 @@ fn situation<'a>(
     record: &RecordedWorkloads,
     phase: WorkloadPhase,
 ) -> AfterReboot<'a> {
-    // A retry reinstalls no node, so it does not expect the other failed nodes to recover.
+    // A retry reinstalls no node, so do not wait for the other failed nodes to recover.
     let follows_failure = record.inherited && entry.recheck.is_none();
     // Defer only to a repair of the same role. Otherwise, healthy control-plane nodes would get the
     // image before the broken worker.
@@ -310,7 +312,8 @@ fn capacity(
 ) -> Capacity {
     // While this node is only verified again, no other node is reinstalled or rebooted.
     let do_others_advance = entry.recheck.is_none();
-    // A record from before a failure counts the Pods of all failed nodes, selected or not.
+    // An inherited record may count Pods on any failed node, even one that this operation does not
+    // select.
     let is_broken = |other: &Node| {
         pass.repairs.contains(name(other))
             || (do_others_advance

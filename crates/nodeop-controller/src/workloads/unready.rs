@@ -1,4 +1,4 @@
-//! Why a Pod is not Ready, in its own words, and what to do about that. Pure.
+//! Explains from its status why a Pod is not Ready, and what to do about that. Pure.
 
 use std::fmt;
 
@@ -12,14 +12,14 @@ use crate::state::observed::phase;
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
 const MAX_REASON_BYTES: usize = 40;
 const MAX_SCHEDULER_BYTES: usize = 200;
-/// The API server allows no longer name of a container.
+/// Maximum length of a container name in Kubernetes.
 const MAX_NAME_BYTES: usize = 63;
 
-/// Why a Pod is not Ready. Of a container, only the reason is quoted, because its messages may
-/// contain a tenant's data.
+/// Why a Pod is not Ready. Only a container's reason is quoted, because its message may contain a
+/// tenant's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// It has no node. Contains the scheduler's message.
+    /// The Pod has no node. Contains the scheduler's message.
     Unscheduled(String),
     /// A container has exited, with this reason.
     Crashes(String),
@@ -27,11 +27,11 @@ pub(crate) enum Cause {
     NoImage(String),
     /// The kubelet cannot create a container, for this reason.
     NotCreated(String),
-    /// The kubelet prepares the Pod, and reports this reason and no error.
+    /// The kubelet is preparing the Pod and reports no error. Contains the reason.
     Preparing(String),
     /// Its containers run, but a probe or a readiness gate has not passed.
     Running,
-    /// It is Ready, but only because its containers have just started.
+    /// The Pod is Ready, but only because its containers have just started.
     JustStarted,
 }
 
@@ -57,7 +57,7 @@ impl Cause {
         }
     }
 
-    /// The reasons are those of the kubelet's `images` and `kuberuntime` packages.
+    /// The reasons come from the kubelet's `images` and `kuberuntime` packages.
     fn from_container(container: &ContainerStatus) -> Option<Self> {
         let state = container.state.as_ref()?;
         if let Some(ended) = state
@@ -210,7 +210,7 @@ mod tests {
         assert!(slow.next_step().contains("workloadTimeoutSeconds"));
     }
 
-    /// Without the flag, kubectl only says that the main container is waiting.
+    /// Without `-c`, kubectl only says that the main container is waiting.
     #[test]
     fn logs_command_names_crashing_init_container() {
         let mut init = waiting("CrashLoopBackOff");

@@ -38,7 +38,8 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Returns the workload of a Pod that is meant to keep running. A drain holds back no other.
+    /// Returns the workload of a Pod that is meant to keep running, or `None` if the Pod runs to
+    /// completion.
     pub(crate) fn for_long_running_pod(pod: &Pod) -> Option<Self> {
         if runs_to_completion(pod) {
             None
@@ -48,7 +49,8 @@ impl Workload {
     }
 
     /// Returns the workload of a Pod. The Pod of a Job, a static Pod and a Pod without a controller
-    /// have none. The restart policy says nothing: the Pod of a virtual machine never restarts.
+    /// have none. The restart policy is ignored, because the Pod of a virtual machine never
+    /// restarts but still has to come back.
     pub(crate) fn for_pod(pod: &Pod) -> Option<Self> {
         let owner = controller(&pod.metadata)?;
         if pod.spec.is_none() || matches!(owner.kind.as_str(), "Job" | "Node" | "NodeOp") {
@@ -68,7 +70,8 @@ impl Workload {
         Self::new(&owner.kind, namespace, &owner.name)
     }
 
-    /// Anyone can write an owner reference, and these names become part of a request.
+    /// Returns `None` if a part is not a valid name. Anyone can write an owner reference, and these
+    /// names become part of a request's URL.
     fn new(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let is_valid = |text: &str, max| text.len() <= max && is_object_name(text);
         let is_valid = is_valid(kind, MAX_KIND_LENGTH)
@@ -81,17 +84,17 @@ impl Workload {
         })
     }
 
-    /// Returns `true` if all its Pods name the same volume claims.
+    /// Returns `true` if all Pods of the workload use the same PVCs.
     pub(crate) fn shares_pvcs(&self) -> bool {
         matches!(self.kind.as_str(), "Deployment" | "ReplicaSet")
     }
 
-    /// Returns `true` if a Kubernetes distribution may roll it out, as it does CoreDNS.
+    /// Returns `true` if a Kubernetes distribution may roll out the workload, as it does CoreDNS.
     pub(crate) fn is_addon(&self) -> bool {
         self.namespace == ADDON_NAMESPACE && self.kind == "Deployment"
     }
 
-    /// Returns `true` if only its Pod on the disrupted node matters.
+    /// Returns `true` for a DaemonSet, of which only the Pod on the disrupted node matters.
     pub(crate) fn is_daemon_set(&self) -> bool {
         self.kind == "DaemonSet"
     }

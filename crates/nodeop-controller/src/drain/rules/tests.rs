@@ -1,4 +1,4 @@
-//! One test for each rule: a Pod that gets it, and the nearest ones that do not.
+//! One test for each rule, with a Pod that matches the rule and similar Pods that do not.
 
 use std::sync::Arc;
 
