@@ -49,8 +49,8 @@ pub fn serve_forwarder(
     network_namespace: &str,
     to: SocketAddr,
 ) -> io::Result<()> {
-    // A socket stays in the namespace in which it was created. Threads that start later inherit the
-    // new one.
+    // A socket stays in the network namespace in which it was created, so bind the listener first.
+    // Threads that start later inherit the namespace that this thread enters.
     let listener = TcpListener::bind(listen)?;
     enter_network_namespace(network_namespace)?;
     for connection in listener.incoming() {

@@ -72,8 +72,8 @@ impl Table {
         }
     }
 
-    /// Waits until `kubectl get` shows the objects of this name in a state, and then checks what
-    /// the tools make of them.
+    /// Waits until `kubectl get` shows the objects of this name in a state, and then checks the
+    /// health that Argo CD and Flux report for them.
     pub async fn check<K>(&mut self, world: &World<K>, name: &str, state: &'static str) {
         self.checked.insert(state);
         let row = self.row(state);

@@ -215,7 +215,7 @@ pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
 pub fn controller_image(name: &str) -> anyhow::Result<Image> {
     let image = images::binary_with_libraries(&format!("/{name}"), &binary(name)?)?;
     match name {
-        // Containers of other images start the agent, so it has no libraries.
+        // The agent runs in containers of other images, so it has to be statically linked.
         "nodeop-controller" => image.binary("node-agent", &static_agent()?),
         "artifact-controller" => image.binary("artifact-worker", &binary("artifact-worker")?),
         "node-labeller" => image.binary("node-labeller-detect", &binary("node-labeller-detect")?),
@@ -269,7 +269,8 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
         let failed = || format!("failed to read {}", directory.display());
         for entry in std::fs::read_dir(&directory).with_context(failed)? {
             let file = entry.with_context(failed)?.path();
-            // If the clock was set back, a time can be in the future.
+            // If the clock was set back, a modification time can be in the future. Such a file does
+            // not count as changed.
             let changed = modified(&file).with_context(failed)?;
             if changed > built && changed < SystemTime::now() {
                 bail!(

@@ -34,8 +34,9 @@ pub async fn within(timeout: Duration, mut holds: impl AsyncFnMut() -> bool) -> 
             return false;
         }
         let interval = (waited / PART).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        // A poll through kubectl uses much more CPU than a request. But one that gets no response
-        // must not use up the timeout.
+        // Wait longer after a slow poll, because a poll through kubectl uses much more CPU than a
+        // request. The extra wait is capped, so that a poll without a response does not use up the
+        // timeout.
         sleep(interval.max(took.min(MAX_INTERVAL) * 4)).await;
     }
 }

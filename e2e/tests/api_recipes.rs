@@ -241,7 +241,7 @@ async fn kyverno_admits_only_signed_images() {
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).to_string()
     });
     fixture.write("pods.yaml", &pods.join("\n---\n"));
-    // It exits with 1, because some Pods are rejected.
+    // The Kyverno CLI exits with 1, because some Pods are rejected.
     let output = fixture
         .tool(Tool::Kyverno)
         .args([

@@ -31,7 +31,7 @@ fn victim_starts_processes_and_waits() {
         return;
     };
     let supervisor = Supervisor::start().unwrap();
-    // The first one has a session of its own, and its parent ends.
+    // The first `sleep` runs in its own session, and outlives its parent.
     let script = "setsid sleep 600 & sleep 600";
     let process = Process::new(
         "shell",

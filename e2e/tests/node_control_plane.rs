@@ -58,7 +58,8 @@ async fn upgrades_keep_quorum() {
 }
 
 async fn scenario(members: &Members) {
-    // Only the rule for the control plane keeps the nodes apart.
+    // `concurrency` would allow all nodes at once, so only the rule for the control plane makes
+    // them upgrade one at a time.
     let spec = json!({"concurrency": 3, "verifyTimeoutSeconds": 180});
     let status = tokio::select! {
         status = upgrade(members, BAD, spec) => status,
@@ -150,8 +151,9 @@ fn upgrades(client: Client) -> Api<NodeOpUpgrade> {
     Api::namespaced(client, NAMESPACE)
 }
 
-/// Raises the timeout once the verify Pod exists. Its node agent still gives up after half of the
-/// short timeout, and a busy machine may take any time to start it.
+/// Raises the verify timeout once the verify Pod exists, because a busy machine may take a long
+/// time to start the Pod. The node agent in the Pod still gives up after half of the original,
+/// short timeout.
 async fn extend_verification(members: &Members) {
     let all = ListParams::default();
     let list = async |client| Api::<Pod>::namespaced(client, NAMESPACE).list(&all).await;
@@ -278,7 +280,8 @@ async fn check_each_reboot(writers: &[Writer<'_>]) {
         };
         let name = off.node.name();
         progress(format!("{name} is off"));
-        // The first write that is confirmed from now on may have been committed before.
+        // The next confirmed write may have been committed before the member went off, so wait for
+        // two writes.
         let others: Vec<(&Writer<'_>, usize)> = writers
             .iter()
             .filter(|writer| writer.member.node.name() != name)

@@ -75,7 +75,8 @@ async fn released_chart_and_manifest_install_operator() {
          --plain-http --create-namespace --wait"
     ));
     runs_a_node_op(&world, "by-chart").await;
-    // As in docs/install.md, from a build of one's own to a release. Those images do not exist.
+    // Upgrades from a self-built installation to a release, as in docs/install.md. The self-built
+    // images do not exist.
     let upgrade = format!(
         "upgrade kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
          --plain-http --reset-then-reuse-values"
@@ -112,7 +113,7 @@ fn missing_login_fails_before_compiling() {
         .args(["image", "--plain-http", "--push", &registry])
         .env("CARGO", env!("CARGO"))
         .env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc"))
-        // A compilation would fail at once, with another error.
+        // With this setting, a compilation would fail at once with a different error.
         .env("CARGO_BUILD_JOBS", "0")
         .current_dir(chart::root())
         .output()

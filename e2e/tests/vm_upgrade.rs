@@ -32,7 +32,7 @@ done
 diff /run/operator.list /run/agent.list || true
 "#;
 
-/// Prints what the commands are in which Hadron differs from other distributions.
+/// Prints the binaries behind the commands in which Hadron differs from other distributions.
 const COMMANDS: &str = "for name in sh sed ip; do basename $(realpath $(command -v $name)); done";
 
 /// Prints the files of our node agent in the running system, which the operator wrote.
@@ -134,13 +134,14 @@ async fn machine_upgrades_and_falls_back() {
     assert!(!preview.contains("has no automatic fallback"), "{preview}");
     assert!(!preview.contains("PodsKept"), "{preview}");
     assert_eq!(upgraded.report, Some(report));
-    // A check before the reboot that cannot be made is a warning.
+    // A check that cannot be made before the reboot would show up as another warning.
     match before {
         Some(_) => assert_name_only_kept_controllers(&upgraded.warnings),
         None => assert_eq!(upgraded.warnings, []),
     }
     assert_eq!(after_upgrade, "v3.7.0 COS_ACTIVE");
-    // Not the system that was written before the edit, which has never booted.
+    // The passive image must not be the system that was written before the edit, which has never
+    // booted.
     assert!(passive.contains(INSTALLED), "{passive}");
     assert_eq!(mount_point, "/mnt\n");
     assert_eq!(agent_files, "");
@@ -163,8 +164,8 @@ async fn machine_upgrades_and_falls_back() {
     }
 }
 
-/// Controllers that run as Pods cannot leave the only node, and G2 says that its status names such
-/// Pods. The drain ignores that of the nodeop-controller.
+/// Controllers that run as Pods cannot leave the only node, and G2 says that the node's status
+/// names such Pods. The drain ignores the Pod of the nodeop-controller.
 fn assert_name_only_kept_controllers(warnings: &[NodeWarning]) {
     let [NodeWarning { reason, message }] = warnings else {
         panic!("{warnings:?}");
@@ -236,8 +237,8 @@ fn assert_only_reboot_restarted_controllers(before: &str, after: &str) {
         before.lines().all(|line| line.starts_with("0 ")),
         "{before}"
     );
-    // Only the boot restarts them. The preceding shutdown terminates them cleanly or interrupts
-    // them, or the new boot has no record of their termination.
+    // Only the boot restarts the controllers. The preceding shutdown terminates them cleanly or
+    // interrupts them, or the new boot has no record of their termination.
     let by_shutdown = ["exitCode:0", "reason:Unknown", "<none>"];
     let by_boot =
         |line: &str| line.starts_with("1 ") && by_shutdown.iter().any(|end| line.contains(end));

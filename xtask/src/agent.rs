@@ -52,7 +52,7 @@ fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
         output::passes(rustc)?,
         "failed to link the node agent statically; the C library for that is in libc6-dev"
     );
-    // Replaced by renaming, because a test may be running the old binary.
+    // Replace the binary by renaming, because a test may be running the old binary.
     fs::rename(binary, directory.join(AGENT)).with_context(failed)
 }
 

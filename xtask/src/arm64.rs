@@ -70,15 +70,15 @@ fn test_node(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
         .args(["--", "--quiet", "--skip", NEEDS_REAL_MACHINE])
         .env(arm64.cargo_variable("LINKER"), arm64.linker())
         .env(arm64.cargo_variable("RUNNER"), qemu)
-        // As in the images. The emulator then needs no libraries either.
+        // Link statically, as in the images. The emulator then needs no libraries either.
         .env(arm64.cargo_variable("RUSTFLAGS"), image::STATIC.join(" "))
         .status()
         .context("failed to start cargo")?;
     Ok(status.success())
 }
 
-/// Runs a test of this machine, which finds scripts in place of our binaries that start the arm64
-/// ones in the emulator.
+/// Runs a natively compiled test against the arm64 binaries. In place of each binary, the test
+/// finds a script that starts the arm64 binary in the emulator.
 fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
     const SERVER: &str = "e2e-server";
     let binaries = image::compile_for(workspace, Platform::Arm64, env!("CARGO_PKG_VERSION"))?;
@@ -98,7 +98,7 @@ fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> 
     let server = workspace.target_directory.join("debug").join(SERVER);
     symlink(server, scripts.path().join(SERVER))?;
     let status = workspace
-        // It gives every controller work, and checks the results.
+        // This test gives every controller work, and checks the results.
         .cargo(["test", "--workspace", "--test=observe_controllers"])
         .env("KAIROS_E2E_BIN_DIR", scripts.path())
         .status()

@@ -16,9 +16,9 @@ use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
 use crate::{links, output, workspace::Workspace};
 
-/// The page that lists all others of the site.
+/// The page that lists all other pages of the site.
 const CONTENTS: &str = "docs/README.md";
-/// The page that lists those which are not on the site.
+/// The page that lists the pages that are not on the site.
 const CONTRIBUTOR_CONTENTS: &str = "docs/contributing/README.md";
 /// The first page of the site.
 const HOME: &str = "README.md";

@@ -110,7 +110,7 @@ fn differing(workspace: &Workspace, files: &[Generated]) -> anyhow::Result<Vec<S
 
 /// Returns every file that this binary generates without helm.
 fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
-    // Printed by a binary, so that xtask itself needs no Kubernetes crate.
+    // A separate binary prints the CRDs, so that xtask itself needs no Kubernetes crate.
     let (installed, described): (Vec<Value>, Vec<Value>) = printed_by(workspace, "crds")?;
     let mut files = crd_files(&installed)?;
     files.push(chart::readme(workspace)?);

@@ -73,7 +73,7 @@ fn main() -> ExitCode {
 }
 
 fn run(command: &Command) -> anyhow::Result<ExitCode> {
-    // Not for `prepare`, because root must not run cargo in the checkout.
+    // `prepare` does not load the workspace, because root must not run cargo in the checkout.
     let workspace = Workspace::load;
     match command {
         Command::Generate(arguments) => generate::run(&workspace()?, arguments),

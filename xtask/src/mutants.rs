@@ -30,8 +30,9 @@ const UNIT_TESTS: Pass = (
 );
 const MODEL: Pass = (
     "the model",
-    // `--test-package` would not apply to the run without a mutant. A model that always fails would
-    // then seem to catch everything.
+    // Select the package with `--cargo-arg`, because `--test-package` would not apply to the
+    // baseline run without a mutant. A model that always fails would then seem to catch every
+    // mutant.
     &[
         "--cargo-arg=--package=cluster-model",
         "--cargo-arg=--test=guarantees",

@@ -37,7 +37,7 @@ pub(crate) fn capture(
             .stdout(writer.try_clone()?)
             .stderr(writer);
         let mut child = command.spawn()?;
-        // It holds the writing ends, so the pipe would never close.
+        // The command holds the writing ends of the pipe, which would otherwise never close.
         drop(command);
         let mut output = String::new();
         for line in BufReader::new(reader).split(b'\n') {

@@ -200,7 +200,8 @@ fn sudo_prefix() -> anyhow::Result<Vec<String>> {
         .collect();
     let mut prefix = vec!["sudo".to_owned(), "--non-interactive".to_owned()];
     if !inherited.is_empty() {
-        // By name, because the URL of a proxy may contain a password.
+        // Pass only the names of the variables on the command line, because the URL of a proxy may
+        // contain a password.
         prefix.push(format!("--preserve-env={}", inherited.join(",")));
     }
     let path = env::var("PATH").context("failed to read PATH")?;

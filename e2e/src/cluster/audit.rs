@@ -92,7 +92,8 @@ impl Audit {
         Ok(audit.filter(|event| event.user.username.starts_with(user)))
     }
 
-    /// Parses the lines that contain the user's name. There are many others.
+    /// Parses only the lines that contain the user's name, because the log has many lines of other
+    /// users.
     fn parse(text: &str, user: &str) -> anyhow::Result<Self> {
         // The last line may be incomplete.
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -100,7 +101,8 @@ impl Audit {
             .lines()
             .filter(|line| line.contains(user))
             .map(serde_json::from_str)
-            // An API server that was killed can leave half a line, to which the next one appends.
+            // A killed API server can leave half a line, and the next API server appends to that
+            // line.
             .filter(|event| !event.as_ref().is_err_and(serde_json::Error::is_syntax))
             .collect::<Result<Vec<AuditEvent>, _>>()
             .context("a line of the audit log has an unknown shape")?;

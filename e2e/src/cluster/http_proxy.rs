@@ -48,7 +48,8 @@ impl Cluster {
 /// Serves requests to `listen` in the network namespace `/run/netns/NAME`, and passes them on in
 /// the caller's. Returns only on failure.
 pub fn serve(listen: SocketAddr, network_namespace: &str) -> io::Result<()> {
-    // A socket stays in the namespace in which it was created, and only this thread enters it.
+    // A socket stays in the network namespace in which it was created. So a short-lived thread
+    // enters the namespace to bind the listener, and all other threads stay outside.
     let joined = thread::scope(|scope| {
         let bound = scope.spawn(|| {
             enter_network_namespace(network_namespace)?;

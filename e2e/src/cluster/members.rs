@@ -41,9 +41,10 @@ const LOCAL_API_SERVER: &str = "https://127.0.0.1:6443";
 /// Timeout for a request. A member that goes down never answers.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Three control-plane nodes, each with etcd and the servers of Kubernetes. With `--k0s`, k0s
-/// starts those, and deploys CoreDNS. A node gives its controller manager the flag in a line
-/// `CONTROLLER_MANAGER_FLAG=NAME=VALUE` of its release file.
+/// Three control-plane nodes, each with etcd and the Kubernetes control-plane components. With
+/// `--k0s`, k0s starts these components and deploys CoreDNS. A line
+/// `CONTROLLER_MANAGER_FLAG=NAME=VALUE` in a node's release file passes that flag to the node's
+/// controller manager.
 pub struct Members {
     /// The members.
     pub all: Vec<Member>,
@@ -52,7 +53,7 @@ pub struct Members {
     supervisor: Supervisor,
 }
 
-/// A control-plane node, and the way to its API server.
+/// A control-plane node, and the connection to its API server.
 pub struct Member {
     /// The node.
     pub node: Node,
@@ -162,7 +163,8 @@ impl Members {
         Ok(())
     }
 
-    /// Sends a request to one member after the other until it succeeds. It may take effect twice.
+    /// Sends a request to each member in turn until one succeeds. The request may take effect
+    /// twice.
     pub async fn request<T>(
         &self,
         send: impl AsyncFn(Client) -> kube::Result<T>,

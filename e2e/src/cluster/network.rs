@@ -16,7 +16,7 @@ pub(super) fn create(supervisor: &Supervisor) -> anyhow::Result<String> {
     let name = format!("{}-control", supervisor.run_name());
     ip(&["netns", "add", &name])?;
     ip(&["-n", &name, "link", "set", "lo", "up"])?;
-    // A bridge without a hardware address of its own changes it when ports come and go.
+    // Without a fixed MAC address, a bridge changes its address when ports are added or removed.
     let card = "02:00:00:00:00:01";
     ip(&[
         "-n", &name, "link", "add", "nodes", "address", card, "type", "bridge",

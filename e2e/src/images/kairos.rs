@@ -31,7 +31,7 @@ pub enum Upgrade {
     Fails,
     /// The new image does not boot, and the node falls back to the previous image.
     FallsBack,
-    /// The same, but only on the node with this name. The other nodes boot the new image.
+    /// Like `FallsBack`, but only on the node with this name. The other nodes boot the new image.
     FallsBackOn(&'static str),
 }
 

@@ -89,11 +89,11 @@ impl Workstation {
         let variables = vec![
             ("CARGO", env!("CARGO").into()),
             ("CARGO_INSTALL_ROOT", install_root),
-            // It has downloaded all crates already.
+            // cargo has already downloaded all crates.
             ("CARGO_NET_OFFLINE", "true".into()),
             ("CLONE", chart::root()),
             ("HOME", directory.clone()),
-            // The page sets it in each new terminal.
+            // The page tells the user to set this variable in each new terminal.
             ("KUBECONFIG", directory.join("kairos.yaml")),
             ("KUBECTL", assets::tool(Tool::Kubectl)?),
             ("OWN_HOME", env::var_os("HOME").unwrap_or_default().into()),

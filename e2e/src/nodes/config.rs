@@ -126,7 +126,8 @@ base_runtime_spec = "/etc/containerd/base.json"
             "cgroupRoot": self.control_group.as_deref().unwrap_or("/"),
             "clusterDNS": [self.cluster_dns],
             "clusterDomain": "cluster.local",
-            // Short, because tests wait for the status. It is also the timeout of those requests.
+            // The interval is short, because tests wait for the status. It is also the timeout of
+            // the kubelet's status updates.
             "nodeStatusUpdateFrequency": "2s",
         });
         json_patch::merge(&mut config, &kubelet_on_shared_machine());

@@ -109,8 +109,9 @@ mount -o remount,ro /run/initramfs/cos-state
 /// Environment variable that selects the firmware: `uefi`, or a BIOS.
 const FIRMWARE: &str = "KAIROS_E2E_FIRMWARE";
 
-/// Reboots after ssh has answered. Nobody sees the result of the request, so it is repeated until
-/// it succeeds, or until the test gives up after [`BOOT`] and stops the machine.
+/// Reboots the machine after a delay, so that ssh can return first. The test does not see whether
+/// the reboot request fails, so systemd repeats the request until it succeeds, or until the test
+/// gives up after [`BOOT`] and stops the machine.
 const REBOOT: &str = "systemd-run --property Restart=on-failure --property RestartSec=10 \
     sh -c 'sleep 5; systemctl reboot'";
 
@@ -468,8 +469,8 @@ impl Machine {
         &self.kubeconfig
     }
 
-    /// Returns the content of that kubeconfig for [`Machine::network_namespace`]. Only for a
-    /// machine that is a cluster of its own.
+    /// Returns the content of an admin kubeconfig that works in [`Machine::network_namespace`].
+    /// Only for a machine that is a cluster of its own.
     pub fn inner_kubeconfig(&self) -> anyhow::Result<String> {
         let port = self.api_port.as_ref();
         let outer = port.context("the machine has no API server")?.address;
@@ -483,7 +484,7 @@ impl Machine {
         &self.console
     }
 
-    /// Returns its address for [`Machine::network_namespace`].
+    /// Returns the machine's address in [`Machine::network_namespace`].
     pub fn address(&self) -> Ipv4Addr {
         MACHINE_LINK[1]
     }
@@ -596,8 +597,9 @@ fn qemu(distribution: &Distribution, firmware: &str, disk: &Path, console: &Path
     let emulated = "-accel tcg,tb-size=1024 -cpu Nehalem -smp 1";
     let accelerator = match distribution {
         _ if has_hardware_virtualization() => "-accel kvm -cpu host -smp 2".to_owned(),
-        // In real time, the periodic work of k0s and its retries take the whole CPU. So this clock
-        // advances by a nanosecond for each instruction, and falls behind that of the host.
+        // With a real-time clock, the periodic work of k0s and its retries would take the whole
+        // emulated CPU. So the machine's clock advances by a nanosecond for each instruction, and
+        // falls behind the host's clock.
         Distribution::K0s(_) => format!("{emulated} -icount shift=0 -rtc clock=vm"),
         Distribution::Kubelet | Distribution::K3s(_) => emulated.to_owned(),
     };

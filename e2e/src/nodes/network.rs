@@ -38,7 +38,7 @@ pub(super) fn pod_range(index: u8) -> String {
     format!("10.244.{}.0/24", u16::from(index) + 1)
 }
 
-/// The link from a node to the control plane's bridge, known by the bridge's end.
+/// The link from a node to the control plane's bridge, identified by its port on the bridge.
 #[derive(Clone, Debug)]
 pub(super) struct Cable {
     control_namespace: String,

@@ -56,7 +56,8 @@ impl World<NodeOp> {
         .await
     }
 
-    /// Makes the command of a Job succeed. Its image must otherwise let it run forever.
+    /// Makes the command of a Job succeed. The Job needs an image whose simulated Pods never finish
+    /// by themselves.
     pub async fn finish_job(&self, job: &str) {
         let what = format!("a Pod of Job {job} runs");
         let pod = self

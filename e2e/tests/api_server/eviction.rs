@@ -135,7 +135,7 @@ async fn exhausted_pdb_is_named_in_causes() {
     assert_eq!(answer.cause(), Some("DisruptionBudget"));
 }
 
-/// For example a Pod whose image cannot be pulled.
+/// A Pod stays Pending if, for example, its image cannot be pulled.
 #[tokio::test]
 async fn pending_pod_is_evicted_despite_pdb() {
     let shop = Shop::new().await;

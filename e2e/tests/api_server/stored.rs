@@ -70,7 +70,8 @@ async fn stored_invalid_node_op_stays_writable() {
     // Older API servers check the whole object when its status changes. docs/tested.md says so.
     let is_newer = minor_version(&client).await >= 33;
     assert_eq!(written.is_ok(), is_newer, "{written:?}");
-    // Earlier versions of this operator permitted an empty selector, so all API servers must.
+    // Earlier versions of this operator permitted an empty selector, so every API server must
+    // accept a status for such an object.
     api.patch_status("selects-all", &merge, &Patch::Merge(&status))
         .await
         .unwrap();

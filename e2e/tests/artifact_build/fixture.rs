@@ -75,7 +75,8 @@ impl Fixture {
     pub(crate) fn volumes(&self) -> &'static str {
         match self.driver {
             Driver::Overlay => "/var/lib/containerd/volumes",
-            // The root of a test node is an overlay itself.
+            // The root file system of a test node is itself an overlay, so buildah cannot use the
+            // overlay driver there.
             Driver::Vfs => "/var/lib/volumes",
         }
     }
@@ -158,7 +159,7 @@ impl Fixture {
 
     /// Waits until the artifact reaches a terminal phase, and returns its status. A build can be
     /// slow on a busy machine, so the timeout applies only to time without progress. The status
-    /// does not show that of an exporter, so its Pod counts too.
+    /// does not show an exporter's progress, so a change of its Pod counts as progress too.
     pub(crate) async fn end(&self, name: &str) -> OSArtifactStatus {
         let artifacts = self.artifacts();
         let mut status = OSArtifactStatus::default();

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::fixture::Fixture;
 use crate::images::{KAIROS, in_registry};
 
-/// They come from an ISO, which must not be among the files.
+/// The netboot files are extracted from an ISO, which must not be among the output files.
 pub(crate) async fn netboot_keeps_owners_and_setuid_bits(fixture: &Fixture) {
     let command = "mkdir /files/etc; cd /files/etc; touch owned; chown 7:8 owned; chmod 6755 owned";
     let spec = json!({

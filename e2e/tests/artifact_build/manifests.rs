@@ -182,7 +182,7 @@ async fn options_reach_tools(fixture: &Fixture) {
     }
 }
 
-/// The image is in the volume, and its sources are the same.
+/// The previous build left the image in the volume, and the edit does not change its sources.
 async fn files_edit_builds_no_image(fixture: &Fixture) {
     let name = "vanilla-base";
     let edit = json!({"artifacts": {"cloudImage": false, "iso": true}});

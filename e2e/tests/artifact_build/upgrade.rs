@@ -40,7 +40,7 @@ pub(crate) async fn dockerfile_edit_reaches_node(
     let exporter = json!({"template": {"spec": {"containers": [{
         "name": "check", "image": "busybox",
         "command": ["sh", "-c", "echo $PUSHED_IMAGE | grep -Fx \"$1\" | grep edge/site@sha256:", "sh"],
-        // The kubelet expands it, as for the recipe that signs the image.
+        // The kubelet expands this variable, which the recipe that signs the image relies on.
         "args": ["$(PUSHED_IMAGE)"],
     }]}}});
     let spec = json!({"image": pushed_image(NAME, &dockerfile("old")), "exporters": [exporter]});

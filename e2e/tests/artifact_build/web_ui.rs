@@ -158,7 +158,8 @@ impl WebUi<'_> {
     /// The pages have no field for the volume with the keys.
     async fn missing_keys_are_explained(&self) {
         let id = self.start("latest", "uki").await;
-        // The server shows no error that comes before it has stored the build.
+        // The server does not show an error that occurs before it has stored the build, so read the
+        // message from the OSArtifact.
         let message = self.fixture.end(&id).await.message.unwrap();
         assert!(message.contains("keysVolume"), "{message}");
     }

@@ -189,7 +189,8 @@ impl Fixture {
     /// Starts a controller as a process with the RBAC permissions of its ServiceAccount.
     pub(crate) async fn start(&self, name: &'static str, arguments: &[&str]) -> ProcessHandle {
         let mut controller = Controller::new(self.cluster, name, None).await.unwrap();
-        // The controller finds its image only in a Pod.
+        // The controller can look up its own image only when it runs in a Pod, so a process needs
+        // the flag.
         let has_agent = arguments
             .iter()
             .any(|argument| argument.contains("agent-image"));

@@ -61,7 +61,7 @@ async fn apply_is_repeatable_and_delete_cleans_up() {
         assert!(line.ends_with("unchanged"), "{line}");
     }
     available.assert_success();
-    // The first objects are the namespaces, and others are gone with them.
+    // kubectl deletes the namespaces first, so it may no longer find the objects in them.
     let args: Vec<&str> = "delete -k deploy/default --ignore-not-found --timeout=300s"
         .split(' ')
         .collect();

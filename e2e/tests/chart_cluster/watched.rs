@@ -88,7 +88,7 @@ async fn roles_suffice_even_after_namespace_deletion() {
     .await;
 
     let controller = fixture.start("nodeop-controller", &arguments).await;
-    // On the node that the other NodeOp works on until it is deleted.
+    // This NodeOp selects the node that the other NodeOp occupies until it is deleted.
     fixture.create(one.name(), node_op("busybox")).await;
     eventually("the operation is complete", async || {
         let status = fixture.node_op(one.name()).await?.status?;

@@ -78,7 +78,8 @@ async fn flux_keeps_manual_edits() {
     assert_flux_keeps(&shell, "osartifact/my-artifact", &retain, "true").await;
 }
 
-/// Flux has no default namespace, and that of our Argo CD example is the operator's own.
+/// Flux has no default namespace, and the default namespace of our Argo CD example is the
+/// operator's own.
 #[tokio::test]
 async fn examples_apply_without_default_namespace() {
     let fixture = Fixture::new().await;

@@ -23,8 +23,8 @@ use crate::shell::Shell;
 
 const FROM_GO_OPERATOR: &str = "docs/migrate.md";
 const FROM_SYSTEM_UPGRADE_CONTROLLER: &str = "docs/system-upgrade-controller.md";
-/// The page warns about the first two. The third replaces the installation with Helm, so it runs
-/// last.
+/// The page warns against the first two commands. The third is an alternative to the installation
+/// with Helm, so it runs last.
 const NOT_RUN: [&str; 3] = [
     "kubectl delete -f install.yaml\n",
     "kubectl delete -k deploy/default\n",
@@ -158,7 +158,7 @@ async fn migrates_from_system_upgrade_controller() {
             continue;
         };
         fixture.cluster.apply_yaml(&plan).await.unwrap();
-        // The real controller says so when no node is left.
+        // The real system-upgrade-controller sets this condition when no node is left.
         let complete = r#"{"status":{"conditions":[{"type":"Complete","status":"True"}]}}"#;
         let command = format!(
             "kubectl --namespace system-upgrade patch plan os-upgrade --subresource=status \
@@ -305,7 +305,7 @@ async fn taken_over(fixture: &Fixture) {
         .then_some(())
     })
     .await;
-    // Before a controller acquires its Lease, it checks whether the Go operator holds its own.
+    // Before a controller acquires its Lease, it checks whether the Go operator's Lease is held.
     for (name, _) in CONTROLLERS {
         let requests = fixture.cluster.audit_of(&operator::user(name)).unwrap();
         let reads = requests

@@ -16,7 +16,7 @@ pub(crate) const VERSION: &str = "v3.7.0";
 pub(crate) const TOOLS: &str = "registry.example.com/tools:e2e";
 pub(crate) const AURORABOOT: &str = "registry.example.com/auroraboot:e2e";
 pub(crate) const BUILDAH: &str = "registry.example.com/buildah:e2e";
-// Builds pull the others from the registry itself, at its address.
+// Builds pull the following images directly from the registry, so their names have its address.
 pub(crate) const KAIROS_INIT: &str = "10.99.0.1:5000/kairos-init:e2e";
 pub(crate) const DEBIAN: &str = "10.99.0.1:5000/debian:e2e";
 pub(crate) const KAIROS: &str = "10.99.0.1:5000/kairos:e2e";
@@ -117,7 +117,7 @@ fn put_binaries(store: &Store, tools: Image) -> String {
         .binary("kairos-init", &kairos_init)
         .unwrap();
     store.put(KAIROS_INIT, image).unwrap();
-    // The path in the cache contains its checksum.
+    // The binary's path in the cache contains its checksum, and so identifies it.
     kairos_init.display().to_string()
 }
 

@@ -180,10 +180,10 @@ impl Fixture {
             "exporters": [exporter],
         });
         let status = self.build("real", spec).await;
-        // The worker reads it from the partition table.
+        // The worker reads the minimum size from the partition table.
         assert!(status.min_disk_size.is_some(), "{status:#?}");
         plain::compare_with_plain_commands(&self.world, &status).await;
-        // The times of these two show that all formats share one disk.
+        // Comparing the times of these two builds shows that all formats share one disk.
         let one = json!({"cloudImage": true});
         let all = json!({"cloudImage": true, "azureImage": true, "gceImage": true, "qcow2": true});
         for (name, formats) in [("one-format", one), ("all-formats", all)] {

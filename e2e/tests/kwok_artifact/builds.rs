@@ -182,7 +182,8 @@ async fn gitops_tools_show_documented_build_states() {
     table.check(&world, "my", "completed").await;
     table.assert_complete();
 
-    // An object without any status would count as done.
+    // A new object needs a default status, because an object without any status would count as
+    // done.
     let example = e2e::chart::root().join("deploy/examples/osartifact.yaml");
     let example = example.to_str().unwrap();
     let create = [

@@ -1,5 +1,5 @@
-//! Tests the node-labeller on simulated nodes that join at once. The part `nodes` tests what it
-//! reads on real nodes.
+//! Tests the node-labeller on simulated nodes that join at once. The suite `nodes` tests what the
+//! labeller reads on real nodes.
 
 #![allow(
     clippy::panic,

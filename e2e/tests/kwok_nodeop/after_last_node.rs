@@ -9,7 +9,8 @@ use serde_json::json;
 
 use crate::{World, cluster};
 
-/// The upgrade covers both the active and the recovery system, and still runs only one Job.
+/// The upgrade covers both the active and the recovery system, and runs the `afterLastNode` Job
+/// only once, after both.
 #[tokio::test]
 async fn job_runs_once_and_failure_only_warns() {
     let world = World::new(cluster().await, "post").await;

@@ -50,7 +50,8 @@ async fn plain_operation_needs_few_requests() {
     // each namespace with a NodeOp, and those requests would count here.
     let world = World::new(&start_cluster().await, "cost").await;
     let nodes = world.nodes(100, &[]).await.len();
-    // If slots become free one by one, the same write has a result and the next reservation.
+    // If slots become free one by one, a single status write records one node's result and reserves
+    // the slot for the next node.
     for (concurrency, most) in [(0, 1.1), (10, 2.2)] {
         let name = format!("at-once-{concurrency}");
         let started_at = Instant::now();
@@ -130,7 +131,8 @@ async fn first_node_waits_for_pre_rollout_job() {
     let message = &condition(&status, "Progressing").message;
     assert!(message.contains("There is no CronJob backup"), "{message}");
 
-    // Kubernetes would delete the Job before its result is observed.
+    // With the settings of this CronJob, Kubernetes would delete the Job before the controller has
+    // seen its result.
     let node = &nodes[0];
     let apply_cron_job = async |image: &str| {
         let yaml = format!(
@@ -217,7 +219,7 @@ async fn deleted_job_is_never_recreated() {
     assert_eq!(world.created("jobs"), 2);
 }
 
-/// Afterwards, the command must not be able to run.
+/// Once the operation has ended, its command must not be able to run.
 #[tokio::test]
 async fn missing_image_ends_operation() {
     let world = World::new(cluster().await, "pull").await;

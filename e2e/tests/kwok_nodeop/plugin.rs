@@ -302,7 +302,7 @@ async fn preview_explains_waits_and_pull_errors() {
     assert_eq!(output.code, Some(1), "{output:?}");
     let announcement = "Pulling and checking the image";
     assert!(output.stderr.contains(announcement), "{output:?}");
-    // The timeout is no estimate of how long a check takes.
+    // The timeout says nothing about how long a check takes, so the plugin does not show it.
     assert!(!output.stderr.contains("at most"), "{output:?}");
     // The node has no copy of the image, so there is nothing to wait for.
     assert!(

@@ -163,7 +163,8 @@ async fn real_kubectl_drain_matches_model() {
         assert_eq!(verdict, modeled.verdict(), "{name}");
         completed += usize::from(verdict == Verdict::Completed);
 
-        // Only the Pods of an existing Node end at once.
+        // Delete the workloads before the Nodes, because Pods terminate at once only while their
+        // Node exists.
         let workloads = "deployments,statefulsets,daemonsets,poddisruptionbudgets";
         kubectl(
             &cluster,

@@ -20,7 +20,8 @@ const TIMES: [&str; 3] = [
 /// Returns the collection path, `apiVersion`, kind and body of each kind that a controller reads.
 fn kinds(time: &str) -> Vec<(String, &'static str, &'static str, Value)> {
     let container = json!({"name": "nodeop", "image": "a", "command": [PRIVATE]});
-    // No scheduler takes it, so it does not delay a drain, which a tenant is allowed to do.
+    // The Pod is never scheduled. Otherwise it could delay a drain, which a tenant is allowed to
+    // do.
     let pod = json!({"restartPolicy": "Never", "schedulerName": "none", "containers": [container]});
     let template = json!({"metadata": {"creationTimestamp": time}, "spec": pod});
     let nowhere = json!({"matchLabels": {"no": "node"}});

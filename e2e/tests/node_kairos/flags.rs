@@ -61,7 +61,8 @@ fn kairos_init_has_listed_flags() {
 
 #[test]
 fn kairos_agent_has_upgrade_flags() {
-    // The script of an upgrade does without `--exclude-path`, so no upgrade would show its loss.
+    // An upgrade also works without `--exclude-path`, so only this test would notice if
+    // kairos-agent dropped the flag.
     let flags = json!({"--source": "text", "--recovery": "bool", "--exclude-path": "text"});
     assert_has_flags("kairos-agent", Some("upgrade"), &flags);
     assert_has_flags("kairos-agent", None, &json!({"--debug": "bool"}));

@@ -107,7 +107,7 @@ async fn new_system_boots_despite_boot_choice(fixture: &Fixture) {
         Some(release("v3.7.0"))
     );
     let environment = node.seen_file(ENVIRONMENT).unwrap();
-    // It would undo the upgrade at the next reboot.
+    // A saved entry would undo the upgrade at the next reboot.
     assert!(!environment.contains("saved_entry"), "{environment}");
     assert!(!environment.contains("next_entry"), "it counts once");
     let recorded = |name: &str| node.seen_file(&format!("/oem/{name}")).unwrap();

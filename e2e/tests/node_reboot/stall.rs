@@ -17,7 +17,7 @@ const GO: &str = "/var/lib/stall-go";
 /// The command writes this file last.
 const DONE: &str = "/var/lib/stall-done";
 
-/// The command has succeeded, and only the controller does not know it yet.
+/// The command has succeeded, but the controller does not know that yet.
 pub(crate) async fn stalled_kubelet_gets_no_reboot(fixture: &Fixture<'_>) {
     let name = NODES[1];
     let node = fixture.node(name);

@@ -92,7 +92,7 @@ impl<'a> AutoUpdate<'a> {
         world.kubectl(&secret.split(' ').collect::<Vec<_>>()).await;
         let updates = Self { world, nodes };
         updates.publish(FIRST, Upgrade::Works);
-        // Only an image, as most users write it.
+        // The spec has only an image, as most users write it.
         let upgrade = json!({"metadata": {"name": NAME}, "spec": {"image": image(FIRST)}});
         world.create::<NodeOpUpgrade>(upgrade).await;
         updates.finishes(FIRST, UpgradePhase::Completed).await;
@@ -129,7 +129,7 @@ impl<'a> AutoUpdate<'a> {
         let error = kairos_error(cluster, namespace, TIMEOUT, &["run", "--reboot"]).await;
         assert!(error.contains(&format!("{NODE} is left out")), "{error}");
 
-        // A person returns to the previous image. The pause saves the test a reboot.
+        // An administrator returns to the previous image. The pause saves the test a reboot.
         kairos(cluster, namespace, TIMEOUT, &["pause"]).await;
         kairos(
             cluster,

@@ -52,7 +52,7 @@ impl Fixture {
         let permit = CLUSTERS.acquire().await.unwrap();
         let [control, first, second] = NODES.map(|name| {
             let spec = NodeSpec::new(name).kairos_release(release("v3.5.0"));
-            // As the node-labeller sets it.
+            // The node-labeller would set this label.
             spec.label("kairos.io/managed", "true")
         });
         let specs = [control.control_plane(), first, second];

@@ -21,9 +21,9 @@ fn series(now: u64) -> String {
         let (state, target, releases, age) = match number {
             0 => ("Failed", "v4.7.0", ["v4.6.0", "v4.6.0", "v4.7.0"], 0),
             1 => ("Waiting", "v4.7.0", ["v4.6.0"; 3], 0),
-            // It has not got the commit.
+            // This cluster has not received the commit.
             2 => ("Completed", "v4.6.0", ["v4.6.0"; 3], 0),
-            // It completed, and has been silent for two days.
+            // This cluster completed the upgrade, and has sent no metrics for two days.
             3 => ("Completed", "v4.7.0", ["v4.7.0"; 3], 2 * 24 * 3600),
             // A node has returned to its previous image after the upgrade.
             4 => ("Completed", "v4.7.0", ["v4.7.0", "v4.7.0", "v4.6.0"], 0),
@@ -37,7 +37,7 @@ fn series(now: u64) -> String {
             writeln!(text, "{series} 1 {}", now - age).unwrap();
         };
         add("build_info", "controller=\"upgrade-controller\"");
-        // Its upgrade-controller is being moved, and does not lead yet.
+        // This cluster's upgrade-controller is being moved, and is not the leader yet.
         if number == 9 {
             continue;
         }
@@ -45,7 +45,7 @@ fn series(now: u64) -> String {
             "reconcile_loop_running",
             "controller=\"upgrade-controller\"",
         );
-        // This one has not got a commit that changes only Kubernetes.
+        // This cluster has not received a commit that changes only the Kubernetes version.
         let kubernetes = if number == 5 { "v1.36.3" } else { "v1.37.2" };
         let image = format!("hadron:standard-amd64-generic-{target}-k3s-{kubernetes}-k3s1");
         add(
@@ -64,14 +64,14 @@ fn series(now: u64) -> String {
             let labels = format!("node=\"{node}\",release=\"{release}\",boot_state=\"{boot}\"");
             add("node_info", &format!("{labels},status=\"{status}\""));
         }
-        // An upgrade under another name has repaired it.
+        // An upgrade under another name has repaired this cluster's failed upgrade.
         if number == 8 {
             add(
                 "upgrade_info",
                 r#"name="bad",phase="Failed",state="Repaired",target="v4.6.9""#,
             );
         }
-        // It has completed without a node that is protected.
+        // This cluster's upgrade has completed, but left out a protected node.
         if number == 7 {
             add("upgrade_nodes", "name=\"kairos\",state=\"Pending\"");
         }

@@ -96,7 +96,7 @@ fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
         .unwrap()
         .split(',')
         .filter_map(|label| label.split_once('='))
-        // The buckets of a histogram have it.
+        // Ignore the label that the buckets of a histogram have.
         .filter(|(name, _)| *name != "le")
         .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
         .collect();

@@ -89,7 +89,7 @@ fn check_log(controller: &Running) {
         let fields: Map<String, Value> = serde_json::from_str(line).unwrap();
         let is_nested = |value: &Value| value.is_object() || value.is_array();
         assert!(!fields.values().any(is_nested), "{line}");
-        // Of two equal keys, the parser has kept one.
+        // The parser keeps only one of two equal keys, so a duplicate key would shorten the line.
         assert_eq!(serde_json::to_string(&fields).unwrap().len(), line.len());
         Value::Object(fields)
     };

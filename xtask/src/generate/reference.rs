@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use anyhow::Context as _;
 use serde_json::{Map, Value};
 
-/// How the description of a field starts that is only the bookkeeping of a controller.
+/// The prefix of the description of a field that is only a controller's bookkeeping.
 const INTERNAL: &str = "Unstable.";
 
 /// Returns the page of a CRD.
@@ -81,7 +81,7 @@ fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
     for (name, field) in public {
         let (kind, inner) = kind(field);
         let default = if inner.is_some() && field["default"].is_object() {
-            // Its own table has the default of each field.
+            // The object's own table shows the default of each field.
             "see its fields".to_owned()
         } else if let Some(default) = field.get("default") {
             format!("`{default}`")
@@ -158,8 +158,8 @@ fn kind(field: &Value) -> (String, Option<(&'static str, &Value)>) {
     }
 }
 
-/// Returns `true` if the fields of an object have descriptions. Those of Kubernetes' own types have
-/// none.
+/// Returns `true` if the fields of an object have descriptions. The fields of Kubernetes' own types
+/// have none.
 fn has_descriptions(fields: &Map<String, Value>) -> bool {
     fields
         .values()

@@ -59,7 +59,7 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
 /// Returns the same objects as `kubectl apply -k deploy/default`, with these images.
 pub(crate) fn manifest(workspace: &Workspace, names: &Names) -> anyhow::Result<String> {
     let mut images = contents::names(workspace);
-    // Only the chart's optional CronJob uses it.
+    // Only the chart's optional CronJob uses the plugin's image.
     images.retain(|(name, _)| name != PLUGIN);
     let controllers = images.iter().map(|(name, _)| &**name);
     let directories: Vec<String> = ["default", "crds"]

@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn archive_is_reproducible() {
-        // Written at other times and in other directories.
+        // Each call writes the binaries at another time and into another directory.
         let make = || {
             let directory = directory();
             let config = ImageConfig {

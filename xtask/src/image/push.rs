@@ -35,8 +35,9 @@ pub(crate) fn check_helm() -> anyhow::Result<()> {
 }
 
 impl Connection {
-    /// Fails unless every image can be pushed below `registry`. Only a push shows that, as many
-    /// registries let everyone read. So this pushes an empty image without a tag, always the same.
+    /// Fails unless every image can be pushed below `registry`. Many registries let everyone read,
+    /// so only a push proves access. This function therefore pushes an empty, untagged image, which
+    /// is the same every time.
     pub(crate) fn check_access(self, workspace: &Workspace, registry: &str) -> anyhow::Result<()> {
         check_skopeo()?;
         let config = ImageConfig {

@@ -26,7 +26,8 @@ pub(super) fn parse(text: &str) -> anyhow::Result<String> {
 /// Returns `VERSION-gCOMMIT-ARCHITECTURES` for the checkout at `root`. If files differ from the
 /// commit, or are new, `-dirty-HASH` follows, with a hash of their names and contents.
 ///
-/// A node keeps even an image of the wrong architecture, so adding its platform changes the tag.
+/// A node keeps a pulled image even if it has the wrong architecture. So the tag names the
+/// architectures, and changes when the node's platform is added.
 pub(super) fn for_checkout(
     root: &Path,
     version: &str,

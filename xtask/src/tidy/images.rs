@@ -4,7 +4,7 @@
 /// here: the check then reports each place that has the old one.
 const IMAGES: [&str; 10] = [
     "quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
-    // The last ones with an older Kubernetes, and of another distribution.
+    // The latest images with an older Kubernetes, and with another distribution.
     "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1",
     "quay.io/kairos/hadron:v0.0.4-standard-amd64-generic-v4.0.3-k3s-v1.33.9-k3s1",
     "quay.io/kairos/ubuntu:24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3",

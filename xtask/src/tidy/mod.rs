@@ -106,7 +106,8 @@ fn clippy(workspace: &Workspace) -> anyhow::Result<bool> {
 
 fn rustdoc(workspace: &Workspace) -> anyhow::Result<bool> {
     let mut doc = workspace.cargo(["doc", "--workspace", "--no-deps", "--quiet", "--keep-going"]);
-    // The feature is that of tests, so that cargo can reuse the dependencies that clippy checked.
+    // Enable the feature that tests use, so that cargo can reuse the dependencies that clippy
+    // checked.
     doc.args(["--document-private-items", "--features", "tokio/test-util"])
         .env("RUSTDOCFLAGS", "-D warnings");
     assets::with_progress("building the API documentation", || passes(doc))

@@ -96,7 +96,7 @@ pub(crate) async fn record<T>(
 ) -> anyhow::Result<(T, Vec<Created>)> {
     let jobs: Api<Job> = Api::default_namespaced(fixture.client.clone());
     let pods: Api<Pod> = Api::default_namespaced(fixture.client.clone());
-    // Leaves out the many Pods of Jobs, so that the baseline and this run watch the same.
+    // Leaves out the many Pods of Jobs, so that this run watches the same objects as the baseline.
     let own_pods = watcher::Config::default().labels("!batch.kubernetes.io/job-name");
     let jobs = watcher(jobs, watcher::Config::default())
         .default_backoff()
@@ -184,7 +184,8 @@ pub(crate) async fn jobs(
 /// command on, reboots, verifies and uncordons one node at a time, waits for its workload, and
 /// deletes its Pods. Returns the elapsed time.
 pub(crate) async fn rolling(fixture: &Fixture, created: &[Created]) -> anyhow::Result<Duration> {
-    // No controller runs here. The simulated kubelets only finish Pods that have such an owner.
+    // The simulated kubelets only finish Pods that a NodeOp owns, so the baseline creates a NodeOp
+    // too. No controller runs here to act on it.
     let node_op = fixture.create_node_op(json!({})).await?;
     let owner = node_op.owner_ref(&()).context("the NodeOp has no UID")?;
     let start = Instant::now();

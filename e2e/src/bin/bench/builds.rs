@@ -26,7 +26,8 @@ use crate::float;
 
 const TOOLS: &str = "registry.example.com/tools:bench";
 const SYSTEM: &str = "10.99.0.1:5000/kairos:bench";
-/// The host of the registries that receive images. Each run has its own, which has no layer yet.
+/// The host of the registries that receive images. Each run starts an empty registry, so that no
+/// run profits from the layers of an earlier push.
 const REGISTRY_HOST: &str = "10.99.0.1";
 const MIN_SYSTEM_MEBIBYTES: f64 = 300.0;
 /// Size of the initrd, which is as incompressible as a real one.
@@ -40,7 +41,8 @@ const SAMPLE: &str = "trap exit TERM; peak=-1; while sleep 0.05; do
     if [ $used -gt $peak ]; then peak=$used; echo $peak; fi
 done";
 
-/// The commands by hand. mksquashfs compresses as it does in an OSArtifact.
+/// The commands that build the outputs without the operator. mksquashfs compresses as it does in an
+/// OSArtifact.
 const BY_HAND: &str = r#"
 cd /work; mkdir bin context tmp; export TMPDIR=/work/tmp PATH=/work/bin:$PATH
 printf '#!/bin/sh\nexec /usr/bin/mksquashfs "$@" -comp gzip -Xcompression-level 2' > bin/mksquashfs
@@ -93,7 +95,8 @@ const BUILDS: [Build; 3] = [
 /// What a build has cost.
 struct Cost {
     peak_mebibytes: f64,
-    /// The sum over its containers, whose times the kubelet reports in whole seconds.
+    /// The total run time of the build's containers. The kubelet reports their times in whole
+    /// seconds.
     seconds: f64,
 }
 
@@ -221,7 +224,7 @@ async fn by_hand(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Result<
         "containers": [{
             "name": "build", "image": TOOLS, "command": ["bash", "-ec", script],
             "securityContext": {"privileged": true},
-            // The same share of a busy CPU as the builder Pod.
+            // With this request, the Pod gets the same share of a busy CPU as the builder Pod.
             "resources": {"requests": {"cpu": "20m"}},
             "terminationMessagePolicy": "FallbackToLogsOnError",
             "volumeMounts": [{"name": "work", "mountPath": "/work"}],

@@ -47,7 +47,8 @@ pub(crate) enum Workload {
     Blocked,
     /// One Pod each of several workloads in as many namespaces, whose replacements never start.
     Stuck,
-    /// The same, but not on the first node. The replacements move there, and never become Ready.
+    /// Like `Stuck`, but the first node has no Pods. The replacements start on the first node, and
+    /// never become Ready.
     Broken,
 }
 

@@ -51,7 +51,7 @@ struct Scale {
     command_nodes: usize,
     /// Nodes in the cluster of the rolling scenario.
     cluster_nodes: usize,
-    /// How many of those are rebooted.
+    /// How many nodes of that cluster are rebooted.
     rebooted_nodes: usize,
     blocked_nodes: usize,
     /// Time for a cluster or controller to finish the work that follows its start.

@@ -87,7 +87,8 @@ async fn ready_endpoints(slices: &Api<EndpointSlice>) -> anyhow::Result<Vec<IpAd
 
 fn count_failures(network: &str, endpoints: Vec<IpAddr>) -> anyhow::Result<usize> {
     let network = network.to_owned();
-    // A thread of its own, because it stays in the network namespace.
+    // The client gets its own thread, because a thread stays in the network namespace that it
+    // enters.
     let client = thread::spawn(move || {
         enter_network_namespace(&network)?;
         Ok(endpoints

@@ -63,7 +63,8 @@ const FALLBACK: [[&str; 3]; 2] = [
 const KAIROS: &str = "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1";
 /// The image that boots on all nodes.
 const FIXED: &str = "registry.example.com/kairos/hadron:v4.1.3";
-/// Their stand-in for curl, which answers like the API server: this node is Ready.
+/// The stand-in for curl in the Kairos images. It answers like an API server that reports the node
+/// as Ready.
 const CURL: &str = r#"#!/bin/sh
 case "$*" in *" --output "*) exit ;; esac
 boot=$(cat "$HOST_DIR/proc/sys/kernel/random/boot_id")
@@ -228,7 +229,7 @@ async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> 
     shell.run(BUILD).await?;
     shell.run(BUILT).await?;
     shell.run(ARTIFACT).await?;
-    // The demo may run as root, which must leave no file in the checkout.
+    // The demo may run as root, and must not leave root-owned files in the checkout.
     let shell = Shell {
         directory: cluster.directory().to_owned(),
         ..shell
@@ -473,7 +474,7 @@ impl Shell {
     }
 
     fn command(&self, line: &str) -> Command {
-        // The plugin is the same without kubectl, which the demo without root does not download.
+        // The demo without root does not download kubectl, so call the plugin directly.
         let line = line.replace("kubectl kairos", "kubectl-kairos");
         let mut command = Command::new("sh");
         command

@@ -25,7 +25,7 @@ pub(crate) struct Script {
     pub(crate) old_version: &'static str,
     /// The version of the upgrade's image.
     pub(crate) new_version: &'static str,
-    /// The node on which that image does not boot.
+    /// The node on which the upgrade's image does not boot.
     pub(crate) broken_node: &'static str,
 }
 
@@ -63,7 +63,7 @@ async fn finish_pods(client: &Client, script: &Script) -> anyhow::Result<()> {
         let status = status_patch(&json!({"phase": phase, "containerStatuses": [container]}));
         let params = PatchParams::default();
         match pods.patch_status(&pod.name_any(), &params, &status).await {
-            // The controller has deleted it meanwhile.
+            // The controller has deleted the Pod meanwhile.
             Err(kube::Error::Api(error)) if error.code == 404 => {}
             patched => drop(patched?),
         }
