@@ -55,8 +55,7 @@ impl Commands {
 
     /// Searches `PATH` for an executable file.
     pub fn find(&self, binary: &str) -> Option<PathBuf> {
-        let directories = std::env::split_paths(self.variables.get(OsStr::new("PATH"))?);
-        directories
+        std::env::split_paths(self.variables.get(OsStr::new("PATH"))?)
             .map(|directory| directory.join(binary))
             .find(|path| {
                 let metadata = path.metadata();

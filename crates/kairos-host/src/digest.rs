@@ -37,8 +37,10 @@ pub fn write(root: &HostRoot, digest: Option<&str>) -> anyhow::Result<()> {
 /// Reports whether `text` has the form of a digest, and thus only letters, digits and a colon.
 pub fn is_digest(text: &str) -> bool {
     let is_word = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric());
-    let parts = text.split_once(':').filter(|_| text.len() <= MAX_LENGTH);
-    parts.is_some_and(|(algorithm, hash)| is_word(algorithm) && is_word(hash))
+    text.len() <= MAX_LENGTH
+        && text
+            .split_once(':')
+            .is_some_and(|(algorithm, hash)| is_word(algorithm) && is_word(hash))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ impl Version<'_> {
         let plain = |version: Self| {
             version
                 .semver()
-                .filter(|it| it.pre.is_empty() && it.build.is_empty())
+                .filter(|semver| semver.pre.is_empty() && semver.build.is_empty())
         };
         plain(self)
             .zip(plain(other))

@@ -96,20 +96,21 @@ impl Kernel for Linux {
 
     fn disk_usage(&self, path: &Path) -> Option<u64> {
         path.symlink_metadata().ok()?;
-        let entries = WalkDir::new(path)
-            .same_file_system(true)
-            .follow_root_links(false);
-        let files = entries
-            .into_iter()
-            .flatten()
-            .filter_map(|entry| entry.metadata().ok());
         // The copy of an image keeps hard links, so they count once.
         let mut linked = HashSet::new();
-        let distinct = files.filter(|file| {
-            file.is_dir() || file.nlink() == 1 || linked.insert((file.dev(), file.ino()))
-        });
+        let blocks: u64 = WalkDir::new(path)
+            .same_file_system(true)
+            .follow_root_links(false)
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| entry.metadata().ok())
+            .filter(|file| {
+                file.is_dir() || file.nlink() == 1 || linked.insert((file.dev(), file.ino()))
+            })
+            .map(|file| file.blocks())
+            .sum();
         // st_blocks counts units of 512 bytes.
-        Some(distinct.map(|file| file.blocks()).sum::<u64>() / 2)
+        Some(blocks / 2)
     }
 
     fn change_root(&self, directory: &Path) -> io::Result<PathBuf> {

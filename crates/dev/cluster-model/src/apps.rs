@@ -105,7 +105,7 @@ impl World {
         self.pods
             .iter()
             .filter_map(|(name, state)| {
-                let replica = state.replica.filter(|it| it.app == app)?;
+                let replica = state.replica.filter(|replica| replica.app == app)?;
                 let pod = self.pod(name)?;
                 Some(Member { pod, replica })
             })
@@ -115,7 +115,9 @@ impl World {
     pub(crate) fn serving_replicas(&self, app: usize) -> usize {
         self.pods
             .iter()
-            .filter(|(_, state)| state.is_ready && state.replica.is_some_and(|it| it.app == app))
+            .filter(|(_, state)| {
+                state.is_ready && state.replica.is_some_and(|replica| replica.app == app)
+            })
             .filter_map(|(name, _)| self.pod(name))
             .filter(|pod| shows_ready(pod) && !pod.is_terminating())
             .count()
@@ -124,9 +126,9 @@ impl World {
     /// Reports whether a storage daemon serves, and its data has caught up since its start.
     pub(crate) fn has_recovered(&self, app: usize) -> bool {
         let time = self.apps.storage_recovery;
-        self.members(app).iter().any(|it| {
-            let run = &self.pods[it.pod.name()].run;
-            self.is_serving(&it.pod)
+        self.members(app).iter().any(|member| {
+            let run = &self.pods[member.pod.name()].run;
+            self.is_serving(&member.pod)
                 && matches!(run, Run::Running { since } if *since == 0 || self.is_due(since + time))
         })
     }
@@ -165,8 +167,11 @@ impl World {
         status: &Value,
     ) {
         let is_current = |known: Object| {
-            let mut fields = status.as_object().unwrap().iter();
-            fields.all(|(field, value)| known["status"][field] == *value)
+            status
+                .as_object()
+                .unwrap()
+                .iter()
+                .all(|(field, value)| known["status"][field] == *value)
         };
         if self.store.get(kind, name).is_some_and(is_current) {
             return;

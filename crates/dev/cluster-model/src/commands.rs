@@ -47,7 +47,7 @@ pub(crate) fn writes_recovery(options: &Value) -> bool {
 
 /// Reports whether the node of this preflight Pod has joined after the upgrade was requested.
 fn is_new_node(pod: &Object, options: &Value) -> bool {
-    let created = variable(pod, ENV_NODE_CREATED_AT).map(|it| it.parse::<i64>().unwrap());
+    let created = variable(pod, ENV_NODE_CREATED_AT).map(|seconds| seconds.parse::<i64>().unwrap());
     created
         .zip(options["newNodesSince"].as_i64())
         .is_some_and(|(created, since)| created > since)
@@ -142,7 +142,9 @@ impl World {
         let booted = machine.booted.version();
         let is_up_to_date = machine.is_up_to_date(image);
         let is_newer = booted > image.version() && !writes_recovery(options);
-        let is_allowed = items(&options["allow"]).iter().any(|it| it == "Downgrade");
+        let is_allowed = items(&options["allow"])
+            .iter()
+            .any(|check| check == "Downgrade");
         let may_downgrade = is_allowed || options["isReverted"] == true;
         let keeps_newer = if is_new_node(pod, options) {
             !is_allowed

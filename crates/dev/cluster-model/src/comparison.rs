@@ -103,7 +103,7 @@ fn try_remedies(
     mut found: Vec<Counterexample>,
     run: &dyn Fn(&Cluster) -> Vec<Counterexample>,
 ) -> Vec<Counterexample> {
-    let reported: Vec<String> = found.iter().map(|it| it.class.clone()).collect();
+    let reported: Vec<String> = found.iter().map(|case| case.class.clone()).collect();
     for case in &mut found {
         let Some(limit) = KnownLimit::of_class(&case.class) else {
             continue;
@@ -111,7 +111,7 @@ fn try_remedies(
         if !case.cluster.remedies.contains(&limit) {
             let Some(failure) = try_remedies(run(&case.cluster.with_remedy(limit)), run)
                 .into_iter()
-                .filter(|it| !it.is_limit() && !reported.contains(&it.class))
+                .filter(|other| !other.is_limit() && !reported.contains(&other.class))
                 .min_by_key(Counterexample::may_be_coincidence)
             else {
                 continue;
@@ -196,7 +196,7 @@ impl Counterexample {
                 compare(&cluster, controllers)
                     .counterexamples
                     .into_iter()
-                    .find(|it| it.class == self.class && it.image == self.image)
+                    .find(|found| found.class == self.class && found.image == self.image)
                     .map(|found| (index, found))
             });
             match smaller {

@@ -196,7 +196,9 @@ impl World {
         self.record_operation(before, after);
         let uid = after.uid();
         for (node, entry) in entries(after) {
-            let old = before.map_or(&Value::Null, |it| &it["status"]["nodeStatuses"][node]);
+            let old = before.map_or(&Value::Null, |before| {
+                &before["status"]["nodeStatuses"][node]
+            });
             let has_moved = old["step"] != entry["step"] || old["phase"] != entry["phase"];
             let now = self.now;
             let work = self.history.work(uid, node);
@@ -228,7 +230,7 @@ impl World {
                 self.check_start_after_lost_member(uid, node);
             }
             // The first status of an upgrade's NodeOp may repeat the successes of its predecessor.
-            let is_first = before.is_none_or(|it| entries(it).next().is_none());
+            let is_first = before.is_none_or(|before| entries(before).next().is_none());
             if !is_terminal(entry) {
                 continue;
             }
@@ -243,7 +245,8 @@ impl World {
             }
         }
         let phase = &after["status"]["phase"];
-        if is_terminal(&after["status"]) && before.is_some_and(|it| it["status"]["phase"] != *phase)
+        if is_terminal(&after["status"])
+            && before.is_some_and(|before| before["status"]["phase"] != *phase)
         {
             let message = text(&after["status"]["message"]);
             self.log(format!("  {} is {}: {message}", after.name(), text(phase)));
@@ -257,7 +260,7 @@ impl World {
     fn record_operation(&mut self, before: Option<&Object>, after: &Object) {
         let generation = |object: &Object| object["metadata"]["generation"].as_u64();
         let is_edited = before.is_none_or(|before| generation(before) != generation(after));
-        let has_started = before.is_some_and(|it| it["status"]["startTime"].is_string());
+        let has_started = before.is_some_and(|before| before["status"]["startTime"].is_string());
         let parse = || serde_json::from_value::<NodeOpSpec>(after["spec"].clone()).unwrap();
         let operations = &mut self.history.operations;
         let record = operations
@@ -282,7 +285,7 @@ impl World {
                 window_closed_since: None,
                 work: BTreeMap::new(),
             });
-        let drains = |it: &Object| it["spec"]["drainOptions"]["enabled"] == true;
+        let drains = |object: &Object| object["spec"]["drainOptions"]["enabled"] == true;
         if drains(after) && !drains(&record.object) {
             record.drain_enabled_at = Some(self.now);
         }

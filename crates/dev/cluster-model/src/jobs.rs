@@ -37,8 +37,9 @@ impl World {
     fn sync_job(&mut self, job: &Object) {
         let spec = &job["spec"];
         let pods = self.dependents(Kind::Pod, job);
-        let (failed, others): (Vec<_>, Vec<_>) =
-            (pods.iter()).partition(|pod| pod["status"]["phase"] == "Failed");
+        let (failed, others): (Vec<_>, Vec<_>) = pods
+            .iter()
+            .partition(|pod| pod["status"]["phase"] == "Failed");
         let created = seconds(&job["metadata"]["creationTimestamp"]).unwrap();
         let deadline = spec["activeDeadlineSeconds"].as_u64();
         let is_other_boot = |pod: &&Object| {
@@ -107,7 +108,7 @@ impl World {
                 if self
                     .pods
                     .get(object.name())
-                    .is_some_and(|it| it.replica.is_some())
+                    .is_some_and(|pod| pod.replica.is_some())
                 {
                     continue;
                 }

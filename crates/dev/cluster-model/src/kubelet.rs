@@ -194,7 +194,7 @@ impl World {
         if state.restarts == 0
             && state
                 .replica
-                .is_some_and(|it| !self.can_mount(it, &state.node))
+                .is_some_and(|replica| !self.can_mount(replica, &state.node))
         {
             return None;
         }
@@ -233,8 +233,10 @@ impl World {
         if is_gone || state.reported != current {
             let clock_error = self.machines[&state.node].clock_error;
             // A container that has restarted was not Ready in between, even if nobody saw that.
-            let is_unchanged = (state.reported.as_ref())
-                .is_some_and(|it| it.is_ready == is_ready && it.run == state.run);
+            let is_unchanged = state
+                .reported
+                .as_ref()
+                .is_some_and(|report| report.is_ready == is_ready && report.run == state.run);
             let ready = if is_unchanged {
                 pod["status"]["conditions"][0].clone()
             } else {
@@ -286,7 +288,7 @@ impl World {
                 }
                 let restarts = state
                     .replica
-                    .is_none_or(|it| self.apps.all[it.app].owner.restarts_containers());
+                    .is_none_or(|replica| self.apps.all[replica.app].owner.restarts_containers());
                 state.run = match state.purpose {
                     Purpose::Workload | Purpose::Reboot if restarts => Run::Pending { since: now },
                     _ => Run::Ended {

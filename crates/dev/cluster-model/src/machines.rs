@@ -203,7 +203,11 @@ impl World {
     }
 
     pub(crate) fn control_plane_majority(&self, counts: impl Fn(&Machine) -> bool) -> bool {
-        let members = || (self.machines.values()).filter(|it| it.role == Role::ControlPlane);
+        let members = || {
+            self.machines
+                .values()
+                .filter(|machine| machine.role == Role::ControlPlane)
+        };
         members().filter(|machine| counts(machine)).count() * 2 > members().count()
     }
 

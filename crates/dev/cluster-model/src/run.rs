@@ -146,8 +146,8 @@ async fn drive(
         let host_clock_error = world
             .machines
             .values()
-            .find(|it| it.role == Role::ControlPlane)
-            .map_or(0, |it| it.clock_error);
+            .find(|machine| machine.role == Role::ControlPlane)
+            .map_or(0, |machine| machine.clock_error);
         tasks.resize_with(world.processes.0.len(), || None);
         for (id, (process, task)) in world.processes.0.iter_mut().zip(&mut tasks).enumerate() {
             process.has_crashed |= process.end.is_some_and(|end| now >= end);

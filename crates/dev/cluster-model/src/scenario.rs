@@ -272,7 +272,11 @@ impl Scenario {
 
     /// Reports whether the target's command is made to fail. A bad image fails the node by itself.
     pub(crate) fn starts_with_failure(&self) -> bool {
-        !self.setting.is_bad_image() && self.events.iter().any(|it| it.moment == Moment::Failed)
+        !self.setting.is_bad_image()
+            && self
+                .events
+                .iter()
+                .any(|event| event.moment == Moment::Failed)
     }
 
     /// Reports whether a node may fail without any disturbance.
@@ -374,7 +378,7 @@ impl Scenario {
             }
         }
         let basic = Self::basic();
-        scenarios.retain(|it| it.is_distinct() && !basic.contains(it));
+        scenarios.retain(|scenario| scenario.is_distinct() && !basic.contains(scenario));
         scenarios
     }
 

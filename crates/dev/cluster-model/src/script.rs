@@ -107,8 +107,9 @@ impl World {
         self.apply_due_disturbances();
         if self.api_up_since.is_some() {
             self.restore_backup();
-            let undo = std::mem::take(&mut self.script.undo).into_iter();
-            let (due, later): (Vec<_>, _) = undo.partition(|undo| self.is_due(undo.0));
+            let (due, later): (Vec<_>, _) = std::mem::take(&mut self.script.undo)
+                .into_iter()
+                .partition(|undo| self.is_due(undo.0));
             self.script.undo = later;
             for (_, kind, name, patch) in due {
                 self.log(format!("* the administrator patches {name}: {patch}"));
@@ -149,7 +150,11 @@ impl World {
         self.script.has_main = true;
         let operation = self.scenario.operation;
         let mut manifest = operation.manifest(MAIN);
-        if (self.scenario.disturbances()).any(|it| it == Disturbance::EnableDrain) {
+        if self
+            .scenario
+            .disturbances()
+            .any(|disturbance| disturbance == Disturbance::EnableDrain)
+        {
             manifest["spec"]["drainOptions"]["enabled"] = json!(false);
         }
         if self.scenario.setting == Setting::TwoDatabases {
@@ -161,7 +166,12 @@ impl World {
     fn operations(&self) -> Vec<(Kind, Object)> {
         [Kind::NodeOpUpgrade, Kind::NodeOp]
             .into_iter()
-            .flat_map(|kind| self.store.list(kind).into_iter().map(move |it| (kind, it)))
+            .flat_map(|kind| {
+                self.store
+                    .list(kind)
+                    .into_iter()
+                    .map(move |object| (kind, object))
+            })
             .collect()
     }
 
@@ -172,7 +182,7 @@ impl World {
             if !object.is_terminating() {
                 self.script
                     .backup
-                    .extend(copy(&object).map(|it| (kind, it)));
+                    .extend(copy(&object).map(|manifest| (kind, manifest)));
                 self.remove(kind, Some(object));
             }
         }
@@ -201,7 +211,10 @@ impl World {
         let (moment, _) = *self.script.reached.last().unwrap();
         let target = Some(self.scenario.target());
         let interrupts_command = disturbance == Disturbance::PowerCut
-            && (self.store.list(Kind::Job).iter())
+            && self
+                .store
+                .list(Kind::Job)
+                .iter()
                 .any(|job| job.label(LABEL_NODE) == target && !is_finished(job));
         let script = &mut self.script;
         script.delays += usize::from(disturbance.uses_up_time());
@@ -357,13 +370,15 @@ impl World {
                 self.script.schedule(D::RemoveFinalizer, self.now + HOLD);
             }
             D::RemoveFinalizer => {
-                self.edit_finalizers(|finalizers| finalizers.retain(|it| it != FOREIGN_FINALIZER));
+                self.edit_finalizers(|finalizers| {
+                    finalizers.retain(|finalizer| finalizer != FOREIGN_FINALIZER);
+                });
             }
             D::Replace => {
                 if self
                     .store
                     .get(kind, MAIN)
-                    .is_some_and(|it| !it.is_terminating())
+                    .is_some_and(|object| !object.is_terminating())
                 {
                     let patch = json!({"metadata": {"annotations": null, "finalizers": null}});
                     self.edit(kind, MAIN, &patch);

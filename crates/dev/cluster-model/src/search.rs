@@ -147,7 +147,7 @@ pub fn shrink(mut finding: Finding, controllers: Controllers) -> Finding {
         if let Some(found) = search(&[simpler], controllers, |_| false)
             .findings
             .into_iter()
-            .find(|it| it.violation.class == finding.violation.class)
+            .find(|found| found.violation.class == finding.violation.class)
         {
             let cases = finding.cases;
             finding = Finding { cases, ..found };

@@ -92,7 +92,7 @@ impl Call {
             path: parts.uri.path().to_owned(),
             kind: resource
                 .first()
-                .map_or(Kind::Discovery, |it| Kind::from_plural(it)),
+                .map_or(Kind::Discovery, |plural| Kind::from_plural(plural)),
             name: resource.get(1).map(ToString::to_string),
             subresource: resource.get(2).map(ToString::to_string),
             filter: Filter {
@@ -200,7 +200,7 @@ impl World {
         let is_last = is_terminal(&call.body["status"]);
         Some(
             self.request_fault
-                .take_if(|it| it.write == 0 || is_last)?
+                .take_if(|fault| fault.write == 0 || is_last)?
                 .loses,
         )
     }

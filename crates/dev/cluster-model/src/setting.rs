@@ -63,8 +63,12 @@ impl Setting {
     pub(crate) fn workloads(self, hosts: &[&'static str]) -> Vec<(Profile, Vec<&'static str>)> {
         let first = hosts[0];
         let second = hosts.get(1).copied().unwrap_or(first);
-        let on_first =
-            |profiles: &[Profile]| profiles.iter().map(|&it| (it, vec![first])).collect();
+        let on_first = |profiles: &[Profile]| {
+            profiles
+                .iter()
+                .map(|&profile| (profile, vec![first]))
+                .collect()
+        };
         match self {
             Self::LocalDatabase => vec![(Profile::Ledger, hosts.to_vec())],
             Self::TwoDatabases => vec![

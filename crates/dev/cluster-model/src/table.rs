@@ -92,7 +92,7 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
     }
     for step in <NodeStep as strum::VariantNames>::VARIANTS {
         let is_reached = cells.values().any(|cell| {
-            matches!(cell[0].events[0].moment, Moment::Step(it) if <&str>::from(it) == *step)
+            matches!(cell[0].events[0].moment, Moment::Step(found) if <&str>::from(found) == *step)
         });
         assert!(is_reached, "no Operation of the model reaches {step}");
     }

@@ -82,7 +82,9 @@ impl World {
     }
 
     pub(crate) fn workload(&self, profile: Profile) -> Option<&Workload> {
-        self.workloads.iter().find(|it| it.profile == profile)
+        self.workloads
+            .iter()
+            .find(|workload| workload.profile == profile)
     }
 
     /// Deletes the DaemonSet, and scales each Deployment down to one replica.

@@ -170,10 +170,10 @@ impl BootLoader for Grub<'_> {
 
 /// Returns the value of a variable in an environment block, unless it is unset or empty.
 fn variable<'a>(block: &'a str, name: &str) -> Option<&'a str> {
-    let value = block
+    block
         .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
-    Some(value).filter(|value| !value.is_empty())
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+        .filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]

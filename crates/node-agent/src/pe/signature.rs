@@ -99,7 +99,9 @@ fn verify_signature(der: &[u8], hash: &Digest) -> anyhow::Result<Signer> {
     let message = match &info.signed_attrs {
         None => content.to_vec(),
         Some(attributes) => {
-            let attribute = attributes.iter().find(|it| it.oid == ID_MESSAGE_DIGEST);
+            let attribute = attributes
+                .iter()
+                .find(|attribute| attribute.oid == ID_MESSAGE_DIGEST);
             let value = attribute.and_then(|attribute| attribute.values.get(0));
             if value.is_none_or(|value| value.value() != digest::digest(&SHA256, content).as_ref())
             {

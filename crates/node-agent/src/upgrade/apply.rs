@@ -60,7 +60,11 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     // An earlier Pod of the Job may have got further than this one.
     let earlier_warning = || {
         let is_replaced = options.stage.writes_active() && has_replaced_active(target);
-        is_replaced.then(|| next_boot_warning(target, ActiveImage::Replaced))?
+        if is_replaced {
+            next_boot_warning(target, ActiveImage::Replaced)
+        } else {
+            None
+        }
     };
     if let Some(mut failure) = failure(target, "prerequisites", prerequisites(target)) {
         if let (Some(result), Some(warning)) = (&mut failure.result, earlier_warning()) {

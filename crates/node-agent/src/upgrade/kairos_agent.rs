@@ -73,11 +73,12 @@ impl Installer {
         let path = commands.variable("PATH").unwrap_or_default();
         let exclusions = excluded
             .into_iter()
-            .flat_map(|path| ["--exclude-path".to_owned(), path]);
+            .flat_map(|path| ["--exclude-path".to_owned(), path])
+            .collect();
         Ok(Self {
             commands: commands.with_variable("PATH", format!("{}:{path}", directory.display())),
             debug: options.debug,
-            exclusions: exclusions.collect(),
+            exclusions,
         })
     }
 

@@ -29,14 +29,17 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     };
 
     let facts = facts(target)?;
-    let checks = CHECKS.iter().filter(|(_, scope, _)| applies(*scope));
+    let checks = CHECKS
+        .iter()
+        .filter(|(_, scope, _)| applies(*scope))
+        .map(|(name, _, check)| (*name, check(&facts)));
     let probes = probes::of(&target.boot)
         .iter()
-        .filter(|(_, scope, _)| applies(*scope));
+        .filter(|(_, scope, _)| applies(*scope))
+        .map(|(name, _, probe)| (*name, probe(target)));
     let rejections = checks
-        .map(|(name, _, check)| (*name, check(&facts)))
         .chain([("release file", release_file(target))])
-        .chain(probes.map(|(name, _, probe)| (*name, probe(target))))
+        .chain(probes)
         .filter_map(|(name, result)| blocking(target, name, result))
         .collect();
     if let Some(failure) = reject(target, rejections) {
@@ -131,15 +134,17 @@ fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
             .filter_map(KubernetesMinor::parse)
             .collect())
     };
-    let labels = fs::read_dir(target.node_root.join("dev/disk/by-label"));
-    let labels = labels.into_iter().flatten().flatten();
+    let partitions = fs::read_dir(target.node_root.join("dev/disk/by-label"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|link| link.file_name().into_string().ok())
+        .collect();
     Ok(Facts {
         image: target.image.clone(),
         node: target.node.clone(),
         boot: target.boot.clone(),
-        partitions: labels
-            .filter_map(|link| link.file_name().into_string().ok())
-            .collect(),
+        partitions,
         role: target.role()?,
         api_servers: versions(ENV_API_SERVER_VERSIONS)?,
         workers: versions(ENV_WORKER_VERSIONS)?,
@@ -174,16 +179,23 @@ fn blocking(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Reje
 /// Joins all rejections to one failure, so that one edit is enough. Those that nothing overrides
 /// come first, and the first gives the code. Returns `None` if there is no rejection.
 fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
-    let is_overridable = |it: &Rejection| matches!(it.code, RejectionCode::Overridable(_));
+    let is_overridable =
+        |rejection: &Rejection| matches!(rejection.code, RejectionCode::Overridable(_));
     rejections.sort_by_key(is_overridable);
     let first = rejections.first()?;
-    let causes: Vec<&str> = rejections.iter().map(|it| it.cause.as_str()).collect();
-    let remedies: Vec<&str> = rejections.iter().map(|it| it.remedy.as_str()).collect();
+    let causes: Vec<&str> = rejections
+        .iter()
+        .map(|rejection| rejection.cause.as_str())
+        .collect();
+    let remedies: Vec<&str> = rejections
+        .iter()
+        .map(|rejection| rejection.remedy.as_str())
+        .collect();
     let remedies = remedies.join(" ");
     let allow = rejections
         .iter()
-        .filter(|it| is_overridable(it))
-        .map(|it| it.code.to_string())
+        .filter(|rejection| is_overridable(rejection))
+        .map(|rejection| rejection.code.to_string())
         .collect::<Vec<_>>()
         .join(", ");
     let next_step = if allow.is_empty() {

@@ -85,7 +85,11 @@ pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
             // If the system there is compressed, the new one is too, and its size is unknown.
             let systems = partition.join("cOS");
             let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
-            is_plain.then(|| free_space(target, partition))?
+            if is_plain {
+                free_space(target, partition)
+            } else {
+                None
+            }
         })?
     })
 }
@@ -96,7 +100,10 @@ pub(super) fn with_recovery_mounted<T>(
     target: &Target<'_>,
     read: impl FnOnce(&Path) -> T,
 ) -> Option<T> {
-    let device = Some(target.node_root.join(RECOVERY_DEVICE)).filter(|device| device.exists())?;
+    let device = target.node_root.join(RECOVERY_DEVICE);
+    if !device.exists() {
+        return None;
+    }
     let partition = target.image_root.join("tmp/recovery");
     fs::create_dir_all(&partition).ok()?;
     target.commands.run("mount", &[&device, &partition]).ok()?;

@@ -33,7 +33,7 @@ fn listen(node: &TestNode, ports: &[u16]) {
 }
 
 fn without(port: u16) -> Vec<u16> {
-    K0S.iter().copied().filter(|it| *it != port).collect()
+    K0S.iter().copied().filter(|other| *other != port).collect()
 }
 
 fn control_plane_node(ports: &[u16]) -> TestNode {

@@ -349,7 +349,10 @@ exec {} \"$@\"
     /// fake.
     fn fake(&self, name: &str, args: &[&Path]) -> Option<Vec<u64>> {
         // In QEMU, starting a file that does not exist is not an error.
-        let file = Some(self.path("bin").join(name)).filter(|file| file.exists())?;
+        let file = self.path("bin").join(name);
+        if !file.exists() {
+            return None;
+        }
         let mut command = Command::new(file);
         let output = command.args(args).envs(self.environment()).output().ok()?;
         let text = String::from_utf8(output.stdout).unwrap();

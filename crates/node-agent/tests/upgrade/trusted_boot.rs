@@ -95,10 +95,10 @@ impl Node {
 
     /// Returns the files of the EFI partition with their contents.
     fn partition(&self) -> BTreeMap<PathBuf, Vec<u8>> {
-        let files = walkdir::WalkDir::new(self.0.path("host/efi")).into_iter();
-        let paths = files.map(|file| file.unwrap().into_path());
-        let files = paths.filter(|path| path.is_file());
-        files
+        walkdir::WalkDir::new(self.0.path("host/efi"))
+            .into_iter()
+            .map(|file| file.unwrap().into_path())
+            .filter(|path| path.is_file())
             .map(|path| (path.clone(), fs::read(path).unwrap()))
             .collect()
     }

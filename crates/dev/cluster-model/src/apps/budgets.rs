@@ -54,10 +54,10 @@ impl World {
                 ),
             ];
             let known = self.store.get(Kind::PodDisruptionBudget, &budget.name);
-            if known.is_none_or(|it| {
+            if known.is_none_or(|stored| {
                 counters
                     .iter()
-                    .any(|&(name, count)| it["status"][name] != count)
+                    .any(|&(name, count)| stored["status"][name] != count)
             }) {
                 let mut object = objects::budget(&budget, &self.apps.all);
                 for (name, count) in counters {
@@ -73,7 +73,7 @@ impl World {
             .apps
             .iter()
             .flat_map(|&app| self.members(app))
-            .filter(|it| budget.role.is_none() || it.pod.label("role") == budget.role)
+            .filter(|member| budget.role.is_none() || member.pod.label("role") == budget.role)
             .collect();
         let scale: usize = budget
             .apps
@@ -85,7 +85,10 @@ impl World {
             Limit::MinAvailable(count) => (members.len(), count),
             Limit::MinPercent(percent) => (scale, (scale * percent).div_ceil(100)),
         };
-        let healthy = members.iter().filter(|it| it.is_available()).count();
+        let healthy = members
+            .iter()
+            .filter(|member| member.is_available())
+            .count();
         Status {
             members,
             expected,
@@ -114,9 +117,9 @@ impl World {
             } = self.budget_status(budget);
             members
                 .iter()
-                .filter(|it| it.pod.uid() == pod.uid() && it.is_running())
-                .all(|it| {
-                    healthy > desired || !it.is_available() && healthy == desired && desired > 0
+                .filter(|member| member.pod.uid() == pod.uid() && member.is_running())
+                .all(|member| {
+                    healthy > desired || !member.is_available() && healthy == desired && desired > 0
                 })
         })
     }

@@ -33,7 +33,7 @@ impl World {
             self.apps
                 .attachments
                 .get(&volume)
-                .is_some_and(|it| it == node)
+                .is_some_and(|attached_to| attached_to == node)
         };
         self.harm_on(replica, node) != Some(Harm::NoMount)
             && (app.storage != Some(Storage::Attached)

@@ -52,7 +52,7 @@ impl World {
             Owner::Job => {
                 let is_done = members
                     .iter()
-                    .any(|it| it.pod["status"]["phase"] == "Succeeded");
+                    .any(|member| member.pod["status"]["phase"] == "Succeeded");
                 self.scale_pods(app, 0, (!is_done).into(), &members);
             }
             Owner::StatefulSet => {
@@ -101,7 +101,7 @@ impl World {
         let available = |revision| {
             members
                 .iter()
-                .filter(|it| it.replica.revision == revision && it.is_available())
+                .filter(|member| member.replica.revision == revision && member.is_available())
                 .count()
         };
         let (new, old) = scale.sets.split_last_mut().unwrap();
@@ -127,9 +127,9 @@ impl World {
     fn scale_pods(&mut self, app: usize, revision: usize, replicas: usize, members: &[Member]) {
         let mut active: Vec<&Member> = members
             .iter()
-            .filter(|it| it.replica.revision == revision && it.is_active())
+            .filter(|member| member.replica.revision == revision && member.is_active())
             .collect();
-        active.sort_by_key(|it| (it.node().is_empty(), !it.is_available()));
+        active.sort_by_key(|member| (member.node().is_empty(), !member.is_available()));
         for member in active.iter().skip(replicas) {
             self.log(format!("{} is scaled away", member.pod.name()));
             self.discard(Kind::Pod, member.pod.name());
@@ -155,7 +155,7 @@ impl World {
                 ordinal,
                 revision: 0,
             };
-            let mut member = members.iter().find(|it| it.replica == replica);
+            let mut member = members.iter().find(|member| member.replica == replica);
             if let Some(crashed) = member
                 && let Some(at) = self.crashed_at(crashed)
             {

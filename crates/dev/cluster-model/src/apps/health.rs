@@ -43,7 +43,7 @@ impl World {
         let ready = self
             .members(index)
             .iter()
-            .filter(|it| it.is_available())
+            .filter(|member| member.is_available())
             .count();
         match owner {
             Owner::NodeProcess((version, _)) => {

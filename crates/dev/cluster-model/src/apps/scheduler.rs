@@ -15,15 +15,22 @@ impl World {
     /// Binds each pending Pod to the node with the fewest Pods of its application. Ties go to the
     /// first one, counted from the application's home.
     pub(super) fn schedule_members(&mut self, app: usize) {
-        for member in self.members(app).iter().filter(|it| it.node().is_empty()) {
+        for member in self
+            .members(app)
+            .iter()
+            .filter(|member| member.node().is_empty())
+        {
             let best = self
                 .store
                 .list(Kind::Node)
                 .into_iter()
                 .filter(|node| self.rejection(member, node).is_none())
                 .min_by_key(|node| {
-                    let siblings = self.replicas_on(node.name()).filter(|it| it.app == app);
-                    (siblings.count(), node.name() < self.home(app))
+                    let siblings = self
+                        .replicas_on(node.name())
+                        .filter(|replica| replica.app == app)
+                        .count();
+                    (siblings, node.name() < self.home(app))
                 });
             if let Some(node) = best {
                 let name = member.pod.name();
@@ -51,7 +58,7 @@ impl World {
     fn explain_pending(&self, member: &Member) -> String {
         let nodes = self.store.list(Kind::Node);
         let mut counts = BTreeMap::<_, usize>::new();
-        for reason in nodes.iter().filter_map(|it| self.rejection(member, it)) {
+        for reason in nodes.iter().filter_map(|node| self.rejection(member, node)) {
             *counts.entry(reason).or_default() += 1;
         }
         let reasons: Vec<_> = counts
@@ -77,7 +84,7 @@ impl World {
         let name = node.name();
         let replica = member.replica;
         let app = &self.apps.all[replica.app];
-        let is_large = |it: &Replica| self.apps.all[it.app].placement == Placement::Large;
+        let is_large = |other: &Replica| self.apps.all[other.app].placement == Placement::Large;
         Some(match app.placement {
             _ if is_cordoned(node) => "node(s) were unschedulable",
             _ if app.pin(replica.ordinal).is_some_and(|pin| pin != name) => {
@@ -89,7 +96,9 @@ impl World {
             _ if self.harm_on(replica, name) == Some(Harm::NoDevice) => {
                 "Insufficient example.com/device"
             }
-            Placement::OnePerNode if self.replicas_on(name).any(|it| it.app == replica.app) => {
+            Placement::OnePerNode
+                if self.replicas_on(name).any(|other| other.app == replica.app) =>
+            {
                 "node(s) didn't match pod anti-affinity rules"
             }
             Placement::Large
@@ -106,10 +115,10 @@ impl World {
         let users: Vec<(String, String)> = (0..self.apps.all.len())
             .filter(|&app| self.apps.all[app].storage == Some(Storage::Attached))
             .flat_map(|app| self.members(app))
-            .filter(|it| !it.is_finished() && !it.node().is_empty())
-            .filter_map(|it| {
-                let volume = self.apps.all[it.replica.app].claim(it.replica.ordinal)?;
-                Some((volume, it.node().to_owned()))
+            .filter(|member| !member.is_finished() && !member.node().is_empty())
+            .filter_map(|member| {
+                let volume = self.apps.all[member.replica.app].claim(member.replica.ordinal)?;
+                Some((volume, member.node().to_owned()))
             })
             .collect();
         for attachment in self.apps.attachments.clone() {

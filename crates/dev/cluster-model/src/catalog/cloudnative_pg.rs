@@ -72,22 +72,25 @@ impl World {
 
     fn next_primary<'a>(&self, app: usize, members: &'a [Member]) -> Option<&'a Member> {
         let plugins = self.apps_with(Function::PostgresPlugin);
-        if plugins.into_iter().any(|it| self.serving_replicas(it) == 0) {
+        if plugins
+            .into_iter()
+            .any(|plugin| self.serving_replicas(plugin) == 0)
+        {
             return None;
         }
         let scale = &self.apps.scales[app];
-        let ready = || members.iter().filter(|it| it.is_available());
-        let Some(primary) = ready().find(|it| it.replica.ordinal == scale.primary) else {
+        let ready = || members.iter().filter(|member| member.is_available());
+        let Some(primary) = ready().find(|member| member.replica.ordinal == scale.primary) else {
             return ready().next();
         };
-        let elsewhere = || ready().filter(|it| it.node() != primary.node());
-        let has_failed_pod = members
-            .iter()
-            .any(|it| !it.is_running() || self.pods[it.pod.name()].previous_message.is_some());
+        let elsewhere = || ready().filter(|member| member.node() != primary.node());
+        let has_failed_pod = members.iter().any(|member| {
+            !member.is_running() || self.pods[member.pod.name()].previous_message.is_some()
+        });
         let is_settled = has_failed_pod || elsewhere().count() + 1 == scale.replicas;
         if !self.is_cordoned(primary.node()) || !is_settled {
             return None;
         }
-        elsewhere().find(|it| !self.is_cordoned(it.node()))
+        elsewhere().find(|member| !self.is_cordoned(member.node()))
     }
 }

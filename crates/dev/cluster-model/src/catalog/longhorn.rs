@@ -95,7 +95,7 @@ impl World {
     fn robustness(&self, volume: &str, managers: &[usize]) -> &'static str {
         if !self.apps.attachments.contains_key(volume) {
             "unknown"
-        } else if managers.iter().all(|&it| self.has_recovered(it)) {
+        } else if managers.iter().all(|&manager| self.has_recovered(manager)) {
             "healthy"
         } else {
             "degraded"
@@ -114,11 +114,20 @@ impl World {
             let status = json!({"robustness": self.robustness(volume, managers)});
             self.publish_status(Kind::Volume, API_VERSION, NAMESPACE, volume, &status);
         }
-        let is_safe = |&it: &usize| self.has_recovered(it) && !self.is_cordoned(self.home(it));
+        let is_safe =
+            |&manager: &usize| self.has_recovered(manager) && !self.is_cordoned(self.home(manager));
         let is_protected = |&manager: &usize| {
             let node = self.home(manager);
-            let has_budget = self.apps.budgets.iter().any(|it| it.apps == [manager]);
-            let is_needed = self.apps.attachments.values().any(|it| it == node)
+            let has_budget = self
+                .apps
+                .budgets
+                .iter()
+                .any(|budget| budget.apps == [manager]);
+            let is_needed = self
+                .apps
+                .attachments
+                .values()
+                .any(|attached_to| attached_to == node)
                 || volumes
                     .iter()
                     .any(|(_, all)| all.contains(&manager) && !all.iter().any(is_safe));

@@ -46,7 +46,7 @@ impl World {
     fn have_recovered(&self, daemons: Function) -> bool {
         self.apps_with(daemons)
             .into_iter()
-            .all(|it| self.has_recovered(it))
+            .all(|daemon| self.has_recovered(daemon))
     }
 
     pub(super) fn is_ceph_healthy(&self) -> bool {
@@ -70,8 +70,8 @@ impl World {
         if self.have_recovered(Function::Osd) {
             self.apps.draining_host = None;
         } else if self.apps.draining_host.is_none() {
-            let down = osds.iter().find(|&&it| self.serving_replicas(it) == 0);
-            self.apps.draining_host = down.map(|&it| self.home(it));
+            let down = osds.iter().find(|&&osd| self.serving_replicas(osd) == 0);
+            self.apps.draining_host = down.map(|&osd| self.home(osd));
         }
         let budget = |name: &str, apps: &[usize], unavailable, owner| Pdb {
             name: format!("rook-ceph-{name}"),

@@ -160,7 +160,8 @@ impl Damage {
 
     /// Returns an upgraded node on which a Pod of this application is broken.
     fn host_of(&self, app: usize) -> Option<&str> {
-        Some(&self.hosts.keys().find(|it| it.0 == app)?.1)
+        let (_, node) = self.hosts.keys().find(|(index, _)| *index == app)?;
+        Some(node)
     }
 }
 
@@ -191,8 +192,8 @@ impl Spread {
                 .apps
                 .budgets
                 .iter()
-                .filter(|it| world.budget_status(it).desired > 0)
-                .flat_map(|it| it.apps.clone())
+                .filter(|budget| world.budget_status(budget).desired > 0)
+                .flat_map(|budget| budget.apps.clone())
                 .collect();
         }
         if world.now < FIRST_OPERATION || world.last_tick < world.now {
@@ -200,7 +201,11 @@ impl Spread {
         }
         let damage = Damage::of(world, &self.damage);
         self.check_claims(world, cluster, &damage);
-        let booted = world.machines.values().filter(|it| it.boot > 1).count();
+        let booted = world
+            .machines
+            .values()
+            .filter(|machine| machine.boot > 1)
+            .count();
         if cluster.concurrency.is_none() {
             self.check_evictions(world);
             self.check_writes(world);
@@ -287,8 +292,8 @@ impl Spread {
             .apps
             .evictions
             .iter()
-            .filter(|it| it.node == node)
-            .map(|it| it.app)
+            .filter(|eviction| eviction.node == node)
+            .map(|eviction| eviction.app)
             .collect();
         // A wait would prolong an outage, and the replacements may need what is down.
         let is_exempt = !self.damage.down_without_node.is_subset(&self.protected);
@@ -352,7 +357,10 @@ impl Spread {
         if app.function == Function::Addon {
             (app.change_delay > 0).then_some(KnownLimit::BrokenAddon)
         } else if app.function == Function::Webhook
-            && world.failed_nodes().values().any(|it| it == "PodRejected")
+            && world
+                .failed_nodes()
+                .values()
+                .any(|reason| reason == "PodRejected")
         {
             Some(KnownLimit::BrokenWebhook)
         } else if world.has_failing_pods(index) {

@@ -207,7 +207,7 @@ impl Cluster {
                 }
             }
         }
-        let load = |host| large.iter().filter(|it| *it == host).count();
+        let load = |host| large.iter().filter(|node| *node == host).count();
         world.apps.capacity = hosts.iter().map(load).max().unwrap() + self.spare_capacity;
         if let Some(index) = self.cordoned {
             world.set_cordon(hosts[index % hosts.len()], true);

@@ -12,8 +12,9 @@ impl World {
             return Vec::new();
         }
         let mut members = self.members(app);
-        members
-            .retain(|it| (it.is_active() || self.crashed_at(it).is_some()) && self.is_harmed(it));
+        members.retain(|member| {
+            (member.is_active() || self.crashed_at(member).is_some()) && self.is_harmed(member)
+        });
         members
     }
 
@@ -30,24 +31,27 @@ impl World {
     pub(super) fn runs_bad_image(&self, node: &str) -> bool {
         self.machines
             .get(node)
-            .is_some_and(|it| it.booted.image == NEW_IMAGE)
+            .is_some_and(|machine| machine.booted.image == NEW_IMAGE)
     }
 
     /// Reports whether an application has no serving Pod, and a Pod without a node.
     pub(super) fn is_down_without_node(&self, app: usize) -> bool {
         self.apps.scales[app].serving_since.is_none()
             && self.is_short(app)
-            && self.members(app).iter().any(|it| it.node().is_empty())
+            && self
+                .members(app)
+                .iter()
+                .any(|member| member.node().is_empty())
     }
 
     /// Reports whether a rollout has left no serving Pod, before the image has harmed any.
     pub(super) fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
         let members = self.members(app);
         self.serving_replicas(app) == 0
-            && !members.iter().any(|it| self.is_harmed(it))
+            && !members.iter().any(|member| self.is_harmed(member))
             && members
                 .iter()
-                .any(|it| it.replica.revision > 0 && it.node() == node)
+                .any(|member| member.replica.revision > 0 && member.node() == node)
     }
 
     /// Reports whether no upgraded node had a Pod of this application before its user rolled it
@@ -60,7 +64,7 @@ impl World {
             && self
                 .members(app)
                 .iter()
-                .filter(|it| self.is_harmed(it))
-                .all(|it| it.replica.revision > 0)
+                .filter(|member| self.is_harmed(member))
+                .all(|member| member.replica.revision > 0)
     }
 }

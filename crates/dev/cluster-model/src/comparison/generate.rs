@@ -33,7 +33,7 @@ impl Cluster {
         random.hosts = if tainted { workers } else { nodes };
         random.is_slow = random.one_in(4);
         let entries = random.entries();
-        let has_storage = entries.iter().any(|it| it.health_check().is_some());
+        let has_storage = entries.iter().any(|entry| entry.health_check().is_some());
         Self {
             control_plane,
             workers,
@@ -104,7 +104,11 @@ impl Generator {
         for _ in 0..self.rng.u32(1..=4) {
             entries.push(self.application());
         }
-        if entries.iter().any(|it| matches!(it, Entry::Postgres(_))) && self.one_in(6) {
+        if entries
+            .iter()
+            .any(|entry| matches!(entry, Entry::Postgres(_)))
+            && self.one_in(6)
+        {
             entries.push(Entry::PostgresPlugin(self.pods(1)));
         }
         self.rng.shuffle(&mut entries);
@@ -228,7 +232,7 @@ impl Generator {
         }
         if entries
             .iter()
-            .any(|it| matches!(it, Entry::K3s { .. } | Entry::K0s { .. }))
+            .any(|entry| matches!(entry, Entry::K3s { .. } | Entry::K0s { .. }))
         {
             defects.push(Defect::BreaksAddon);
         }
@@ -241,7 +245,7 @@ impl Generator {
         }
         if entries
             .iter()
-            .any(|it| matches!(it, Entry::Longhorn { .. }))
+            .any(|entry| matches!(entry, Entry::Longhorn { .. }))
         {
             defects.push(Defect::BreaksInstanceManagers);
         }

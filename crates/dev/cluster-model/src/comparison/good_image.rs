@@ -46,9 +46,11 @@ pub(super) fn run(
             (End::Completed, Some(wait)) => ("waits-out-timeout".to_owned(), wait.clone()),
             (end, _) => (end.name().to_owned(), world.upgrade_message()),
         };
-        let limit = world
-            .limit_of_progress(cluster)
-            .filter(|_| !cluster.must_complete);
+        let limit = if cluster.must_complete {
+            None
+        } else {
+            world.limit_of_progress(cluster)
+        };
         world.report(limit, &format!("G6 good-image-{class}"), &explanation);
         true
     })
@@ -103,7 +105,7 @@ impl World {
             .outages
             .keys()
             .copied()
-            .filter(|it| !reference.outages.contains(it))
+            .filter(|app| !reference.outages.contains(app))
             .collect();
         for app in outages {
             let limit =

@@ -42,7 +42,7 @@ impl KnownLimit {
         Self::VARIANTS
             .iter()
             .copied()
-            .find(|it| it.class() == class)
+            .find(|limit| limit.class() == class)
     }
 
     /// Changes an application as the remedy says. `hosts` are the nodes without a taint.

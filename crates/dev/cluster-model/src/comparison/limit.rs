@@ -28,7 +28,7 @@ impl World {
     /// Returns the limit that may have stopped or delayed an upgrade, whatever its image.
     pub(super) fn limit_of_progress(&self, cluster: &Cluster) -> Option<KnownLimit> {
         let is_crowded = |app: &App| {
-            let has_two = |node| app.nodes.iter().filter(|it| *it == node).count() == 2;
+            let has_two = |node| app.nodes.iter().filter(|home| *home == node).count() == 2;
             app.function == Function::Postgres
                 && app.storage == Some(Storage::Local)
                 && app.nodes.len() == 3
@@ -59,12 +59,12 @@ impl World {
     fn was_crowded_with_database(&self, app: usize) -> bool {
         let pin = self
             .database_of(app)
-            .and_then(|it| self.apps.all[it].pin(0));
-        self.apps.evictions.iter().any(|it| {
-            it.app == app
-                && pin == Some(&it.node)
-                && it.serving_here > 1
-                && it.serving_elsewhere == 0
+            .and_then(|database| self.apps.all[database].pin(0));
+        self.apps.evictions.iter().any(|eviction| {
+            eviction.app == app
+                && pin == Some(&eviction.node)
+                && eviction.serving_here > 1
+                && eviction.serving_elsewhere == 0
         })
     }
 
@@ -86,13 +86,17 @@ impl World {
         if app.harm? == Harm::NoDevice
             && app.budget.is_some()
             && cluster.concurrency.is_some()
-            && self.machines.keys().any(|it| self.has_drain_timed_out(it))
+            && self
+                .machines
+                .keys()
+                .any(|node| self.has_drain_timed_out(node))
         {
             return Some(KnownLimit::LostDevice);
         }
         let broken = self.broken_members(index);
-        let is_held = broken.iter().any(|it| {
-            self.has_drain_timed_out(it.node()) && !self.budgets_allow_eviction_of_replica(&it.pod)
+        let is_held = broken.iter().any(|member| {
+            self.has_drain_timed_out(member.node())
+                && !self.budgets_allow_eviction_of_replica(&member.pod)
         });
         if broken.is_empty() {
             None

@@ -74,11 +74,11 @@ impl World {
         }
         NEW_IMAGE.clone_into(&mut self.machine(node).active.image);
         self.reboot(node);
-        self.wait_until(|it| {
-            it.machines[node].power == Power::On && is_ready(&it.node(node).unwrap())
+        self.wait_until(|world| {
+            world.machines[node].power == Power::On && is_ready(&world.node(node).unwrap())
         });
         self.set_cordon(node, was_cordoned);
-        if self.wait_until(|it| it.short_apps().is_empty() && it.is_storage_healthy()) {
+        if self.wait_until(|world| world.short_apps().is_empty() && world.is_storage_healthy()) {
             Ok(())
         } else {
             Err(Verdict::WorkloadMissing(node))
@@ -93,7 +93,11 @@ impl World {
         self.wait_until(|world| {
             left = left
                 .iter()
-                .filter_map(|pod| world.pod(pod.name()).filter(|it| it.uid() == pod.uid()))
+                .filter_map(|pod| {
+                    world
+                        .pod(pod.name())
+                        .filter(|current| current.uid() == pod.uid())
+                })
                 .collect();
             if (world.now - started).is_multiple_of(RETRY) {
                 for pod in &left {

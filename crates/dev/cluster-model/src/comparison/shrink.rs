@@ -5,26 +5,29 @@ use crate::catalog::Pods;
 use crate::state::app::{Placement, Shutdown, Startup};
 
 const OF_CLUSTER: [fn(&mut Cluster); 11] = [
-    |it| it.fault = None,
-    |it| it.storage_recovery = None,
-    |it| it.workers = it.workers.saturating_sub(1),
-    |it| it.control_plane = 1,
-    |it| (it.control_plane, it.workers) = (1, it.workers + it.control_plane - 1),
-    |it| it.tainted = false,
-    |it| it.cordoned = None,
-    |it| it.shutdown = Shutdown::default(),
-    |it| it.spare_capacity = 0,
-    |it| it.concurrency = None,
-    |it| it.health_checks = false,
+    |cluster| cluster.fault = None,
+    |cluster| cluster.storage_recovery = None,
+    |cluster| cluster.workers = cluster.workers.saturating_sub(1),
+    |cluster| cluster.control_plane = 1,
+    |cluster| {
+        cluster.workers = cluster.workers + cluster.control_plane - 1;
+        cluster.control_plane = 1;
+    },
+    |cluster| cluster.tainted = false,
+    |cluster| cluster.cordoned = None,
+    |cluster| cluster.shutdown = Shutdown::default(),
+    |cluster| cluster.spare_capacity = 0,
+    |cluster| cluster.concurrency = None,
+    |cluster| cluster.health_checks = false,
 ];
 
 const OF_PODS: [fn(&mut Pods); 6] = [
-    |it| it.hosts.truncate((it.hosts.len() - 1).max(1)),
-    |it| it.placement = Placement::default(),
-    |it| it.storage = None,
-    |it| it.budget = None,
-    |it| it.startup = Startup::default(),
-    |it| it.change = None,
+    |pods| pods.hosts.truncate((pods.hosts.len() - 1).max(1)),
+    |pods| pods.placement = Placement::default(),
+    |pods| pods.storage = None,
+    |pods| pods.budget = None,
+    |pods| pods.startup = Startup::default(),
+    |pods| pods.change = None,
 ];
 
 impl Cluster {
@@ -39,14 +42,14 @@ impl Cluster {
             }
         };
         for index in 0..self.entries.len() {
-            add(&|it| drop(it.entries.remove(index)));
+            add(&|cluster| drop(cluster.entries.remove(index)));
         }
         for step in OF_CLUSTER {
             add(&step);
         }
         for index in 0..self.entries.len() {
             for step in OF_PODS {
-                add(&|it| it.entries[index].pods_mut().into_iter().for_each(step));
+                add(&|cluster| cluster.entries[index].pods_mut().into_iter().for_each(step));
             }
         }
         all

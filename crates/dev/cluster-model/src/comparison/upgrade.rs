@@ -40,10 +40,12 @@ impl End {
 
 /// Returns the health checks that our guides recommend, if the cluster follows them.
 fn storage_checks(cluster: &Cluster) -> Vec<Value> {
+    if !cluster.health_checks {
+        return Vec::new();
+    }
     cluster
         .entries
         .iter()
-        .filter(|_| cluster.health_checks)
         .filter_map(Entry::health_check)
         .collect()
 }

@@ -60,10 +60,10 @@ impl World {
         for budget in self.apps.budgets.clone() {
             let status = self.budget_status(&budget);
             let (here, elsewhere) = self.count_serving(&status.members, node);
-            let can_wait = status.members.iter().any(|it| {
-                let state = &self.pods[it.pod.name()];
-                let place = state.pin.unwrap_or(it.node());
-                it.is_active() && !state.is_ready && !place.is_empty() && place != node
+            let can_wait = status.members.iter().any(|member| {
+                let state = &self.pods[member.pod.name()];
+                let place = state.pin.unwrap_or(member.node());
+                member.is_active() && !state.is_ready && !place.is_empty() && place != node
             });
             if here > 0 && elsewhere < status.desired && can_wait {
                 let explanation = format!(
@@ -79,8 +79,8 @@ impl World {
     fn count_serving(&self, members: &[Member], node: &str) -> (usize, usize) {
         let (here, elsewhere): (Vec<_>, Vec<_>) = members
             .iter()
-            .filter(|it| self.is_serving(&it.pod))
-            .partition(|it| it.node() == node);
+            .filter(|member| self.is_serving(&member.pod))
+            .partition(|member| member.node() == node);
         (here.len(), elsewhere.len())
     }
 }

@@ -28,7 +28,7 @@ impl World {
         }
         let is_claimed = self
             .node(node)
-            .is_some_and(|it| claimant(&it) == Some(operation));
+            .is_some_and(|node| claimant(&node) == Some(operation));
         if !is_claimed || is_terminal(self.history.operations[operation].entry(node)) {
             self.violate(
                 "G1 reboot-after-release",

@@ -32,7 +32,10 @@ impl World {
             let explanation = format!("{name} takes Pods while its command runs");
             self.violate("G2 uncordoned-during-command", explanation);
         }
-        let is_requested = (self.history.requests.values())
+        let is_requested = self
+            .history
+            .requests
+            .values()
             .any(|request| request.spec()["uncordonOnFailure"] == true);
         match old {
             Some(Cordon::Administrator) => {
@@ -52,7 +55,9 @@ impl World {
                 && pod.node == node
                 && matches!(pod.run, Run::Running { .. })
                 && self.history.operations[&pod.operation].disrupts
-                && self.pod(name).is_some_and(|it| !it.is_terminating())
+                && self
+                    .pod(name)
+                    .is_some_and(|object| !object.is_terminating())
         })
     }
 
@@ -114,17 +119,23 @@ impl World {
         let is_named = records().any(|record| {
             let in_summary = text(&record.object["status"]["message"])
                 .split(';')
-                .any(|it| it.contains("cordon") && it.contains(name));
+                .any(|part| part.contains("cordon") && part.contains(name));
             let in_entry = text(&record.entry(name)["message"]).contains("cordon");
             record.exists && (in_summary || in_entry)
         });
-        let mut others = self.machines.iter().filter(|(other, _)| *other != name);
-        let is_only_place = !self.machines[name].is_tainted && others.all(|(_, it)| it.is_tainted);
-        let mut work = records().filter_map(|record| record.work.get(name));
+        let is_only_place = !self.machines[name].is_tainted
+            && self
+                .machines
+                .iter()
+                .filter(|(other, _)| *other != name)
+                .all(|(_, machine)| machine.is_tainted);
+
         // A kubelet that went down may have run the command without reporting it.
         let is_unobservable =
             |entry: &Value| matches!(text(&entry["reason"]), "NodeNotReady" | "Rebooted");
-        let may_have_run = work.any(|work| work.command_started || work.job_deleted)
+        let may_have_run = records()
+            .filter_map(|record| record.work.get(name))
+            .any(|work| work.command_started || work.job_deleted)
             || self.machines[name].power == Power::Dead
             || records().any(|record| is_unobservable(record.entry(name)));
         let has_failure = records().any(|record| record.exists && has_failed(record.entry(name)));

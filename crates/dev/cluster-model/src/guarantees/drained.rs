@@ -26,7 +26,7 @@ impl World {
             let node = self.node(name);
             let is_schedulable = node
                 .as_ref()
-                .is_some_and(|it| is_ready(it) && !is_cordoned(it));
+                .is_some_and(|node| is_ready(node) && !is_cordoned(node));
             let takes_pods = node.is_some_and(|node| self.takes_pods(&node));
             let now = self.now;
             let record = self.history.node(name);
@@ -57,7 +57,10 @@ impl World {
     fn drain_options(&self, operation: &str, node: &str) -> Option<DrainOptions> {
         let record = &self.history.operations[operation];
         let request = self.history.request(operation);
-        let since = request.nodes.get(node).map_or(0, |it| it.specs_since);
+        let since = request
+            .nodes
+            .get(node)
+            .map_or(0, |attempt| attempt.specs_since);
         let is_requested = record.is_upgrade()
             && record.reboots()
             && request
@@ -71,7 +74,7 @@ impl World {
             .spec
             .drain_options
             .clone()
-            .filter(|it| it.enabled && record.drain_enabled_at != Some(self.now))
+            .filter(|options| options.enabled && record.drain_enabled_at != Some(self.now))
     }
 
     pub(super) fn check_drained(&mut self, action: Action, operation: &str, node: &str) {
@@ -134,7 +137,7 @@ impl World {
         let is_running = |pod: &str| {
             self.store
                 .get(Kind::Pod, pod)
-                .is_some_and(|it| !it.is_terminating())
+                .is_some_and(|pod| !pod.is_terminating())
         };
         let (named, unnamed): (Vec<_>, Vec<_>) = record.work[node]
             .kept_pods

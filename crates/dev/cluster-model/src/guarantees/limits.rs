@@ -81,8 +81,10 @@ impl World {
     /// that the controller has read, so no edit can have escaped it.
     pub(super) fn check_start(&mut self, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
-        let running = entries(&record.object).filter(|(_, entry)| has_slot(entry));
-        if running.count() > concurrency(&record) {
+        let running = entries(&record.object)
+            .filter(|(_, entry)| has_slot(entry))
+            .count();
+        if running > concurrency(&record) {
             self.violate(
                 "G5 concurrency-exceeded",
                 format!("{node} gets a slot too many"),
@@ -147,7 +149,7 @@ impl World {
         let runs_harmful_image = self.machines[node].booted.image == NEW_IMAGE
             && self.apps.all.iter().any(|app| app.harm.is_some());
         // Repairs come first.
-        if runs_harmful_image || attempt.is_some_and(|it| it.needs_verification) {
+        if runs_harmful_image || attempt.is_some_and(|attempt| attempt.needs_verification) {
             return;
         }
         let role = self.machines[node].role;
@@ -217,7 +219,7 @@ impl World {
             entry["phase"] == "Failed" && self.machines[node].role == Role::ControlPlane
         });
         // A protected node is left out, and a protected control-plane node stops an upgrade.
-        let has_protection = self.history.nodes.values().any(|it| it.was_protected);
+        let has_protection = self.history.nodes.values().any(|node| node.was_protected);
         let is_replaced = record.object.annotation(ANNOTATION_REPLACED).is_some();
         let request = self.history.request(operation);
         let has_stopped =

@@ -22,7 +22,7 @@ impl World {
         let unrequested = self
             .history
             .upgrade_image(operation)
-            .filter(|it| action == Action::Claim && !request.names_image(&it.image, since));
+            .filter(|system| action == Action::Claim && !request.names_image(&system.image, since));
         if is_orphan {
             let explanation = format!("a NodeOp that has lost its upgrade works on {node}");
             self.violate("G11 orphan-runs", explanation);
@@ -47,7 +47,10 @@ impl World {
         self.history.attempt(operation, node).written_in = Some(boot);
         let request = self.history.request(operation);
         let is_allowed = request.specs_since(0).any(|spec| {
-            spec["force"] == true || items(&spec["allow"]).iter().any(|it| it == "Downgrade")
+            spec["force"] == true
+                || items(&spec["allow"])
+                    .iter()
+                    .any(|check| check == "Downgrade")
         });
         // The image was changed back to one that this upgrade ran before.
         let is_reverted = request

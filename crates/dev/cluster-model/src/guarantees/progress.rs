@@ -142,7 +142,7 @@ impl World {
                     // The message of the operation explains why nodes are queued.
                     let step = record.entry(node)["step"]
                         .as_str()
-                        .filter(|it| *it != "Waiting")?;
+                        .filter(|step| *step != "Waiting")?;
                     (self.now > since + MAX_SILENCE).then(|| (node.clone(), step.to_owned()))
                 })
             });

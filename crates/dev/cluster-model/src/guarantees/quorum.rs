@@ -42,7 +42,7 @@ impl World {
             .history
             .operations
             .iter()
-            .any(|(uid, it)| it.disrupts && self.is_working_on(uid, member))
+            .any(|(uid, record)| record.disrupts && self.is_working_on(uid, member))
         {
             Some("disrupted")
         } else {

@@ -116,7 +116,10 @@ impl World {
         let earlier = self.history.requests.remove(object.name());
         let earlier = earlier.filter(|earlier| {
             let backed_up_at = earlier.deleted_at.unwrap_or(self.now);
-            let last_write = earlier.versions.iter().rfind(|it| !it.1.is_terminating());
+            let last_write = earlier
+                .versions
+                .iter()
+                .rfind(|(_, version)| !version.is_terminating());
             let has_ended = earlier.end.is_some_and(|end| {
                 earlier.edited_at < end.at
                     && end.at.max(last_write.unwrap().0) + REACTION <= backed_up_at
@@ -133,7 +136,7 @@ impl World {
                 attempt.needs_verification = false;
                 attempt.result = attempt
                     .result
-                    .filter(|it| matches!(it, NodeResult::Succeeded { .. }));
+                    .filter(|result| matches!(result, NodeResult::Succeeded { .. }));
             }
         }
         self.history.last_progress = self.now;

@@ -31,7 +31,7 @@ impl World {
         };
         let shown = self.node(node);
         let is_other_boot =
-            shown.is_some_and(|it| it["status"]["nodeInfo"]["bootID"] != verification.boot_id);
+            shown.is_some_and(|node| node["status"]["nodeInfo"]["bootID"] != verification.boot_id);
         if is_other_boot && self.is_noticed(self.history.nodes[node].boot_shown_at) {
             let running = self.machines[node].booted.version();
             let explanation = format!("{node} has rebooted since, and runs {running}");
@@ -157,7 +157,7 @@ impl World {
     fn node_left_behind(&self, request: &Request) -> Option<String> {
         let wanted = version(text(&request.spec()["image"]));
         // A protected node is left out, and a protected control-plane node stops an upgrade.
-        if self.history.nodes.values().any(|it| it.was_protected) {
+        if self.history.nodes.values().any(|node| node.was_protected) {
             return None;
         }
         let is_behind = |name: &&String| {
@@ -172,7 +172,10 @@ impl World {
     /// Checks the moment at which an upgrade becomes Completed.
     pub(super) fn check_completed_upgrade(&mut self, name: &str) {
         let request = self.history.requests[name].clone();
-        if let Some(node) = request.failed_nodes().find(|it| self.node(it).is_some()) {
+        if let Some(node) = request
+            .failed_nodes()
+            .find(|node| self.node(node).is_some())
+        {
             let explanation = format!("nobody has accepted that {node} failed");
             self.violate("G10 completed-despite-failure", explanation);
         }
@@ -210,6 +213,11 @@ impl World {
             .find(|(name, attempt)| attempt.needs_verification && self.node(name).is_some())
             .map(|(name, _)| name.clone());
         let is_current = request.spec()["image"] == image && !request.has_finished;
+        let left_behind = if is_current {
+            self.node_left_behind(request)
+        } else {
+            None
+        };
         let is_requested = request
             .specs_since(0)
             .any(|spec| spec["upgradeRecovery"] == true);
@@ -218,9 +226,7 @@ impl World {
                 "G11 unrequested-recovery",
                 format!("it is written on {node}"),
             );
-        } else if let Some(other) =
-            unverified.or_else(|| self.node_left_behind(request).filter(|_| is_current))
-        {
+        } else if let Some(other) = unverified.or(left_behind) {
             let explanation = format!("it is written on {node}, and {other} has not succeeded");
             self.violate("G10 recovery-too-early", explanation);
         }

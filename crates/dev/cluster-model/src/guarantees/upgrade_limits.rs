@@ -82,8 +82,8 @@ impl World {
     /// Checks that an upgrade waits for an older one that has another image. All upgrades of the
     /// model may select the same nodes.
     fn check_precedence(&mut self, request: &Request, node: &str) {
-        let age = |it: &Request| {
-            text(&it.versions[0].1["metadata"]["resourceVersion"])
+        let age = |upgrade: &Request| {
+            text(&upgrade.versions[0].1["metadata"]["resourceVersion"])
                 .parse::<u64>()
                 .unwrap()
         };

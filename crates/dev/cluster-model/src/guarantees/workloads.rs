@@ -79,7 +79,7 @@ impl World {
             let is_ending = self.pod(name).is_some_and(|pod| pod.is_terminating());
             let is_ordinary = other
                 .profile
-                .is_some_and(|it| !it.is_daemon() && it != profile);
+                .is_some_and(|theirs| !theirs.is_daemon() && theirs != profile);
             other.node == *node
                 && is_ordinary
                 && other.was_evicted
@@ -116,7 +116,9 @@ impl World {
             .pods_of(profile)
             .iter()
             .all(|other| other.uid() == pod.uid() || !shows_ready(other));
-        let has_replicas = self.workload(profile).is_some_and(|it| it.nodes.len() > 1);
+        let has_replicas = self
+            .workload(profile)
+            .is_some_and(|workload| workload.nodes.len() > 1);
         if is_last
             && has_replicas
             && !attempt.degraded.contains(&profile)
@@ -203,9 +205,14 @@ impl World {
     /// Forgets the workloads that are back, or that now want fewer Pods.
     pub(crate) fn observe_workloads(&mut self) {
         let mut requests = std::mem::take(&mut self.history.requests);
-        for attempt in requests.values_mut().flat_map(|it| it.nodes.values_mut()) {
+        for attempt in requests
+            .values_mut()
+            .flat_map(|request| request.nodes.values_mut())
+        {
             attempt.awaited.retain(|&profile, needed| {
-                let wanted = self.workload(profile).map_or(0, |it| it.nodes.len());
+                let wanted = self
+                    .workload(profile)
+                    .map_or(0, |workload| workload.nodes.len());
                 let pods = self.pods_of(profile);
                 pods.iter().filter(|pod| self.seems_back(pod)).count() < wanted.min(*needed)
             });
@@ -237,7 +244,7 @@ impl World {
             && let Some(profile) = attempt
                 .awaited
                 .keys()
-                .find(|it| !(is_overtaken && is_back_here(**it)))
+                .find(|profile| !(is_overtaken && is_back_here(**profile)))
         {
             let explanation = format!("{node} succeeds, and {} is not back", profile.app());
             self.violate("G9 success-before-workloads", explanation);

@@ -166,7 +166,10 @@ impl History {
     /// Returns the image that a NodeOp installs, if it belongs to an upgrade.
     pub(crate) fn upgrade_image(&self, operation: &str) -> Option<System> {
         let record = &self.operations[operation];
-        let reference = record.spec.image.as_ref().filter(|_| record.is_upgrade())?;
+        if !record.is_upgrade() {
+            return None;
+        }
+        let reference = record.spec.image.as_ref()?;
         let digest = record.object["status"]["image"]["digest"].as_str();
         Some(System {
             image: reference.split('@').next()?.to_owned(),
@@ -175,8 +178,10 @@ impl History {
     }
 
     pub(crate) fn command_has_succeeded(&self, node: &str) -> bool {
-        let mut work = (self.operations.values()).filter_map(|record| record.work.get(node));
-        work.any(|work| work.command_succeeded)
+        self.operations
+            .values()
+            .filter_map(|record| record.work.get(node))
+            .any(|work| work.command_succeeded)
     }
 
     /// Returns what the user has written to cause this NodeOp.

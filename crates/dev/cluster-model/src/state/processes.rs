@@ -31,7 +31,10 @@ impl Processes {
 
     /// Returns when the newest process of a controller starts or started.
     pub(crate) fn last_start(&self, controller: Controller) -> Seconds {
-        let newest = self.0.iter().rfind(|it| it.controller == controller);
+        let newest = self
+            .0
+            .iter()
+            .rfind(|process| process.controller == controller);
         newest.map_or(0, |process| process.start)
     }
 

@@ -48,11 +48,13 @@ impl Script {
 
     /// Reports whether nothing more will happen unless the operation moves on.
     pub(crate) fn is_idle(&self) -> bool {
-        let mut pending = self.pending.iter();
         self.has_main
             && self.undo.is_empty()
             && self.backup.is_empty()
-            && pending.all(|event| self.due_at(event).is_none())
+            && self
+                .pending
+                .iter()
+                .all(|event| self.due_at(event).is_none())
     }
 
     /// Adds a disturbance that another one causes.

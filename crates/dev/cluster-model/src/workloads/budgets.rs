@@ -65,7 +65,10 @@ impl World {
     }
 
     pub(crate) fn profiles(&self) -> Vec<Profile> {
-        self.workloads.iter().map(|it| it.profile).collect()
+        self.workloads
+            .iter()
+            .map(|workload| workload.profile)
+            .collect()
     }
 
     /// Decides as the Eviction API does, with the default policy for unhealthy Pods.
@@ -74,7 +77,7 @@ impl World {
         let Some(budget) = profile.and_then(|profile| self.budget(profile)) else {
             return self.budgets_allow_eviction_of_replica(pod);
         };
-        let is_covered = budget.pods.iter().any(|it| it.uid() == pod.uid());
+        let is_covered = budget.pods.iter().any(|covered| covered.uid() == pod.uid());
         let others = budget
             .pods
             .iter()

@@ -41,7 +41,12 @@ pub(crate) fn counts(comparisons: &[Comparison]) -> String {
     ] {
         let count = comparisons
             .iter()
-            .filter(|it| (it.duration.is_some(), it.reference == Verdict::Completed) == results)
+            .filter(|comparison| {
+                (
+                    comparison.duration.is_some(),
+                    comparison.reference == Verdict::Completed,
+                ) == results
+            })
             .count();
         writeln!(text, "{count:>6}  {label}").unwrap();
     }
@@ -55,10 +60,11 @@ pub(crate) fn counts(comparisons: &[Comparison]) -> String {
         ] {
             let count = comparisons
                 .iter()
-                .filter(|it| {
-                    it.bad_image
+                .filter(|comparison| {
+                    comparison
+                        .bad_image
                         .as_ref()
-                        .is_some_and(|bad| bad.kind == kind && holds(it, bad))
+                        .is_some_and(|bad| bad.kind == kind && holds(comparison, bad))
                 })
                 .count();
             write!(text, "{count:>6}").unwrap();
@@ -67,8 +73,9 @@ pub(crate) fn counts(comparisons: &[Comparison]) -> String {
     };
     row("in all", &|_, _| true);
     for (label, is_limit) in [("meet a limit", true), ("break a check", false)] {
-        row(label, &|it, _| {
-            it.counterexamples
+        row(label, &|comparison, _| {
+            comparison
+                .counterexamples
                 .iter()
                 .any(|found| found.image == Image::Bad && found.is_limit() == is_limit)
         });
@@ -87,7 +94,10 @@ pub(crate) fn counts(comparisons: &[Comparison]) -> String {
 
     text.push_str("Violations and limits:\n");
     let mut classes = BTreeMap::<&str, usize>::new();
-    for found in comparisons.iter().flat_map(|it| &it.counterexamples) {
+    for found in comparisons
+        .iter()
+        .flat_map(|comparison| &comparison.counterexamples)
+    {
         *classes.entry(&found.class).or_default() += 1;
     }
     for (class, count) in classes {
@@ -101,7 +111,9 @@ pub(crate) fn seconds_per_node<'a>(
     results: impl Iterator<Item = (&'a Cluster, &'a Comparison)>,
 ) -> Option<u64> {
     let (seconds, nodes) = results
-        .filter_map(|(cluster, it)| Some((it.duration?, cluster.nodes().len() as u64)))
+        .filter_map(|(cluster, comparison)| {
+            Some((comparison.duration?, cluster.nodes().len() as u64))
+        })
         .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     seconds.checked_div(nodes)
 }

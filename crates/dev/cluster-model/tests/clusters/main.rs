@@ -94,22 +94,27 @@ fn failures<'a>(
         let (coincidences, others): (Vec<_>, Vec<_>) = comparison
             .counterexamples
             .iter()
-            .filter(|it| !it.is_limit() && lines(KNOWN_VIOLATIONS).all(|known| known.1 != it.class))
-            .partition(|it| it.may_be_coincidence());
+            .filter(|found| {
+                !found.is_limit() && lines(KNOWN_VIOLATIONS).all(|known| known.1 != found.class)
+            })
+            .partition(|found| found.may_be_coincidence());
         failures.extend(others);
         match &case.expected {
             Expected::Listed(classes) => {
                 failures.extend(
                     coincidences
                         .into_iter()
-                        .filter(|it| !classes.contains(&it.class)),
+                        .filter(|found| !classes.contains(&found.class)),
                 );
             }
             Expected::Rare => of_new_seeds.push(coincidences),
         }
     }
     let tolerated = (of_new_seeds.len() * COINCIDENCES_PER_1000).div_ceil(1000);
-    let affected = of_new_seeds.iter().filter(|it| !it.is_empty()).count();
+    let affected = of_new_seeds
+        .iter()
+        .filter(|findings| !findings.is_empty())
+        .count();
     println!("{affected} new seeds may have met a coincidence, and {tolerated} are tolerated.");
     for found in of_new_seeds.into_iter().flatten() {
         println!("[{}] {}", found.class, found.cluster);
@@ -128,7 +133,11 @@ fn stories(failures: Vec<&Counterexample>) -> Vec<String> {
         classes.entry(&found.class).or_default().push(found);
     }
     in_parallel(&classes.into_values().collect::<Vec<_>>(), |all| {
-        let shortest = all.iter().copied().min_by_key(|it| it.size()).unwrap();
+        let shortest = all
+            .iter()
+            .copied()
+            .min_by_key(|found| found.size())
+            .unwrap();
         shortest.clone().shrink(controllers).to_string()
     })
 }
@@ -137,7 +146,7 @@ fn stories(failures: Vec<&Counterexample>) -> Vec<String> {
 fn a_good_image_gets_through_and_a_bad_one_stops_early() {
     let is_fixed = ["CLUSTER", "CLUSTERS", "SEED"]
         .iter()
-        .all(|it| variable(it).is_none());
+        .all(|name| variable(name).is_none());
     let cases = cases(is_fixed);
     let comparisons = in_parallel(&cases, |Case { name, cluster, .. }| {
         let comparison = compare(cluster, controllers);
@@ -152,13 +161,21 @@ fn a_good_image_gets_through_and_a_bad_one_stops_early() {
     let results = || cases.iter().zip(&comparisons);
     let counts = figures::counts(&comparisons);
     print!("{counts}");
-    if let Some(seconds) = figures::seconds_per_node(results().map(|it| (&it.0.cluster, it.1))) {
+    if let Some(seconds) =
+        figures::seconds_per_node(results().map(|(case, comparison)| (&case.cluster, comparison)))
+    {
         println!("A good image takes {seconds} s for each node.");
     }
 
-    let all = || comparisons.iter().flat_map(|it| &it.counterexamples);
+    let all = || {
+        comparisons
+            .iter()
+            .flat_map(|comparison| &comparison.counterexamples)
+    };
     let mut report = stories(match variable("GUARANTEE") {
-        Some(prefix) => all().filter(|it| it.class.starts_with(&prefix)).collect(),
+        Some(prefix) => all()
+            .filter(|found| found.class.starts_with(&prefix))
+            .collect(),
         None => failures(results()),
     });
     for (case, comparison) in results() {
@@ -169,14 +186,14 @@ fn a_good_image_gets_through_and_a_bad_one_stops_early() {
             if comparison
                 .counterexamples
                 .iter()
-                .all(|it| it.class != *class)
+                .all(|found| found.class != *class)
             {
                 report.push(format!("{} no longer shows {class}", case.name));
             }
         }
     }
     for (_, known) in lines(KNOWN_VIOLATIONS) {
-        if is_fixed && all().all(|it| it.class != known) {
+        if is_fixed && all().all(|found| found.class != known) {
             report.push(format!(
                 "{known} no longer occurs; remove it from known-violations.txt"
             ));

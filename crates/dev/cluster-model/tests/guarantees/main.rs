@@ -71,7 +71,7 @@ fn scenarios() -> Vec<Scenario> {
     fastrand::Rng::with_seed(0).shuffle(&mut scenarios);
     if let Some(shard) = variable("SHARD") {
         let (index, count) = shard.split_once('/').unwrap();
-        let [index, count] = [index, count].map(|it| it.parse::<usize>().unwrap());
+        let [index, count] = [index, count].map(|part| part.parse::<usize>().unwrap());
         assert!(index < count, "MODEL_SHARD counts from 0");
         scenarios = scenarios.into_iter().skip(index).step_by(count).collect();
     }
@@ -85,10 +85,14 @@ fn scenarios() -> Vec<Scenario> {
 #[test]
 fn the_guarantees_hold_under_every_disturbance() {
     let mut scenarios = scenarios();
-    for known in scenarios.extract_if(.., |it| COINCIDENCES.contains(&it.to_string().as_str())) {
+    for known in scenarios.extract_if(.., |case| COINCIDENCES.contains(&case.to_string().as_str()))
+    {
         let case = known.to_string();
         let findings = search(&[known], controllers, |_| false).findings;
-        let classes: Vec<_> = findings.iter().map(|it| &it.violation.class).collect();
+        let classes: Vec<_> = findings
+            .iter()
+            .map(|finding| &finding.violation.class)
+            .collect();
         assert_eq!(classes, [LAST_POD_EVICTED], "{case}");
     }
     println!("running {} scenarios", scenarios.len());
@@ -117,7 +121,7 @@ fn the_guarantees_hold_under_every_disturbance() {
     }
     let is_complete = ["CASE", "SHARD", "LIMIT", "FAIL_FAST"]
         .iter()
-        .all(|it| variable(it).is_none());
+        .all(|name| variable(name).is_none());
     for known in known_violations().filter(|known| is_complete && !known.ends_with('?')) {
         if findings.iter().all(|found| found.violation.class != known) {
             writeln!(
