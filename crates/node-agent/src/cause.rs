@@ -21,7 +21,7 @@ pub(crate) fn disk_error_first(sentences: String) -> String {
 #[derive(Debug, Default)]
 pub(crate) struct AgentOutput {
     /// The first error of rsync, whose output the agent logs only after a failure.
-    of_rsync: Option<String>,
+    rsync_error: Option<String>,
     last_logged_error: Option<String>,
     last_line: Option<String>,
 }
@@ -36,7 +36,7 @@ impl AgentOutput {
         if let Some(start) = line.find("rsync: ")
             && !line.contains("Broken pipe")
         {
-            self.of_rsync
+            self.rsync_error
                 .get_or_insert_with(|| line[start..].to_owned());
         }
         if let Some((_, error)) = line.split_once(" ERR ") {
@@ -57,7 +57,7 @@ impl AgentOutput {
         let own_error = self
             .last_line
             .filter(|line| !line.starts_with("exit status "));
-        let Some(line) = self.of_rsync.or(own_error).or(self.last_logged_error) else {
+        let Some(line) = self.rsync_error.or(own_error).or(self.last_logged_error) else {
             return format!("{exited}.");
         };
         let quoted = shorten(line.trim_end_matches('.'), MAX_LINE_BYTES);

@@ -226,8 +226,11 @@ mod tests {
         for path in [directory.path(), &path("link")] {
             let usage = Linux.disk_usage(path).unwrap();
             // du rounds up.
-            let of_du: u64 = last_line("du", "-xsk", path)[0].parse().unwrap();
-            assert!((usage..=usage + 1).contains(&of_du), "{usage} and {of_du}");
+            let du_usage: u64 = last_line("du", "-xsk", path)[0].parse().unwrap();
+            assert!(
+                (usage..=usage + 1).contains(&du_usage),
+                "{usage} and {du_usage}"
+            );
         }
         assert_eq!(Linux.disk_usage(&path("missing")), None);
         let size = Linux.file_system_size(directory.path()).unwrap();

@@ -27,14 +27,14 @@ const INTERVAL_SECONDS: u64 = 3;
 
 /// A file on the node with the names of the components that have to be back, one per line.
 #[derive(Clone, Copy)]
-pub(crate) enum Record {
+pub(crate) enum ComponentList {
     /// For the verification of an upgrade.
     Upgrade,
     /// For the verification of a rollback that follows a failed upgrade.
     Rollback,
 }
 
-impl Record {
+impl ComponentList {
     fn path(self) -> &'static str {
         match self {
             Self::Upgrade => "usr/local/.kairos/control-plane-components",
@@ -107,8 +107,8 @@ fn listening_port(row: &str) -> Option<u16> {
 }
 
 /// Returns the components in a record.
-fn recorded(node: &HostRoot, record: Record) -> anyhow::Result<BTreeSet<Component>> {
-    let names = node.read_text(record.path())?.unwrap_or_default();
+fn recorded(node: &HostRoot, list: ComponentList) -> anyhow::Result<BTreeSet<Component>> {
+    let names = node.read_text(list.path())?.unwrap_or_default();
     Ok(COMPONENTS
         .into_iter()
         .filter(|component| names.lines().any(|name| name == component.name))
@@ -117,11 +117,11 @@ fn recorded(node: &HostRoot, record: Record) -> anyhow::Result<BTreeSet<Componen
 
 /// Adds the components that listen now to the record of the upgrade.
 pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
-    let names: String = recorded(node, Record::Upgrade)?
+    let names: String = recorded(node, ComponentList::Upgrade)?
         .union(&listening(node)?)
         .flat_map(|component| [component.name, "\n"])
         .collect();
-    let file = Record::Upgrade.path();
+    let file = ComponentList::Upgrade.path();
     let path = node.join(file);
     path.parent()
         .map_or(Ok(()), fs::create_dir_all)
@@ -131,7 +131,7 @@ pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
 
 /// Makes the record of the upgrade that of the rollback, if there is one.
 pub(crate) fn pass_to_rollback(node: &HostRoot) -> anyhow::Result<()> {
-    let [from, to] = [Record::Upgrade, Record::Rollback].map(Record::path);
+    let [from, to] = [ComponentList::Upgrade, ComponentList::Rollback].map(ComponentList::path);
     if node.exists(from) {
         fs::rename(node.join(from), node.join(to))
             .with_context(|| format!("failed to rename /{from}"))?;
@@ -140,9 +140,9 @@ pub(crate) fn pass_to_rollback(node: &HostRoot) -> anyhow::Result<()> {
 }
 
 /// Removes both records.
-pub(crate) fn forget(node: &HostRoot) -> anyhow::Result<()> {
-    [Record::Upgrade, Record::Rollback]
-        .map(Record::path)
+pub(crate) fn remove_lists(node: &HostRoot) -> anyhow::Result<()> {
+    [ComponentList::Upgrade, ComponentList::Rollback]
+        .map(ComponentList::path)
         .into_iter()
         // On a read-only file system, it is an error even to remove a file that is missing.
         .filter(|path| node.exists(path))
@@ -164,10 +164,10 @@ pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> 
 pub(crate) fn wait(
     container: &Container<'_>,
     node: &HostRoot,
-    record: Record,
+    list: ComponentList,
     seconds: u64,
 ) -> anyhow::Result<BTreeSet<Component>> {
-    let expected = recorded(node, record)?;
+    let expected = recorded(node, list)?;
     let mut missing = expected.clone();
     let mut logged = BTreeSet::new();
     for _ in 0..(seconds / INTERVAL_SECONDS).max(1) {
@@ -197,12 +197,12 @@ fn names(components: &BTreeSet<Component>) -> String {
 }
 
 /// Says in a sentence that an image has booted without these components.
-pub(crate) fn not_back(image: &str, missing: &BTreeSet<Component>) -> String {
+pub(crate) fn describe_missing(image: &str, missing: &BTreeSet<Component>) -> String {
     format!("{image} booted, but {} did not come back.", names(missing))
 }
 
 /// Returns the warning for a list of components that cannot be read or written.
-pub(crate) fn not_checked(error: &anyhow::Error) -> String {
+pub(crate) fn unchecked_warning(error: &anyhow::Error) -> String {
     format!("The control-plane components of the node cannot be checked: {error:#}.")
 }
 

@@ -52,7 +52,7 @@ pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
     let programs = [args.program.as_str(), SHELL];
     let found = programs.iter().find_map(|program| {
         let file = find(program, &path)?;
-        Some((file.clone(), machine_of(&file)?))
+        Some((file.clone(), elf_machine(&file)?))
     });
     let Some((file, machine)) = found.filter(|(_, machine)| !runs_here(*machine)) else {
         return Ok(());
@@ -61,7 +61,7 @@ pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
     let cause = format!(
         "{} is made for {}, but the node is {node}.",
         file.display(),
-        name_of(machine)
+        architecture_name(machine)
     );
     let message = StepResult::new(UpgradeCode::WrongArchitecture, cause)
         .with_next_step(format!("Use an image for {node}."))
@@ -87,7 +87,7 @@ fn find(program: &str, path: &str) -> Option<PathBuf> {
 }
 
 /// Returns the `e_machine` of an ELF file, or none for any other file.
-fn machine_of(file: &Path) -> Option<u16> {
+fn elf_machine(file: &Path) -> Option<u16> {
     let mut header = [0; HEADER_BYTES];
     File::open(file).ok()?.read_exact(&mut header).ok()?;
     let number = [header[18], header[19]];
@@ -116,7 +116,7 @@ fn runs_here(machine: u16) -> bool {
     here.is_none_or(|(_, own, others)| *own == machine || others.contains(&machine))
 }
 
-fn name_of(machine: u16) -> String {
+fn architecture_name(machine: u16) -> String {
     let known = MACHINES.iter().find(|(_, number, _)| *number == machine);
     known.map_or_else(
         || format!("another architecture (ELF machine {machine})"),

@@ -51,7 +51,7 @@ pub struct RebootArgs {
 
 /// Result of the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum Outcome {
     /// The host has rebooted, or already had a different boot ID.
     Rebooted,
     /// The Pod is being deleted, and the host has accepted no request.
@@ -97,7 +97,7 @@ pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("failed to start the runtime")?;
-    let ending = runtime.block_on(async {
+    let outcome = runtime.block_on(async {
         let mut terminate =
             signal(SignalKind::terminate()).context("failed to listen for SIGTERM")?;
         let power = HostPower {
@@ -109,10 +109,10 @@ pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
     });
     // Does not wait for a sync that hangs.
     runtime.shutdown_background();
-    match ending? {
-        Ending::Rebooted => log("the host has rebooted"),
-        Ending::Stopped => log("stopped by SIGTERM; the host has accepted no reboot request"),
-        Ending::Expired => report(
+    match outcome? {
+        Outcome::Rebooted => log("the host has rebooted"),
+        Outcome::Stopped => log("stopped by SIGTERM; the host has accepted no reboot request"),
+        Outcome::Expired => report(
             args,
             RebootCode::Expired,
             "The reboot Pod expired before the node rebooted. If it expired at once, the clock of \
@@ -131,20 +131,20 @@ async fn reboot(
     schedule: Schedule,
     power: &impl Power,
     terminate: impl Future,
-) -> anyhow::Result<Ending> {
+) -> anyhow::Result<Outcome> {
     // Reopened for each read, because PID 1 may change its root.
     let boot_id = || HostRoot::open(&args.proc.join("1/root"))?.boot_id();
     if boot_id()? != args.id {
-        return Ok(Ending::Rebooted);
+        return Ok(Outcome::Rebooted);
     }
     tokio::pin!(terminate);
     tokio::select! {
         biased;
-        _ = &mut terminate => return Ok(Ending::Stopped),
+        _ = &mut terminate => return Ok(Outcome::Stopped),
         () = power.sync() => {}
     }
     if schedule.has_expired() {
-        return Ok(Ending::Expired);
+        return Ok(Outcome::Expired);
     }
     log("asking the host to reboot");
     let grace = Duration::from_secs(args.grace_seconds);
@@ -169,18 +169,18 @@ async fn reboot(
         let detail = format!("The node rejected the reboot request, so it was reset: {cause}.");
         return tokio::select! {
             biased;
-            _ = &mut terminate => Ok(Ending::Stopped),
-            ending = async {
+            _ = &mut terminate => Ok(Outcome::Stopped),
+            outcome = async {
                 sleep(wait).await;
                 force(args, schedule, power, &detail).await
-            } => ending,
+            } => outcome,
         };
     }
 
     let mut terminated = false;
     while boot_id()? == args.id {
         if schedule.has_expired() {
-            return Ok(Ending::Expired);
+            return Ok(Outcome::Expired);
         }
         if requested.elapsed() >= grace {
             let seconds = args.grace_seconds;
@@ -197,7 +197,7 @@ async fn reboot(
             bail!("stopped by SIGTERM, because the host is shutting down");
         }
     }
-    Ok(Ending::Rebooted)
+    Ok(Outcome::Rebooted)
 }
 
 /// Resets the host, unless the deadline passes first.
@@ -206,10 +206,10 @@ async fn force(
     schedule: Schedule,
     power: &impl Power,
     detail: &str,
-) -> anyhow::Result<Ending> {
+) -> anyhow::Result<Outcome> {
     power.sync().await;
     if schedule.has_expired() {
-        return Ok(Ending::Expired);
+        return Ok(Outcome::Expired);
     }
     // The kubelet reads the message after the reset.
     report(args, RebootCode::Forced, detail);
@@ -221,7 +221,7 @@ async fn force(
         );
         return Err(error);
     }
-    Ok(Ending::Rebooted)
+    Ok(Outcome::Rebooted)
 }
 
 /// Logs a report and writes it to disk as the termination message.

@@ -13,7 +13,7 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
-use crate::control_plane::{self, Record};
+use crate::control_plane::{self, ComponentList};
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
 
@@ -57,7 +57,7 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
     let loader = boot_loader::detect(&host, &boot);
     match step {
         Step::Preflight => {
-            can_boot_passive_image(&boot, &*loader)?;
+            check_passive_image(&boot, &*loader)?;
             let uki = boot
                 .is_trusted()
                 .then(|| passive_uki(&host, &boot))
@@ -76,7 +76,7 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                     })?,
                     None => passive_release(&host, &commands)?,
                 };
-                keeps_kubernetes_minor(&Release::read(&host)?, &passive)?;
+                check_kubernetes_minor(&Release::read(&host)?, &passive)?;
             }
             Ok(Exit::SILENT)
         }
@@ -94,7 +94,7 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
             // Either way, the next upgrade expects what the previous image runs.
             let updated = match commands.variable(ENV_NODE_IS_UNVERIFIED) {
                 Some(_) => control_plane::pass_to_rollback(&host),
-                None => control_plane::forget(&host),
+                None => control_plane::remove_lists(&host),
             };
             if let Err(error) = updated {
                 commands.log(&format!("{error:#}"));
@@ -123,17 +123,17 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
 /// images in a row, the previous image is the first of them. Returns a warning if that is unknown.
 fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Option<String>, Exit> {
     let seconds = control_plane::timeout_seconds(container)?;
-    match control_plane::wait(container, host, Record::Rollback, seconds) {
+    match control_plane::wait(container, host, ComponentList::Rollback, seconds) {
         Ok(missing) if missing.is_empty() => Ok(None),
         Ok(missing) => Err(failure(
-            control_plane::not_back("The previous image", &missing),
+            control_plane::describe_missing("The previous image", &missing),
             "Find the cause in the node's logs, and repair the node before you upgrade it again.",
         )),
-        Err(error) => Ok(Some(control_plane::not_checked(&error))),
+        Err(error) => Ok(Some(control_plane::unchecked_warning(&error))),
     }
 }
 
-fn can_boot_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit> {
+fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit> {
     match boot.state {
         BootState::Passive if loader.has_fallen_back()? => {
             return Err(failure(
@@ -219,7 +219,7 @@ pub(crate) fn has_datastore(host: &HostRoot, role: NodeRole) -> bool {
 }
 
 /// Fails if the passive image has an older minor version of Kubernetes than the running system.
-pub(crate) fn keeps_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
+pub(crate) fn check_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
     if let Some((previous, current)) = passive.kubernetes_minor().zip(running.kubernetes_minor())
         && previous < current
     {

@@ -1,10 +1,10 @@
 //! Runs the applications of a generated cluster, as Kubernetes does.
 
-mod budgets;
 mod containers;
 mod controllers;
 mod health;
 mod objects;
+mod pdbs;
 mod scheduler;
 
 use serde_json::{Value, json};
@@ -82,7 +82,7 @@ impl World {
         }
         self.attach_volumes();
         let managed = self.run_operators();
-        self.set_budgets(managed);
+        self.set_pdbs(managed);
     }
 
     pub(crate) fn apps_with(&self, function: Function) -> Vec<usize> {

@@ -10,7 +10,7 @@ mod rook;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::state::app::{App, Change, Function, Limit, Owner, Pdb, Placement, Startup, Storage};
+use crate::state::app::{App, Change, Function, Owner, Pdb, PdbLimit, Placement, Startup, Storage};
 use crate::world::World;
 
 const POD_SET: Owner = Owner::Custom(("core.strimzi.io/v1beta2", "StrimziPodSet"));
@@ -92,8 +92,8 @@ pub(crate) struct Pods {
     pub(crate) placement: Placement,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) storage: Option<Storage>,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) budget: Option<Limit>,
+    #[serde(rename = "budget", skip_serializing_if = "is_default")]
+    pub(crate) pdb: Option<PdbLimit>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) startup: Startup,
     #[serde(skip_serializing_if = "is_default")]
@@ -122,7 +122,7 @@ impl Pods {
             nodes,
             placement: self.placement,
             storage: self.storage,
-            budget: self.budget,
+            pdb: self.pdb,
             startup: self.startup,
             change: self.change,
             ..App::default()
@@ -167,7 +167,7 @@ impl Entry {
                 } else {
                     App {
                         placement: Placement::OnePerNode,
-                        budget: Some(Limit::MinPercent(50)),
+                        pdb: Some(PdbLimit::MinPercent(50)),
                         ..deployment(
                             "coredns",
                             &[node(*host), node(host + 1)],
@@ -189,7 +189,7 @@ impl Entry {
             }],
             Self::Brokers(pods) => {
                 let mut brokers = app(pods, "kafka", POD_SET);
-                brokers.budget = Some(Limit::MinAvailable(brokers.nodes.len() - 1));
+                brokers.pdb = Some(PdbLimit::MinAvailable(brokers.nodes.len() - 1));
                 vec![brokers]
             }
             Self::Connectors(pods) => vec![App {

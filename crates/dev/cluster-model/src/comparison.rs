@@ -105,7 +105,7 @@ fn try_remedies(
 ) -> Vec<Counterexample> {
     let reported: Vec<String> = found.iter().map(|case| case.class.clone()).collect();
     for case in &mut found {
-        let Some(limit) = KnownLimit::of_class(&case.class) else {
+        let Some(limit) = KnownLimit::from_class(&case.class) else {
             continue;
         };
         if !case.cluster.remedies.contains(&limit) {
@@ -147,7 +147,7 @@ impl Counterexample {
 
     /// Reports whether it is a documented limit, whose remedy has worked.
     pub fn is_limit(&self) -> bool {
-        KnownLimit::of_class(&self.class).is_some()
+        KnownLimit::from_class(&self.class).is_some()
     }
 
     /// Reports whether it is a G6 or G9 finding of the comparison, which bad timing can cause. The

@@ -33,7 +33,9 @@ use crate::jobs;
 use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::server::WATCH_LAG;
 use crate::state::faults::Fault;
-use crate::state::history::{Action, Record, Violation, entries, has_failed, is_terminal, track};
+use crate::state::history::{
+    Action, OperationRecord, Violation, entries, has_failed, is_terminal, track,
+};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
 use crate::store::{Kind, Object, text};
@@ -42,7 +44,7 @@ use crate::transition::Transition;
 use crate::world::{Actor, World};
 
 /// Time that a controller may take to notice a change that it learns of through a watch.
-const REACTION: Seconds = 2;
+const REACTION_TIME: Seconds = 2;
 
 /// Reports whether a node is in progress. One that is only verified again is not disrupted.
 fn has_slot(entry: &Value) -> bool {
@@ -265,7 +267,7 @@ impl World {
         let operations = &mut self.history.operations;
         let record = operations
             .entry(after.uid().to_owned())
-            .or_insert_with(|| Record {
+            .or_insert_with(|| OperationRecord {
                 object: after.clone(),
                 spec: NodeOpSpec::default(),
                 request: after

@@ -21,7 +21,7 @@ pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// Silence after which Kubernetes reports a node as not Ready (`node-monitor-grace-period`).
 pub(crate) const MONITOR_GRACE: Seconds = 50;
 /// Time from a boot until an image fails that fails later. Its verification has passed by then.
-const LATER: Seconds = 10;
+const LATE_FAILURE_DELAY: Seconds = 10;
 
 pub(crate) fn is_ready(node: &Object) -> bool {
     node.is_ready()
@@ -163,7 +163,7 @@ impl World {
         let falls_back = self.suffers_from(name, Setting::ImageFallsBackLater);
         if machine.power != Power::On
             || !(dies || falls_back)
-            || !self.is_due(machine.booted_at + LATER)
+            || !self.is_due(machine.booted_at + LATE_FAILURE_DELAY)
         {
             return;
         }

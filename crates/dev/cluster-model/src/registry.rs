@@ -14,7 +14,7 @@ fn digest(revision: u32) -> String {
 }
 
 /// Returns the container that gets the operation's image first.
-fn first_user(pod: &Object) -> &Value {
+fn first_container_with_image(pod: &Object) -> &Value {
     let found = items(&pod["spec"]["initContainers"])
         .iter()
         .find(|container| container["name"] == "image-0");
@@ -25,7 +25,7 @@ impl World {
     /// Gets the image of a Pod as a kubelet does. Returns its `imageID`, or none if the node would
     /// have to pull it while the registry is down.
     pub(crate) fn pull(&mut self, pod: &Object, node: &str) -> Option<String> {
-        let container = first_user(pod);
+        let container = first_container_with_image(pod);
         let reference = text(&container["image"]);
         let (name, requested) = match reference.split_once('@') {
             Some((name, digest)) => (name, Some(digest.to_owned())),

@@ -159,7 +159,7 @@ fn render(object: &Object, metadata_only: bool) -> String {
 }
 
 /// Reports whether the object has the UID and resource version that a request expects.
-fn meets(object: &Object, preconditions: &Value) -> bool {
+fn meets_preconditions(object: &Object, preconditions: &Value) -> bool {
     ["uid", "resourceVersion"].iter().all(|field| {
         preconditions[field].is_null() || preconditions[field] == object["metadata"][field]
     })
@@ -311,7 +311,7 @@ impl World {
             Method::DELETE => &call.body["preconditions"],
             _ => &call.body["metadata"],
         };
-        if !meets(&object, preconditions) {
+        if !meets_preconditions(&object, preconditions) {
             return failure(409, "Conflict", "the object has been modified");
         }
         match (&call.method, call.subresource.as_deref()) {
@@ -394,7 +394,7 @@ impl World {
     }
 
     fn evict(&mut self, call: &Call, pod: &Object) -> Reply {
-        if !self.budget_allows_eviction(pod) {
+        if !self.pdb_allows_eviction(pod) {
             let status = json!({
                 "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 429,
                 "reason": "TooManyRequests",
@@ -424,8 +424,8 @@ impl World {
         };
         self.pods.get_mut(pod.name()).unwrap().was_evicted = true;
         self.delete(Kind::Pod, pod, how, actor);
-        self.update_budgets();
-        self.publish_budgets();
+        self.update_pdbs();
+        self.publish_pdbs();
     }
 
     /// Ends all watches as an API server does that has lost their history.

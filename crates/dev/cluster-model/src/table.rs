@@ -107,14 +107,17 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
 }
 
 fn disturbed_variations(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
-    let mut moments_of = HashMap::new();
+    let mut moments_by_operation = HashMap::new();
     let mut scenarios = Vec::new();
     for base in Scenario::variations().into_iter().filter(is_disturbed) {
         // A bad image would end the run before its later steps.
-        let moments = moments_of.entry(base.operation).or_insert_with(|| {
-            let basic = Scenario::new(base.operation, Shape::Four, Role::Worker, Setting::Basic);
-            moments(&basic, controllers)
-        });
+        let moments = moments_by_operation
+            .entry(base.operation)
+            .or_insert_with(|| {
+                let basic =
+                    Scenario::new(base.operation, Shape::Four, Role::Worker, Setting::Basic);
+                moments(&basic, controllers)
+            });
         for event in events(&base, moments, Coverage::Rotating) {
             let is_wanted = coverage == Coverage::Full || is_routine(&base, event);
             if is_wanted {

@@ -1,7 +1,7 @@
 //! Workloads: their controllers and the scheduler.
 
-mod budgets;
 mod objects;
+mod pdbs;
 
 use serde_json::{Value, json};
 
@@ -67,8 +67,8 @@ impl World {
             }
             self.create_replica(&workload, replica, pod);
         }
-        self.create_budget(profile);
-        self.update_budgets();
+        self.create_pdb(profile);
+        self.update_pdbs();
     }
 
     fn create_replica(&mut self, workload: &Workload, replica: usize, pod: Value) {
@@ -117,7 +117,7 @@ impl World {
                 self.workloads.push(workload);
             }
         }
-        self.update_budgets();
+        self.update_pdbs();
     }
 
     fn owners_of(&self, profile: Profile) -> Vec<(Kind, Object)> {
@@ -168,12 +168,12 @@ impl World {
             }
             match workload.profile {
                 Profile::Database => self.switch_primary(&pods),
-                Profile::VolumeEngine => self.guard_volume_engine(workload.nodes[0]),
+                Profile::VolumeEngine => self.update_volume_engine_pdb(workload.nodes[0]),
                 _ => {}
             }
             self.update_owners(&workload, &pods);
         }
-        self.update_budgets();
+        self.update_pdbs();
     }
 
     /// Returns a replica that the workload's controller creates now.

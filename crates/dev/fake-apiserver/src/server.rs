@@ -82,43 +82,43 @@ impl From<Answer> for Reply {
 pub struct ApiServer {
     client: Client,
     requests: Arc<Mutex<Vec<Call>>>,
-    open: Arc<Mutex<Open>>,
+    in_flight: Arc<Mutex<InFlight>>,
 }
 
 /// Counts of requests in flight.
 #[derive(Default)]
-struct Open {
-    now: usize,
-    most: usize,
+struct InFlight {
+    current: usize,
+    max: usize,
 }
 
 impl ApiServer {
     /// Starts a server on the current runtime. `reply` answers its requests.
     pub fn start(mut reply: impl FnMut(&Call) -> Reply + Send + 'static) -> Self {
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let open = Arc::new(Mutex::new(Open::default()));
+        let in_flight = Arc::new(Mutex::new(InFlight::default()));
         let log = Arc::clone(&requests);
-        let waiting = Arc::clone(&open);
+        let waiting = Arc::clone(&in_flight);
         let mut unanswered = Vec::new();
         let client = connect(move |call, responder| {
             let reply = reply(&call);
             log.lock().unwrap().push(call.clone());
-            let mut open = waiting.lock().unwrap();
-            open.most = open.most.max(open.now + 1);
+            let mut in_flight = waiting.lock().unwrap();
+            in_flight.max = in_flight.max.max(in_flight.current + 1);
             match reply {
                 Reply::Json(code, body) => responder.send_response(response(code, &body)),
                 Reply::Later(delay, code, body) => {
-                    open.now += 1;
+                    in_flight.current += 1;
                     let waiting = Arc::clone(&waiting);
                     tokio::spawn(async move {
                         tokio::time::sleep(delay).await;
-                        waiting.lock().unwrap().now -= 1;
+                        waiting.lock().unwrap().current -= 1;
                         responder.send_response(response(code, &body));
                     });
                 }
                 Reply::Watch(objects) => drop(tokio::spawn(watch(objects, call, responder))),
                 Reply::Never => {
-                    open.now += 1;
+                    in_flight.current += 1;
                     unanswered.push(responder);
                 }
             }
@@ -126,7 +126,7 @@ impl ApiServer {
         Self {
             client,
             requests,
-            open,
+            in_flight,
         }
     }
 
@@ -154,6 +154,6 @@ impl ApiServer {
 
     /// Returns the largest number of requests that were in flight at the same time.
     pub fn max_in_flight(&self) -> usize {
-        self.open.lock().unwrap().most
+        self.in_flight.lock().unwrap().max
     }
 }

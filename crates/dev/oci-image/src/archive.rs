@@ -116,7 +116,7 @@ fn images(parts: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Vec<Blobs>> {
     let content = parts.get("index.json").context("it has no index.json")?;
     let layout: Value =
         serde_json::from_slice(content).context("its index.json is not valid JSON")?;
-    let entry = one(&layout, "manifests")?;
+    let entry = only_entry(&layout, "manifests")?;
     if entry["mediaType"] != INDEX_TYPE {
         return Ok(vec![image(parts, entry)?]);
     }
@@ -135,7 +135,7 @@ fn image(parts: &BTreeMap<String, Vec<u8>>, descriptor: &Value) -> anyhow::Resul
     let document: Value =
         serde_json::from_slice(&manifest).context("its manifest is not valid JSON")?;
     let config = blob(parts, &document["config"])?;
-    let descriptor = one(&document, "layers")?;
+    let descriptor = only_entry(&document, "layers")?;
     let layer = blob(parts, descriptor)?;
     Ok(Blobs {
         manifest,
@@ -163,9 +163,9 @@ fn parts(path: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
     Ok(parts)
 }
 
-fn one<'a>(document: &'a Value, list: &str) -> anyhow::Result<&'a Value> {
+fn only_entry<'a>(document: &'a Value, list: &str) -> anyhow::Result<&'a Value> {
     match document[list].as_array().map(Vec::as_slice) {
-        Some([one]) => Ok(one),
+        Some([entry]) => Ok(entry),
         _ => bail!("{list} must have exactly one entry"),
     }
 }

@@ -103,7 +103,7 @@ pub fn check(argv: &[String]) -> Result<Checked, String> {
         ));
     }
     if let Some(word) = source.and_then(|index| rest.get(index)) {
-        is_source(word)?;
+        check_source(word)?;
     }
     let has = |name: &String| call.flags.iter().any(|(flag, _)| flag == name);
     if let Some(missing) = required.iter().find(|name| !has(name)) {
@@ -147,7 +147,7 @@ fn flags<'a>(
                 value.clone()
             }
         };
-        is_value(flag, &value, kind, tool)?;
+        check_value(flag, &value, kind, tool)?;
         found.push((flag.to_owned(), value));
     }
     Ok(args)
@@ -166,7 +166,7 @@ fn find<'a>(known: &'a BTreeMap<String, Value>, flag: &str) -> Option<&'a Value>
     known.get(flag).or(patterns.map(|(_, kind)| kind))
 }
 
-fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), String> {
+fn check_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), String> {
     let reject = |what: &str| Err(format!("{flag} has the value {value:?}, which is {what}"));
     match kind {
         Value::OneOf(allowed) if allowed.iter().any(|word| word == value) => Ok(()),
@@ -182,7 +182,7 @@ fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), St
             "count" => reject("not a whole number"),
             "version" if is_version(value) => Ok(()),
             "version" => reject("not a semantic version"),
-            "source" => is_source(value),
+            "source" => check_source(value),
             "set" => {
                 let (key, value) = value
                     .split_once('=')
@@ -192,7 +192,7 @@ fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), St
                     .get(key)
                     .or_else(|| tool.newer_set.get(key))
                     .ok_or_else(|| format!("{flag} has no key {key}"))?;
-                is_value(key, value, kind, tool)
+                check_value(key, value, kind, tool)
             }
             _ if value.is_empty() => reject("empty"),
             _ if value.starts_with('-') && value != "-" => reject("a flag: a value is missing"),
@@ -201,14 +201,14 @@ fn is_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(), St
     }
 }
 
-fn is_source(word: &str) -> Result<(), String> {
+fn check_source(word: &str) -> Result<(), String> {
     let plain = |rest: &str| !rest.is_empty() && !rest.contains(char::is_whitespace);
-    let fine = match word.split_once(':') {
+    let is_valid = match word.split_once(':') {
         Some(("dir" | "ocifile" | "file", path)) => path.starts_with('/') && plain(path),
         Some(("docker" | "oci", image)) => plain(image),
         _ => plain(word) && !word.starts_with('/'),
     };
-    if fine {
+    if is_valid {
         Ok(())
     } else {
         Err(format!("{word:?} is not an image source"))

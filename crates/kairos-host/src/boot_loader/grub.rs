@@ -45,13 +45,15 @@ pub fn image_path(slot: Slot) -> String {
 pub fn block_with_other_default(host: &HostRoot) -> anyhow::Result<Option<&'static str>> {
     for path in ENVIRONMENTS {
         if let Some(block) = host.read_text(path)? {
-            return Ok((slot_of(variable(&block, "saved_entry")) != Slot::Active).then_some(path));
+            return Ok(
+                (slot_for_entry(variable(&block, "saved_entry")) != Slot::Active).then_some(path),
+            );
         }
     }
     Ok(None)
 }
 
-fn slot_of(entry: Option<&str>) -> Slot {
+fn slot_for_entry(entry: Option<&str>) -> Slot {
     match entry {
         Some("fallback") => Slot::Passive,
         Some("recovery" | "statereset") => Slot::Recovery,
@@ -113,7 +115,7 @@ impl BootLoader for Grub<'_> {
             None if self.has_fallen_back()? => return Ok(Slot::Passive),
             None => variable(&environment, "saved_entry"),
         };
-        Ok(slot_of(entry))
+        Ok(slot_for_entry(entry))
     }
 
     fn image_id(&self, slot: Slot) -> Option<ImageId> {

@@ -65,7 +65,7 @@ impl Host {
     }
 
     /// Runs the agent with this expected boot ID, and sends SIGTERM after `lifetime`.
-    async fn leave(&self, id: &str, lifetime: Duration) -> anyhow::Result<Ending> {
+    async fn run_agent(&self, id: &str, lifetime: Duration) -> anyhow::Result<Outcome> {
         let args = RebootArgs {
             id: id.to_owned(),
             proc: self.directory.path().to_owned(),
@@ -123,8 +123,8 @@ impl Power for Host {
 async fn a_host_reboots_once_out_of_the_named_boot_and_out_of_no_other() {
     let host = Host::obeying();
     for _ in 0..2 {
-        let ending = host.leave("boot-1", HOUR).await.unwrap();
-        assert_eq!(ending, Ending::Rebooted);
+        let outcome = host.run_agent("boot-1", HOUR).await.unwrap();
+        assert_eq!(outcome, Outcome::Rebooted);
         assert_eq!(host.done(), ["sync", "ask"]);
     }
 }
@@ -132,15 +132,15 @@ async fn a_host_reboots_once_out_of_the_named_boot_and_out_of_no_other() {
 #[tokio::test(start_paused = true)]
 async fn sigterm_before_the_host_is_asked_keeps_it_up() {
     let host = Host::obeying();
-    let ending = host.leave("boot-1", Duration::ZERO).await.unwrap();
-    assert_eq!((ending, host.done()), (Ending::Stopped, Vec::new()));
+    let outcome = host.run_agent("boot-1", Duration::ZERO).await.unwrap();
+    assert_eq!((outcome, host.done()), (Outcome::Stopped, Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_reboot_that_hangs_is_forced_after_the_grace_period_even_after_sigterm() {
     let host = Host::ignoring();
     let lifetime = Duration::from_secs(10);
-    let error = host.leave("boot-1", lifetime).await.unwrap_err();
+    let error = host.run_agent("boot-1", lifetime).await.unwrap_err();
     assert_eq!(error.to_string(), "reboot(2) came back");
     assert_eq!(host.done(), ["sync", "ask", "sync", "force"]);
     let (_, forced) = *host.done.borrow().last().unwrap();
@@ -156,7 +156,7 @@ async fn sigterm_ends_an_agent_that_has_asked_once_the_host_is_shutting_down() {
             ..Host::ignoring()
         };
         let lifetime = Duration::from_secs(terminated);
-        let error = host.leave("boot-1", lifetime).await.unwrap_err();
+        let error = host.run_agent("boot-1", lifetime).await.unwrap_err();
         assert!(error.to_string().contains("is shutting down"), "{error}");
         let seconds = host.start.elapsed().as_secs();
         assert!((20..23).contains(&seconds), "after {seconds} s");
@@ -169,8 +169,8 @@ async fn nothing_is_requested_after_the_deadline() {
         limit: Some((1000, 20)),
         ..Host::obeying()
     };
-    let ending = host.leave("boot-1", HOUR).await.unwrap();
-    assert_eq!((ending, host.done()), (Ending::Expired, vec!["sync"]));
+    let outcome = host.run_agent("boot-1", HOUR).await.unwrap();
+    assert_eq!((outcome, host.done()), (Outcome::Expired, vec!["sync"]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,10 +180,10 @@ async fn nothing_is_forced_after_the_deadline_even_if_the_clock_of_the_host_is_b
             limit: Some((not_after, 20)),
             ..Host::ignoring()
         };
-        let ending = host.leave("boot-1", HOUR).await.unwrap();
+        let outcome = host.run_agent("boot-1", HOUR).await.unwrap();
         assert_eq!(
-            (ending, host.done()),
-            (Ending::Expired, vec!["sync", "ask"])
+            (outcome, host.done()),
+            (Outcome::Expired, vec!["sync", "ask"])
         );
         assert_eq!(host.start.elapsed().as_secs(), 20);
     }
@@ -192,12 +192,12 @@ async fn nothing_is_forced_after_the_deadline_even_if_the_clock_of_the_host_is_b
 #[tokio::test(start_paused = true)]
 async fn a_rejected_request_is_reported_at_once_and_forced_only_after_the_grace_period() {
     let host = Host::rejecting(Some((1600, 600)));
-    host.leave("boot-1", HOUR).await.unwrap_err();
+    host.run_agent("boot-1", HOUR).await.unwrap_err();
     assert_eq!(host.report(), Some(RebootCode::RequestFailed));
     assert_eq!(host.done(), ["sync", "ask"]);
     // The kubelet restarts the container.
     sleep(Duration::from_mins(5)).await;
-    host.leave("boot-1", HOUR).await.unwrap_err();
+    host.run_agent("boot-1", HOUR).await.unwrap_err();
     assert_eq!(host.done().last(), Some(&"force"));
 }
 
@@ -206,8 +206,8 @@ async fn a_rejected_request_is_not_forced_once_the_pod_is_being_deleted() {
     // The second Pod is older than the grace period, and is deleted during the last sync.
     for limit in [None, Some((1200, 600))] {
         let host = Host::rejecting(limit);
-        let ending = host.leave("boot-1", Duration::from_millis(1500)).await;
-        assert_eq!(ending.unwrap(), Ending::Stopped);
+        let outcome = host.run_agent("boot-1", Duration::from_millis(1500)).await;
+        assert_eq!(outcome.unwrap(), Outcome::Stopped);
         assert!(!host.done().contains(&"force"));
     }
 }

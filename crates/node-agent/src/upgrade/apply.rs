@@ -13,11 +13,11 @@ use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
 
 use super::checks::CheckResult;
-use super::installed::{self, Before, Outcome, Written};
+use super::installed::{self, Outcome, SlotsBefore, Written};
 use super::kairos_agent::{self, Failure, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
 use super::signed_files::{self, SignedFiles};
-use super::target::{Target, WRITTEN_RECORD};
+use super::target::{Target, WRITTEN_IMAGE_FILE};
 use super::{cloud_config, probes, space, watchdog};
 use crate::cause::disk_error_first;
 use crate::container::Exit;
@@ -30,7 +30,7 @@ const NODE_DIRECTORIES: [&str; 3] = ["dev", "run", "sys/firmware/efi/efivars"];
 
 const RESOLV_CONF: &str = "etc/resolv.conf";
 /// Exists while the recovery system of a node that has fallen back is being upgraded.
-const ROLLBACK_RECORD: &str = "run/kairos-upgrade-rolled-back";
+const ROLLBACK_MARKER: &str = "run/kairos-upgrade-rolled-back";
 
 pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     let options = target.options;
@@ -52,7 +52,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     if options.stage.writes_active()
         && let Err(error) = record_components(target, role)
     {
-        warnings.push(control_plane::not_checked(&error));
+        warnings.push(control_plane::unchecked_warning(&error));
     }
     if target.boot.is_trusted() {
         return install_signed_files(target, warnings);
@@ -77,7 +77,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     let outcome = if options.stage.writes_active() {
         // The watchdog of an earlier upgrade must not act from now on.
         watchdog::disarm(target);
-        remove_file(&target.node_root.join(ROLLBACK_RECORD))?;
+        remove_file(&target.node_root.join(ROLLBACK_MARKER))?;
         upgrade_active(target, &installer)?
     } else {
         upgrade_recovery(target, &installer)?
@@ -99,7 +99,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
 fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> {
     // After a failed upgrade, the running system may lack what this image has to bring back.
     if target.commands.variable(ENV_NODE_IS_UNVERIFIED).is_none() {
-        control_plane::forget(&target.node_root)?;
+        control_plane::remove_lists(&target.node_root)?;
     }
     match role {
         NodeRole::ControlPlane => control_plane::record(&target.node_root),
@@ -191,8 +191,8 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
                 .with_context(|| format!("failed to mount /{directory} of the node"))?;
         }
     }
-    if let Ok(of_pod) = resolv_conf
-        && let Err(error) = restore_resolv_conf(target, &of_pod)
+    if let Ok(pod_resolv_conf) = resolv_conf
+        && let Err(error) = restore_resolv_conf(target, &pod_resolv_conf)
     {
         // Most upgrades need no DNS.
         commands.log(&format!("failed to keep the DNS of the Pod: {error:#}"));
@@ -239,23 +239,23 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
 
 /// If /etc/resolv.conf of the image is a link into /run, it now leads to the node's file, whose
 /// local resolver the Pod cannot reach. Only this container sees the mount that covers it.
-fn restore_resolv_conf(target: &Target<'_>, of_pod: &[u8]) -> anyhow::Result<()> {
+fn restore_resolv_conf(target: &Target<'_>, pod_resolv_conf: &[u8]) -> anyhow::Result<()> {
     let file = target.image_root.join(RESOLV_CONF);
-    if fs::read(&file)? == of_pod {
+    if fs::read(&file)? == pod_resolv_conf {
         return Ok(());
     }
     let copy = target.image_root.join("tmp/resolv.conf");
-    fs::write(&copy, of_pod)?;
+    fs::write(&copy, pod_resolv_conf)?;
     target
         .commands
         .run("mount", &[&"-o", &"bind", &copy, &file])
 }
 
 fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
-    let before = Before::read_grub(target);
+    let before = SlotsBefore::read_grub(target);
     let loader = target.boot_loader();
     // The record outlasts a Pod that is killed before it has restored the rollback.
-    let record = target.node_root.join(ROLLBACK_RECORD);
+    let record = target.node_root.join(ROLLBACK_MARKER);
     if loader.has_fallen_back()? && loader.next_boot()? == Slot::Passive {
         fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_RECORD}"))?;
     }
@@ -278,9 +278,9 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
 /// keep the new image, which has never booted, as the passive one and delete the running one.
 fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
     let commands = target.commands;
-    let before = Before::read_grub(target);
+    let before = SlotsBefore::read_grub(target);
     let record = target.image_identity()? + &installer.exclusions.join(" ");
-    let record_path = target.node_root.join(WRITTEN_RECORD);
+    let record_path = target.node_root.join(WRITTEN_IMAGE_FILE);
     let written = if target.written_record().as_deref() == Some(record.trim_end_matches('\n')) {
         commands.log("the active system is upgraded already; the node has to boot it");
         Written::Earlier
@@ -308,26 +308,27 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
 fn write_active(
     target: &Target<'_>,
     installer: &Installer,
-    before: &Before,
+    before: &SlotsBefore,
 ) -> anyhow::Result<Option<Failure>> {
     let commands = target.commands;
     // Expose only this file of /oem, because kairos-agent would otherwise run the node's hooks and
     // copy them into the new system. It writes the next boot entry to the file and keeps the other
     // lines.
-    let of_node = target.node_root.join(grub::OEM_ENVIRONMENT);
-    let of_agent = target.image_root.join(grub::OEM_ENVIRONMENT);
+    let node_grubenv = target.node_root.join(grub::OEM_ENVIRONMENT);
+    let agent_grubenv = target.image_root.join(grub::OEM_ENVIRONMENT);
     fs::create_dir_all(target.image_root.join("oem")).context("failed to create /oem")?;
-    remove_file(&of_agent)?;
-    copy_file(&of_node, &of_agent).context("failed to copy /oem/grubenv of the node")?;
+    remove_file(&agent_grubenv)?;
+    copy_file(&node_grubenv, &agent_grubenv).context("failed to copy /oem/grubenv of the node")?;
     // After a fallback, GRUB in Kairos up to v4.1 does not try the new system unless its entry is
     // selected (kairos#4303). That can also be so while the active system runs.
     let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
-    if let Err(error) = commands.run("grub2-editenv", &[&of_agent, &"set", &entry]) {
+    if let Err(error) = commands.run("grub2-editenv", &[&agent_grubenv, &"set", &entry]) {
         commands.log(&format!("failed to choose the active entry: {error:#}"));
     }
     // The new system would otherwise last for one boot.
     if grub::block_with_other_default(&target.node_root)? == Some(grub::OEM_ENVIRONMENT)
-        && let Err(error) = commands.run("grub2-editenv", &[&of_agent, &"unset", &"saved_entry"])
+        && let Err(error) =
+            commands.run("grub2-editenv", &[&agent_grubenv, &"unset", &"saved_entry"])
     {
         commands.log(&format!("failed to remove the saved entry: {error:#}"));
     }
@@ -355,7 +356,7 @@ fn write_active(
         }
         return Ok(Some(failure));
     }
-    if let Err(error) = copy_file(&of_agent, &of_node) {
+    if let Err(error) = copy_file(&agent_grubenv, &node_grubenv) {
         commands.log(&format!(
             "failed to write the next boot entry to the node's /oem/grubenv: {error}; the node \
              boots its usual entry"

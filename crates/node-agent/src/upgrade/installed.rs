@@ -17,7 +17,7 @@ use super::target::Target;
 use crate::container::Exit;
 
 /// Records the ID of the running system before the first upgrade of a boot can move or delete it.
-const RUNNING_RECORD: &str = "run/kairos-upgrade-running";
+const RUNNING_ID_FILE: &str = "run/kairos-upgrade-running";
 
 /// The result of one check. Each text is a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,13 +66,13 @@ pub(super) enum Outcome {
 }
 
 /// What the slots held before an installation. `None` if a slot was empty or could not be read.
-pub(super) struct Before {
+pub(super) struct SlotsBefore {
     pub(super) active: Option<ImageId>,
     passive: Option<ImageId>,
     running: Option<ImageId>,
 }
 
-impl Before {
+impl SlotsBefore {
     /// Reads the slots of a node whose running system is in the slot `running`.
     pub(super) fn read(target: &Target<'_>, running: Slot) -> Self {
         let loader = target.boot_loader();
@@ -93,7 +93,7 @@ impl Before {
             Slot::Active
         };
         let mut before = Self::read(target, slot);
-        let record = target.node_root.join(RUNNING_RECORD);
+        let record = target.node_root.join(RUNNING_ID_FILE);
         match (fs::read(&record), &before.running) {
             (Ok(id), _) if !id.is_empty() => before.running = Some(ImageId(id)),
             // Without the record, only a retry is checked less strictly.
@@ -124,7 +124,7 @@ impl Before {
 }
 
 /// Logs the findings. The first failed check fails the installation.
-pub(super) fn conclude(target: &Target<'_>, before: &Before, findings: Findings) -> Outcome {
+pub(super) fn conclude(target: &Target<'_>, before: &SlotsBefore, findings: Findings) -> Outcome {
     let failure = |mut result: StepResult, remedy: &str| {
         result.text = format!("{} {}", result.text, before.describe(target));
         Outcome::Failed(Exit::failure(
@@ -174,7 +174,11 @@ pub(super) enum Written {
 }
 
 /// Checks an upgrade of the active system of a node that boots by GRUB.
-pub(super) fn active_system(target: &Target<'_>, before: &Before, written: Written) -> Findings {
+pub(super) fn active_system(
+    target: &Target<'_>,
+    before: &SlotsBefore,
+    written: Written,
+) -> Findings {
     let active = target.boot_loader().image_id(Slot::Active);
     if active.is_none() && before.active.is_none() && before.passive.is_none() {
         let warning = "The installation was not checked, because the state partition is not \
@@ -197,7 +201,7 @@ pub(super) fn active_system(target: &Target<'_>, before: &Before, written: Writt
 }
 
 /// Checks an upgrade of the recovery system of a node that boots by GRUB.
-pub(super) fn recovery_system(target: &Target<'_>, before: &Before) -> Findings {
+pub(super) fn recovery_system(target: &Target<'_>, before: &SlotsBefore) -> Findings {
     let content = space::with_recovery_mounted(target, |partition| {
         if partition.join("cOS/recovery.squashfs").exists() {
             Finding::unchecked("The new recovery system was not checked, because it is compressed.")
@@ -223,7 +227,7 @@ pub(super) fn recovery_system(target: &Target<'_>, before: &Before) -> Findings 
 }
 
 /// Checks that a fallback would return to the running system.
-pub(super) fn passive_slot(target: &Target<'_>, before: &Before) -> (&'static str, Finding) {
+pub(super) fn passive_slot(target: &Target<'_>, before: &SlotsBefore) -> (&'static str, Finding) {
     let finding = match &before.running {
         Some(running) => Finding::require(
             target.boot_loader().image_id(Slot::Passive).as_ref() == Some(running),

@@ -37,7 +37,7 @@ pub(super) fn rejects_older_images(commands: &Commands) -> bool {
 /// Reports whether the agent would fail because no cloud config on the node defines an admin user.
 /// The agent checks this before it reads its source, and this probe passes a source that cannot
 /// exist.
-pub(super) fn misses_admin_user(commands: &Commands) -> bool {
+pub(super) fn lacks_admin_user(commands: &Commands) -> bool {
     // Hides the disks, because the agent would mount one of them.
     let commands = commands.with_variable("GHW_CHROOT", "/dev/null");
     let attempt = commands.probe(BINARY, &[&"upgrade", &"--source", &"dir:/dev/null/none"]);

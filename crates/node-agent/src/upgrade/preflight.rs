@@ -33,7 +33,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         .iter()
         .filter(|(_, scope, _)| applies(*scope))
         .map(|(name, _, check)| (*name, check(&facts)));
-    let probes = probes::of(&target.boot)
+    let probes = probes::for_boot(&target.boot)
         .iter()
         .filter(|(_, scope, _)| applies(*scope))
         .map(|(name, _, probe)| (*name, probe(target)));

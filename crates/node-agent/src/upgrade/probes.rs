@@ -15,7 +15,7 @@ use super::{cloud_config, kairos_agent, space};
 type Function = fn(&Target<'_>) -> CheckResult;
 
 /// Returns the checks for the way in which the node boots.
-pub(super) fn of(boot: &Boot) -> &'static [Check<Function>] {
+pub(super) fn for_boot(boot: &Boot) -> &'static [Check<Function>] {
     if boot.is_trusted() {
         TRUSTED_BOOT
     } else {
@@ -113,7 +113,7 @@ fn init_version(target: &Target<'_>) -> CheckResult {
 }
 
 fn admin_user(target: &Target<'_>) -> CheckResult {
-    if kairos_agent::misses_admin_user(target.commands) {
+    if kairos_agent::lacks_admin_user(target.commands) {
         return fatal(
             UpgradeCode::NoAdminUser,
             "No user is in the group admin, so nobody could log in after the upgrade.",

@@ -12,8 +12,8 @@ use kairos_host::release::Release;
 use ring::digest::SHA256;
 
 use super::checks::{CheckResult, Rejection, RejectionCode, fatal, overridable};
-use super::installed::{self, Before, Finding, Outcome};
-use super::space::MAKE_ROOM;
+use super::installed::{self, Finding, Outcome, SlotsBefore};
+use super::space::NO_SPACE_REMEDY;
 use super::target::Target;
 use crate::files::write_atomically;
 use crate::pe::PeFile;
@@ -78,11 +78,11 @@ impl SignedFiles {
         for other in files.ukis(UNASSIGNED).filter(|uki| *uki != main) {
             check(&other.path)?;
         }
-        let release = has_release_of_image(&uki, &target.image)?;
+        let release = check_release(&uki, &target.image)?;
         let policy = uki.text(POLICY).unwrap_or_default();
-        is_new_build(target, &policy, &running)?;
+        check_new_build(target, &policy, &running)?;
         let new = choose_loader(&running, files)?;
-        has_space(target, &running, &new)?;
+        check_space(target, &running, &new)?;
         Ok(Self {
             running,
             new,
@@ -94,7 +94,7 @@ impl SignedFiles {
     /// Installs the files, and checks the result. This is safe to repeat, and to interrupt at any
     /// point.
     pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<Outcome> {
-        let before = Before::read(target, self.running.slot);
+        let before = SlotsBefore::read(target, self.running.slot);
         let config = digest_config([
             (&self.policy, target.image_digest),
             (&self.running.policy, target.node_digest.as_deref()),
@@ -178,7 +178,7 @@ fn rejection(path: &Path, defect: &Defect) -> Rejection {
 }
 
 /// All other checks read the release file of the image, and the node gets the one in the UKI.
-fn has_release_of_image(uki: &PeFile, image: &Release) -> Result<Finding, Rejection> {
+fn check_release(uki: &PeFile, image: &Release) -> Result<Finding, Rejection> {
     let Some(signed) = uki.release() else {
         return Ok(Finding::Unchecked(
             "The release file in norole.efi cannot be read, so it was not compared with the image."
@@ -204,7 +204,7 @@ fn has_release_of_image(uki: &PeFile, image: &Release) -> Result<Finding, Reject
 /// A rebuilt image can have the release file of the earlier build. With the signed files of that
 /// build, the node would run its old system under the digest of the new image. That cannot be told
 /// from an image whose system has not changed, so `force` overrides it.
-fn is_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> CheckResult {
+fn check_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> CheckResult {
     let is_forced = target.options.skip == SkipPolicy::Never;
     match target.image_digest.zip(target.node_digest.as_deref()) {
         Some((image, node)) if image != node && policy == running.policy && !is_forced => fatal(
@@ -221,20 +221,20 @@ fn is_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> C
 /// boot with no network, and no watchdog would bring it back. [`SignedFiles::check`]
 /// rejects an image or a node without such a UKI.
 pub(super) fn kernel_arguments(target: &Target<'_>) -> CheckResult {
-    let of_image = || {
+    let image_arguments = || {
         let files = Layout::read(&target.image_root.join(DIRECTORY)).ok()?;
         let uki = PeFile::open(&files.main_uki(UNASSIGNED)?.path).ok()?;
         Some(uki.text(COMMAND_LINE).unwrap_or_default())
     };
     // Not /proc/cmdline, which also has the arguments of add-ons. Those outlast an upgrade.
-    let of_node = || {
+    let node_arguments = || {
         let layout = SystemdBoot::new(&target.node_root).layout().ok()?;
         [Slot::Active, Slot::Passive]
             .into_iter()
             .find_map(|slot| running_uki(&target.node_root, &layout, slot))?
             .text(COMMAND_LINE)
     };
-    let Some((new, old)) = of_image().zip(of_node()) else {
+    let Some((new, old)) = image_arguments().zip(node_arguments()) else {
         return Ok(());
     };
     // Only the names are shown, because a value can be a secret.
@@ -300,7 +300,7 @@ fn choose_loader(running: &RunningSystem, files: Layout) -> Result<NewSystem, Re
     Ok(new)
 }
 
-fn has_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) -> CheckResult {
+fn check_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) -> CheckResult {
     let needed = systemd_boot::required_space(&running.layout, running.slot, &new.files) / 1024;
     let partition = target.node_root.join(systemd_boot::PARTITION);
     match target.container.kernel.file_system_size(&partition) {
@@ -312,7 +312,7 @@ fn has_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) -> C
                 needed.div_ceil(1024),
                 size.free / 1024
             ),
-            MAKE_ROOM,
+            NO_SPACE_REMEDY,
         ),
         _ => Ok(()),
     }

@@ -15,7 +15,7 @@ use super::checks::{CheckResult, fatal, overridable};
 use super::target::Target;
 
 /// The remedy for an image that does not fit.
-pub(super) const MAKE_ROOM: &str =
+pub(super) const NO_SPACE_REMEDY: &str =
     "Use a smaller image, or reinstall the node with a larger partition.";
 
 const RECOVERY_DEVICE: &str = "dev/disk/by-label/COS_RECOVERY";
@@ -52,7 +52,7 @@ pub(super) fn state_partition(target: &Target<'_>) -> CheckResult {
         target,
         "COS_STATE",
         free_space(target, &partition),
-        MAKE_ROOM,
+        NO_SPACE_REMEDY,
     )
 }
 

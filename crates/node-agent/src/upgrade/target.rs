@@ -21,7 +21,7 @@ use crate::rollback;
 use crate::trusted_boot;
 
 /// Records the last image that was written to the active slot. /run is empty after each boot.
-pub(super) const WRITTEN_RECORD: &str = "run/kairos-upgrade-written";
+pub(super) const WRITTEN_IMAGE_FILE: &str = "run/kairos-upgrade-written";
 
 /// Whether the running system was installed from the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,14 +66,14 @@ impl<'a> Target<'a> {
         }
         let image = Release::read(&image_root)?;
         let node = Release::read(&node_root)?;
-        let [of_image, of_node] = [&image, &node].map(|release| {
+        let [image_version, node_version] = [&image, &node].map(|release| {
             release
                 .full_version()
                 .unwrap_or_else(|| "version unknown".to_owned())
         });
         let commands = &container.commands;
         commands.log(&format!(
-            "image: {of_image}; node: {of_node}, booted {}",
+            "image: {image_version}; node: {node_version}, booted {}",
             boot.state
         ));
         Ok(Self {
@@ -183,7 +183,7 @@ impl<'a> Target<'a> {
 
     /// Returns the record of the image that an upgrade has written in this boot.
     pub(super) fn written_record(&self) -> Option<String> {
-        let record = fs::read_to_string(self.node_root.join(WRITTEN_RECORD)).ok()?;
+        let record = fs::read_to_string(self.node_root.join(WRITTEN_IMAGE_FILE)).ok()?;
         Some(record.trim_end_matches('\n').to_owned()).filter(|record| !record.is_empty())
     }
 
@@ -224,7 +224,7 @@ impl<'a> Target<'a> {
     /// the rollback would reject its Kubernetes. Detecting this requires debugfs in the image.
     pub(super) fn rollback_advice(&self) -> Option<String> {
         let is_rejected = rollback::has_datastore(&self.node_root, self.role().ok()?)
-            && rollback::keeps_kubernetes_minor(&self.node, &self.image).is_err();
+            && rollback::check_kubernetes_minor(&self.node, &self.image).is_err();
         if self.boot.state != BootState::Active || self.was_moved_to_passive() || is_rejected {
             return None;
         }

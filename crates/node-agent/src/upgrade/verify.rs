@@ -8,7 +8,7 @@ use kairos_host::boot::BootState;
 use super::target::{Comparison, Target};
 use super::watchdog::{self, Network};
 use crate::container::Exit;
-use crate::control_plane::{self, Record};
+use crate::control_plane::{self, ComponentList};
 
 /// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
 /// minimum of `verifyTimeoutSeconds` is longer.
@@ -73,10 +73,11 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         control_plane::timeout_seconds(target.container)?
     };
     let node = &target.node_root;
-    let warning = match control_plane::wait(target.container, node, Record::Upgrade, seconds) {
+    let warning = match control_plane::wait(target.container, node, ComponentList::Upgrade, seconds)
+    {
         Ok(missing) if missing.is_empty() => None,
         Ok(missing) => {
-            let cause = control_plane::not_back(new, &missing);
+            let cause = control_plane::describe_missing(new, &missing);
             if !is_allowed {
                 let next_step = format!(
                     "Find the cause in the node's logs, correct it, and retry. If this is \
@@ -87,7 +88,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
             }
             Some(cause)
         }
-        Err(error) => Some(control_plane::not_checked(&error)),
+        Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
     if !wait_for_network(target) {
         let cause = format!(

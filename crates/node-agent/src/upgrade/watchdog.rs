@@ -18,7 +18,7 @@ pub const SCRIPT: &str = include_str!("watchdog.sh");
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
 const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
 /// The directory for state that the watchdog and the upgrade share across reboots.
-const NOTES: &str = "usr/local/.kairos/upgrade-watchdog";
+const STATE_DIRECTORY: &str = "usr/local/.kairos/upgrade-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/upgrade-watchdog/network";
 /// Maximum number of characters from a file of the node in a message.
@@ -99,7 +99,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
     };
     let version = target.node.full_version();
     let version = version.as_deref().unwrap_or("its previous image");
-    let notes = node.join(NOTES);
+    let notes = node.join(STATE_DIRECTORY);
     // This file is only used in a message.
     drop(
         fs::create_dir_all(&notes)
@@ -116,7 +116,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
 /// Stops the watchdog of an earlier upgrade, if any, and removes its state files.
 pub(super) fn disarm(target: &Target<'_>) {
     drop(fs::remove_file(target.node_root.join(CONFIG)));
-    drop(fs::remove_dir_all(target.node_root.join(NOTES)));
+    drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
 }
 
 /// initramfs is the only Kairos stage that runs before systemd reads its units.

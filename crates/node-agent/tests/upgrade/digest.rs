@@ -3,8 +3,8 @@
 
 use crate::test_node::{INSTALLS, TestNode, read};
 
-const OF_NODE: &str = "host/etc/kairos-image-digest";
-const OF_IMAGE: &str = "image/etc/kairos-image-digest";
+const NODE_DIGEST: &str = "host/etc/kairos-image-digest";
+const IMAGE_DIGEST: &str = "image/etc/kairos-image-digest";
 
 /// Returns a node that has the version of the image, whose digest is `sha256:new`.
 fn same_version(node_digest: Option<&str>) -> TestNode {
@@ -12,7 +12,7 @@ fn same_version(node_digest: Option<&str>) -> TestNode {
     node.variables.push(("IMAGE_DIGEST", "sha256:new".into()));
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
     if let Some(digest) = node_digest {
-        node.write(OF_NODE, digest);
+        node.write(NODE_DIGEST, digest);
     }
     node
 }
@@ -60,7 +60,7 @@ fn the_new_system_records_the_digest_of_its_image_and_no_other() {
     let mut node = same_version(Some("sha256:old"));
     let agent = "#!/bin/sh\ncat $IMAGE_ROOT/etc/kairos-image-digest > $FAKE/installed\n";
     node.fake_command("kairos-agent", &format!("{agent}{INSTALLS}"));
-    node.write(OF_IMAGE, "sha256:base");
+    node.write(IMAGE_DIGEST, "sha256:base");
     assert_eq!(node.run(&["run", "recheck", "--"]).status, 0);
     assert_eq!(read(&node.path("fake/installed")), "sha256:new\n");
     // The image was imported from a file.
@@ -132,7 +132,7 @@ fn a_lower_version_is_installed_only_on_request() {
 #[test]
 fn the_recovery_system_gets_only_the_image_that_the_node_runs_and_boots_next() {
     for (file, content) in [
-        (OF_NODE, "sha256:old"),
+        (NODE_DIGEST, "sha256:old"),
         ("host/proc/cmdline", "root=LABEL=COS_PASSIVE"),
         ("host/oem/grubenv", "next_entry=fallback\n"),
     ] {

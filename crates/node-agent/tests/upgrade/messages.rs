@@ -11,7 +11,7 @@ use crate::{rollback, space, trusted_boot};
 
 const PREFLIGHT: &[&str] = &["preflight", "active"];
 const APPLY: &[&str] = &["run", "active", "--"];
-const NOTES: &str = "host/usr/local/.kairos/upgrade-watchdog";
+const STATE_DIRECTORY: &str = "host/usr/local/.kairos/upgrade-watchdog";
 
 /// A situation, the keys in the release files of the node and the image, and the node's role.
 #[rustfmt::skip]
@@ -84,16 +84,16 @@ const SITUATIONS: &[Situation] = &[
     }),
 ];
 
-fn of_releases(of_node: &str, of_image: &str, role: &str) -> String {
+fn preflight_message(node_keys: &str, image_keys: &str, role: &str) -> String {
     let mut node = TestNode::new();
-    for (root, keys) in [("host", of_node), ("image", of_image)] {
+    for (root, keys) in [("host", node_keys), ("image", image_keys)] {
         let keys = keys.replace(' ', "\nKAIROS_");
         node.write(
             &format!("{root}/etc/kairos-release"),
             &format!("KAIROS_{keys}\n"),
         );
     }
-    if of_image.starts_with("INIT_VERSION") {
+    if image_keys.starts_with("INIT_VERSION") {
         node.agent_help("--context-file value");
     }
     node.variables = vec![
@@ -107,7 +107,7 @@ fn of_releases(of_node: &str, of_image: &str, role: &str) -> String {
 fn every_failure_has_a_short_message() {
     let releases = RELEASES
         .iter()
-        .map(|(situation, node, image, role)| (*situation, of_releases(node, image, role)));
+        .map(|(situation, node, image, role)| (*situation, preflight_message(node, image, role)));
     let others = SITUATIONS.iter().map(|(situation, step, bring_about)| {
         let node = TestNode::new();
         bring_about(&node);

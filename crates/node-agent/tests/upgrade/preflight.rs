@@ -266,7 +266,7 @@ fn an_image_that_fits_into_the_free_space_continues() {
 
 #[test]
 fn images_for_another_kind_of_node_fail_it_unless_that_is_allowed() {
-    for (of_image, of_node, code, is_overridable) in [
+    for (image_value, node_value, code, is_overridable) in [
         ("MODEL=generic", "MODEL=rpi4", "OtherModel", true),
         ("FIPS=false", "FIPS=true", "NoFips", true),
         (
@@ -277,8 +277,11 @@ fn images_for_another_kind_of_node_fail_it_unless_that_is_allowed() {
         ),
     ] {
         let node = TestNode::new();
-        node.write("image/etc/kairos-release", &format!("KAIROS_{of_image}\n"));
-        node.write("host/etc/kairos-release", &format!("KAIROS_{of_node}\n"));
+        node.write(
+            "image/etc/kairos-release",
+            &format!("KAIROS_{image_value}\n"),
+        );
+        node.write("host/etc/kairos-release", &format!("KAIROS_{node_value}\n"));
         for system in ["active", "recovery"] {
             let message = node.run(&["preflight", system]).termination;
             assert!(message.starts_with(&format!("{code}; ")), "{message}");
@@ -336,7 +339,7 @@ fn an_agent_that_compares_kairos_init_versions_needs_both() {
     let to_odd_image = "OlderImage; The image has no valid KAIROS_INIT_VERSION, which its \
         kairos-agent requires.\nnext step: Rebuild the image with a released kairos-init. To \
         upgrade anyway, add OlderImage to spec.allow.";
-    for (of_node, of_image, expected) in [
+    for (node_value, image_value, expected) in [
         ("", "v4.7.0", Some(from_old_node)),
         ("main", "v4.7.0", Some(from_old_node)),
         ("v4.4.0", "", Some(to_odd_image)),
@@ -344,7 +347,7 @@ fn an_agent_that_compares_kairos_init_versions_needs_both() {
         ("v0.5", "v4.7.0-2-gabc", None),
     ] {
         let node = TestNode::new();
-        for (root, version) in [("host", of_node), ("image", of_image)] {
+        for (root, version) in [("host", node_value), ("image", image_value)] {
             let release = format!("KAIROS_VERSION={root}\nKAIROS_INIT_VERSION={version}\n");
             node.write(&format!("{root}/etc/kairos-release"), &release);
         }

@@ -393,7 +393,7 @@ fn a_job_that_fails_halfway_leaves_the_running_system_to_boot_and_can_be_retried
 
 #[test]
 fn the_boot_loader_is_never_downgraded_and_the_entry_suits_it() {
-    for (of_node, of_image, expected, key) in [
+    for (node_loader, image_loader, expected, key) in [
         ("loader-257", "loader-256", "loader-257", "efi"),
         ("loader-257", "loader-259", "loader-259", "uki"),
         ("loader-259", "loader-257", "loader-259", "uki"),
@@ -402,10 +402,10 @@ fn the_boot_loader_is_never_downgraded_and_the_entry_suits_it() {
         ("loader-other-key", "loader-259", "loader-other-key", "uki"),
     ] {
         let node = Node::new();
-        node.put(LOADER, of_node);
-        node.put(NEW_LOADER, of_image);
+        node.put(LOADER, node_loader);
+        node.put(NEW_LOADER, image_loader);
         node.upgrade();
-        assert!(node.has(LOADER, expected), "{of_node} {of_image}");
+        assert!(node.has(LOADER, expected), "{node_loader} {image_loader}");
         let entry = read(&node.0.path("host/efi/loader/entries/active+3.conf"));
         assert!(
             entry.contains(&format!("\n{key} /EFI/kairos/active.efi")),

@@ -9,7 +9,7 @@ use crate::time::Seconds;
 use crate::world::World;
 
 /// Time that a Job or a CI runner works.
-const WORK: Seconds = 150;
+const WORK_DURATION: Seconds = 150;
 /// Time after which a container that does not work exits.
 const CRASH_AFTER: Seconds = 3;
 /// Its exit code.
@@ -37,7 +37,7 @@ impl World {
         };
         self.harm_on(replica, node) != Some(Harm::NoMount)
             && (app.storage != Some(Storage::Attached)
-                || app.claim(replica.ordinal).is_some_and(is_attached)
+                || app.pvc_name(replica.ordinal).is_some_and(is_attached)
                     && self.has_volume_engine(node))
     }
 
@@ -97,8 +97,8 @@ impl World {
                 .is_due(since + CRASH_AFTER)
                 .then(|| Exit::new(CRASHED, "it crashed"));
         }
-        let is_done =
-            self.apps.all[replica.app].owner.runs_to_completion() && self.is_due(since + WORK);
+        let is_done = self.apps.all[replica.app].owner.runs_to_completion()
+            && self.is_due(since + WORK_DURATION);
         is_done.then(|| Exit::new(0, ""))
     }
 }

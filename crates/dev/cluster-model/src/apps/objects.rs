@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::machines::CONTROL_PLANE;
 use crate::state::app::{
-    App, Function, Limit, Owner, Pdb, Placement, Replica, Storage, UnhealthyPods,
+    App, Function, Owner, Pdb, PdbLimit, Placement, Replica, Storage, UnhealthyPods,
 };
 use crate::store::Kind;
 
@@ -51,8 +51,8 @@ fn template(app: &App, ordinal: usize, revision: usize) -> Value {
         }
         Placement::Large => spec["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}}),
     }
-    if let Some(claim) = app.claim(ordinal) {
-        spec["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]);
+    if let Some(pvc) = app.pvc_name(ordinal) {
+        spec["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": pvc}}]);
     } else if app.storage.is_some() {
         spec["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
     }
@@ -103,15 +103,15 @@ pub(super) fn controller(app: &App, kind: Kind, revision: usize, replicas: usize
         owner["metadata"]["ownerReferences"] =
             owner_references(("apps/v1", "Deployment"), &app.name);
     }
-    if kind == Kind::StatefulSet && app.claim(0).is_some() {
+    if kind == Kind::StatefulSet && app.pvc_name(0).is_some() {
         owner["spec"]["template"]["spec"]["volumes"] = json!([]);
         owner["spec"]["volumeClaimTemplates"] =
-            json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
+            json!([{"metadata": {"name": "data"}, "spec": pvc_spec()}]);
     }
     owner
 }
 
-fn claim_spec() -> Value {
+fn pvc_spec() -> Value {
     json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
 }
 
@@ -119,7 +119,7 @@ fn claim_spec() -> Value {
 pub(super) fn volumes(app: &App) -> Vec<(Kind, Value)> {
     let mut objects = Vec::new();
     for ordinal in 0..app.ordinals() {
-        let Some(name) = app.claim(ordinal) else {
+        let Some(name) = app.pvc_name(ordinal) else {
             break;
         };
         let on_node = json!({"key": HOSTNAME, "operator": "In", "values": [app.nodes[ordinal]]});
@@ -137,12 +137,12 @@ pub(super) fn volumes(app: &App) -> Vec<(Kind, Value)> {
         let volume = json!({
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec,
         });
-        let mut claim = object("v1", Kind::PersistentVolumeClaim, app.namespace, &name);
-        claim["spec"] = claim_spec();
-        claim["spec"]["volumeName"] = json!(name);
+        let mut pvc = object("v1", Kind::PersistentVolumeClaim, app.namespace, &name);
+        pvc["spec"] = pvc_spec();
+        pvc["spec"]["volumeName"] = json!(name);
         objects.extend([
             (Kind::PersistentVolume, volume),
-            (Kind::PersistentVolumeClaim, claim),
+            (Kind::PersistentVolumeClaim, pvc),
         ]);
     }
     objects
@@ -156,29 +156,29 @@ pub(super) fn attachment(volume: &str, node: &str) -> Value {
     })
 }
 
-pub(super) fn budget(budget: &Pdb, apps: &[App]) -> Value {
-    let first = &apps[budget.apps[0]];
-    let names: Vec<&String> = budget.apps.iter().map(|&app| &apps[app].name).collect();
+pub(super) fn pdb(pdb: &Pdb, apps: &[App]) -> Value {
+    let first = &apps[pdb.apps[0]];
+    let names: Vec<&String> = pdb.apps.iter().map(|&app| &apps[app].name).collect();
     let mut object = object(
         "policy/v1",
         Kind::PodDisruptionBudget,
         first.namespace,
-        &budget.name,
+        &pdb.name,
     );
-    object["spec"] = match budget.limit {
-        Limit::MaxUnavailable(count) => json!({"maxUnavailable": count}),
-        Limit::MinAvailable(count) => json!({"minAvailable": count}),
-        Limit::MinPercent(percent) => json!({"minAvailable": format!("{percent}%")}),
+    object["spec"] = match pdb.limit {
+        PdbLimit::MaxUnavailable(count) => json!({"maxUnavailable": count}),
+        PdbLimit::MinAvailable(count) => json!({"minAvailable": count}),
+        PdbLimit::MinPercent(percent) => json!({"minAvailable": format!("{percent}%")}),
     };
     if first.unhealthy_pods == UnhealthyPods::AlwaysAllow {
         object["spec"]["unhealthyPodEvictionPolicy"] = json!(first.unhealthy_pods);
     }
     let selector = &mut object["spec"]["selector"];
     selector["matchExpressions"] = json!([{"key": "app", "operator": "In", "values": names}]);
-    if let Some(role) = budget.role {
+    if let Some(role) = pdb.role {
         selector["matchLabels"] = json!({"role": role});
     }
-    if let Some(kind) = budget.owner {
+    if let Some(kind) = pdb.owner {
         object["metadata"]["ownerReferences"] = owner_references(kind, &first.name);
     }
     object

@@ -117,7 +117,7 @@ impl World {
             .flat_map(|app| self.members(app))
             .filter(|member| !member.is_finished() && !member.node().is_empty())
             .filter_map(|member| {
-                let volume = self.apps.all[member.replica.app].claim(member.replica.ordinal)?;
+                let volume = self.apps.all[member.replica.app].pvc_name(member.replica.ordinal)?;
                 Some((volume, member.node().to_owned()))
             })
             .collect();

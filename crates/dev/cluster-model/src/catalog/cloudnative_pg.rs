@@ -12,7 +12,7 @@
 use serde_json::json;
 
 use crate::apps::Member;
-use crate::state::app::{CustomKind, Function, Limit, Pdb, Replica};
+use crate::state::app::{CustomKind, Function, Pdb, PdbLimit, Replica};
 use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::{Actor, World};
@@ -31,7 +31,7 @@ impl World {
     }
 
     pub(super) fn run_cloudnative_pg(&mut self) -> Vec<Pdb> {
-        let mut budgets = Vec::new();
+        let mut pdbs = Vec::new();
         for app in self.apps_with(Function::Postgres) {
             let members = self.members(app);
             if let Some(next) = self.next_primary(app, &members) {
@@ -57,17 +57,17 @@ impl World {
             let instances = self.apps.scales[app].replicas;
             for (role, kept) in [("primary", 1), ("replica", instances.saturating_sub(2))] {
                 if kept > 0 {
-                    budgets.push(Pdb {
+                    pdbs.push(Pdb {
                         name: format!("{}-{role}", self.apps.all[app].name),
                         apps: vec![app],
                         role: Some(role),
-                        limit: Limit::MinAvailable(kept),
+                        limit: PdbLimit::MinAvailable(kept),
                         owner: Some(CLUSTER),
                     });
                 }
             }
         }
-        budgets
+        pdbs
     }
 
     fn next_primary<'a>(&self, app: usize, members: &'a [Member]) -> Option<&'a Member> {

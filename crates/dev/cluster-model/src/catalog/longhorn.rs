@@ -12,7 +12,7 @@
 
 use serde_json::{Value, json};
 
-use crate::state::app::{App, Function, Limit, Owner, Pdb, Placement, Storage};
+use crate::state::app::{App, Function, Owner, Pdb, PdbLimit, Placement, Storage};
 use crate::store::Kind;
 use crate::world::World;
 
@@ -79,7 +79,7 @@ impl World {
             .all
             .iter()
             .filter(|app| app.storage == Some(Storage::Attached))
-            .flat_map(|app| (0..app.ordinals()).filter_map(|ordinal| app.claim(ordinal)))
+            .flat_map(|app| (0..app.ordinals()).filter_map(|ordinal| app.pvc_name(ordinal)))
             .enumerate()
             .map(|(index, volume)| (volume, replicas(index)))
             .collect()
@@ -118,11 +118,7 @@ impl World {
             |&manager: &usize| self.has_recovered(manager) && !self.is_cordoned(self.home(manager));
         let is_protected = |&manager: &usize| {
             let node = self.home(manager);
-            let has_budget = self
-                .apps
-                .budgets
-                .iter()
-                .any(|budget| budget.apps == [manager]);
+            let has_pdb = self.apps.pdbs.iter().any(|pdb| pdb.apps == [manager]);
             let is_needed = self
                 .apps
                 .attachments
@@ -131,8 +127,7 @@ impl World {
                 || volumes
                     .iter()
                     .any(|(_, all)| all.contains(&manager) && !all.iter().any(is_safe));
-            self.serving_replicas(manager) > 0
-                && (!self.is_cordoned(node) || has_budget && is_needed)
+            self.serving_replicas(manager) > 0 && (!self.is_cordoned(node) || has_pdb && is_needed)
         };
         let mut protected = self.apps_with(Function::InstanceManager);
         protected.retain(is_protected);
@@ -141,7 +136,7 @@ impl World {
         }
         protected
             .into_iter()
-            .map(|app| self.budget_for(app, Limit::MinAvailable(1)))
+            .map(|app| self.pdb_for_app(app, PdbLimit::MinAvailable(1)))
             .collect()
     }
 }

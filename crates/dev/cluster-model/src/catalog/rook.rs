@@ -11,7 +11,7 @@
 
 use serde_json::{Value, json};
 
-use crate::state::app::{App, CustomKind, Function, Limit, Pdb, Placement};
+use crate::state::app::{App, CustomKind, Function, Pdb, PdbLimit, Placement};
 use crate::store::Kind;
 use crate::world::World;
 
@@ -73,24 +73,24 @@ impl World {
             let down = osds.iter().find(|&&osd| self.serving_replicas(osd) == 0);
             self.apps.draining_host = down.map(|&osd| self.home(osd));
         }
-        let budget = |name: &str, apps: &[usize], unavailable, owner| Pdb {
+        let pdb = |name: &str, apps: &[usize], unavailable, owner| Pdb {
             name: format!("rook-ceph-{name}"),
             apps: apps.to_vec(),
             role: None,
-            limit: Limit::MaxUnavailable(unavailable),
+            limit: PdbLimit::MaxUnavailable(unavailable),
             owner,
         };
         let spare_monitors = self.have_recovered(Function::Monitor).into();
-        let mut budgets = vec![budget("mon-pdb", &monitors, spare_monitors, None)];
+        let mut pdbs = vec![pdb("mon-pdb", &monitors, spare_monitors, None)];
         match self.apps.draining_host {
-            None => budgets.push(budget("osd", &osds, 1, Some(CLUSTER))),
+            None => pdbs.push(pdb("osd", &osds, 1, Some(CLUSTER))),
             Some(draining) => {
-                for of_host in osds.chunk_by(|&one, &next| self.home(one) == self.home(next)) {
-                    let host = self.home(of_host[0]);
+                for host_osds in osds.chunk_by(|&one, &next| self.home(one) == self.home(next)) {
+                    let host = self.home(host_osds[0]);
                     if host != draining {
-                        budgets.push(budget(
+                        pdbs.push(pdb(
                             &format!("osd-host-{host}"),
-                            of_host,
+                            host_osds,
                             0,
                             Some(CLUSTER),
                         ));
@@ -98,6 +98,6 @@ impl World {
                 }
             }
         }
-        budgets
+        pdbs
     }
 }

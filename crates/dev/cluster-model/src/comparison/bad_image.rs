@@ -22,9 +22,9 @@ use crate::world::{Actor, World};
 /// The age up to which the controller uses the result of a health check.
 const HEALTH_CACHE: Seconds = 15;
 /// Time for which a Pod has to be broken before a failure, so that its node must be blamed.
-const EVIDENT: Seconds = 15;
+const MIN_BROKEN_TIME: Seconds = 15;
 /// The most nodes that fail at once for their Pods.
-const MAX_BLAMED: usize = 3;
+const MAX_FAILED_AT_ONCE: usize = 3;
 
 /// How plainly the API shows what a bad image does. The figures are reported for each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub struct BadImage {
     /// The upgrade has ended `Completed` with a broken workload.
     pub has_completed_broken: bool,
     /// The upgrade has stopped, and a node with a broken Pod is not `Failed`.
-    pub has_unblamed_node: bool,
+    pub has_missed_broken_node: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ enum Stage {
 /// says that a good image does.
 pub(super) fn run(
     cluster: &Cluster,
-    is_passable: bool,
+    good_image_completes: bool,
     controllers: Controllers,
 ) -> (Arc<Mutex<World>>, BadImage) {
     let world = cluster.world(cluster.defect);
@@ -89,8 +89,8 @@ pub(super) fn run(
         match (stage, end) {
             (Stage::BadImage, End::Completed) => spread.check_completion(world),
             (Stage::BadImage, _) => {
-                spread.check_blame(world, cluster, is_passable);
-                if is_passable {
+                spread.check_failed_nodes(world, cluster, good_image_completes);
+                if good_image_completes {
                     stage = world.request_fix(cluster);
                     return false;
                 }
@@ -102,8 +102,8 @@ pub(super) fn run(
                 return false;
             }
             (Stage::Fix, End::Completed) => {
-                if let Some(&app) = Damage::of(world, &Damage::default()).apps.first() {
-                    world.violate("G9 fix-leaves-damage", world.describe_shortfall(app));
+                if let Some(&app) = Damage::observe(world, &Damage::default()).apps.first() {
+                    world.violate("G9 fix-leaves-damage", world.describe_missing_pods(app));
                 }
             }
             (_, end) => {
@@ -134,7 +134,7 @@ struct Damage {
 }
 
 impl Damage {
-    fn of(world: &World, before: &Self) -> Self {
+    fn observe(world: &World, before: &Self) -> Self {
         let mut damage = Self {
             since: before.since,
             ..Self::default()
@@ -182,7 +182,7 @@ struct Spread {
     protected: BTreeSet<usize>,
     /// The applications that were short because of their user's rollout when a node was claimed,
     /// and have been since. To later nodes, their Pods were unready before the drain.
-    short_for_rollout: BTreeSet<usize>,
+    degraded_by_rollout: BTreeSet<usize>,
 }
 
 impl Spread {
@@ -190,16 +190,16 @@ impl Spread {
         if world.now == FIRST_OPERATION {
             self.protected = world
                 .apps
-                .budgets
+                .pdbs
                 .iter()
-                .filter(|budget| world.budget_status(budget).desired > 0)
-                .flat_map(|budget| budget.apps.clone())
+                .filter(|pdb| world.pdb_status(pdb).desired > 0)
+                .flat_map(|pdb| pdb.apps.clone())
                 .collect();
         }
         if world.now < FIRST_OPERATION || world.last_tick < world.now {
             return;
         }
-        let damage = Damage::of(world, &self.damage);
+        let damage = Damage::observe(world, &self.damage);
         self.check_claims(world, cluster, &damage);
         let booted = world
             .machines
@@ -247,12 +247,13 @@ impl Spread {
                 }
             }
         }
-        self.short_for_rollout.retain(|&app| world.is_short(app));
+        self.degraded_by_rollout
+            .retain(|&app| world.has_missing_pods(app));
         for node in &new {
             let down =
                 (0..world.apps.all.len()).filter(|&app| world.is_down_for_rollout(app, node));
-            self.short_for_rollout.extend(down);
-            self.short_for_rollout.extend(&self.damage.only_rolled);
+            self.degraded_by_rollout.extend(down);
+            self.degraded_by_rollout.extend(&self.damage.only_rolled);
         }
         self.claimed.extend(new);
     }
@@ -320,21 +321,26 @@ impl Spread {
 
     /// Checks that an upgrade that has stopped blames the nodes with broken Pods, and no node that
     /// is unchanged.
-    fn check_blame(&mut self, world: &mut World, cluster: &Cluster, is_passable: bool) {
+    fn check_failed_nodes(
+        &mut self,
+        world: &mut World,
+        cluster: &Cluster,
+        good_image_completes: bool,
+    ) {
         let failed = world.failed_nodes();
         let stopped_at = self.last_failure.unwrap_or(world.now);
         for ((app, host), since) in &self.damage.hosts {
             if failed.contains_key(host) {
                 continue;
             }
-            self.result.has_unblamed_node = true;
-            if failed.len() < MAX_BLAMED && since + EVIDENT <= stopped_at {
+            self.result.has_missed_broken_node = true;
+            if failed.len() < MAX_FAILED_AT_ONCE && since + MIN_BROKEN_TIME <= stopped_at {
                 let event = format!("{host} has not failed although a Pod fails there");
                 self.report_unless_checked(world, "G9 bad-image-not-blamed", *app, &event);
             }
         }
         // A drain may also time out as with a good image, behind a failed node, or for a device.
-        let may_be_blocked = !is_passable
+        let may_be_blocked = !good_image_completes
             || failed.keys().any(|node| world.machines[node].boot > 1)
             || self.result.kind == DefectKind::LostDevice;
         for (node, reason) in &failed {
@@ -366,14 +372,14 @@ impl Spread {
         } else if world.has_failing_pods(index) {
             Some(KnownLimit::FailedPods)
         } else {
-            let is_rolled =
-                self.short_for_rollout.contains(&index) || self.damage.only_rolled.contains(&index);
+            let is_rolled = self.degraded_by_rollout.contains(&index)
+                || self.damage.only_rolled.contains(&index);
             is_rolled.then_some(KnownLimit::ConcurrentRollout)
         }
     }
 
     fn report(&self, world: &mut World, class: &str, app: usize, event: &str) {
-        let explanation = format!("{event}, and {}", world.describe_shortfall(app));
+        let explanation = format!("{event}, and {}", world.describe_missing_pods(app));
         world.report(self.limit(world, app), class, &explanation);
     }
 
@@ -412,7 +418,7 @@ impl World {
         stage
     }
 
-    fn describe_shortfall(&self, app: usize) -> String {
+    fn describe_missing_pods(&self, app: usize) -> String {
         format!(
             "{} has {} of {} Pods",
             self.apps.all[app].name,

@@ -8,7 +8,7 @@ use crate::world::World;
 impl World {
     /// Returns the Pods that the bad image keeps from working, if their application is short.
     pub(super) fn broken_members(&self, app: usize) -> Vec<Member> {
-        if self.apps.all[app].harm.is_none() || !self.is_short(app) {
+        if self.apps.all[app].harm.is_none() || !self.has_missing_pods(app) {
             return Vec::new();
         }
         let mut members = self.members(app);
@@ -37,7 +37,7 @@ impl World {
     /// Reports whether an application has no serving Pod, and a Pod without a node.
     pub(super) fn is_down_without_node(&self, app: usize) -> bool {
         self.apps.scales[app].serving_since.is_none()
-            && self.is_short(app)
+            && self.has_missing_pods(app)
             && self
                 .members(app)
                 .iter()

@@ -4,7 +4,7 @@ use fastrand::Rng;
 
 use super::cluster::{Cluster, Defect, Fix, Timeouts};
 use crate::catalog::{Entry, Pods};
-use crate::state::app::{BrokenPods, Change, Limit, Placement, Shutdown, Startup, Storage};
+use crate::state::app::{BrokenPods, Change, PdbLimit, Placement, Shutdown, Startup, Storage};
 use crate::state::faults::{Loss, RequestFault};
 
 /// A little less than the number of writes with which the controllers upgrade an empty node.
@@ -123,7 +123,7 @@ impl Generator {
                 ..self.pods(2)
             }),
             1 => Entry::Job(Pods {
-                budget: self.one_in(3).then_some(Limit::MinAvailable(1)),
+                pdb: self.one_in(3).then_some(PdbLimit::MinAvailable(1)),
                 ..self.pods(1)
             }),
             2..=4 => {
@@ -205,18 +205,18 @@ impl Generator {
     fn replicated(&mut self) -> Pods {
         use Placement::{Anywhere, Large, OneNode, OnePerNode};
         let replicas = self.pick([1, 2, 2, 3, 3]);
-        let budget = match self.rng.u32(..20) {
-            0..=5 => Some(Limit::MaxUnavailable(1)),
-            6 | 7 => Some(Limit::MinAvailable(1)),
-            8 => Some(Limit::MinPercent(50)),
-            9 => Some(self.pick([Limit::MaxUnavailable(0), Limit::MinAvailable(2)])),
+        let pdb = match self.rng.u32(..20) {
+            0..=5 => Some(PdbLimit::MaxUnavailable(1)),
+            6 | 7 => Some(PdbLimit::MinAvailable(1)),
+            8 => Some(PdbLimit::MinPercent(50)),
+            9 => Some(self.pick([PdbLimit::MaxUnavailable(0), PdbLimit::MinAvailable(2)])),
             _ => None,
         };
         Pods {
             placement: self.pick([
                 Anywhere, Anywhere, Anywhere, Anywhere, OnePerNode, OnePerNode, OneNode, Large,
             ]),
-            budget,
+            pdb,
             ..self.pods(replicas)
         }
     }

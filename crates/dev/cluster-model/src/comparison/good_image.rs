@@ -18,7 +18,7 @@ use crate::time::Seconds;
 use crate::world::World;
 
 /// Time in which a node moves on after the last slow Pod has become Ready.
-const REACTION: Seconds = 60;
+const REACTION_TIME: Seconds = 60;
 
 pub(super) fn run(
     cluster: &Cluster,
@@ -96,7 +96,7 @@ impl World {
                 };
                 Some(self.start_of(replica, since)? + duration)
             })
-            .any(|ready_at| self.now < ready_at + REACTION)
+            .any(|ready_at| self.now < ready_at + REACTION_TIME)
     }
 
     fn check_availability(&mut self, reference: &Reference) {

@@ -38,7 +38,7 @@ impl KnownLimit {
         format!("limit {self}")
     }
 
-    pub(super) fn of_class(class: &str) -> Option<Self> {
+    pub(super) fn from_class(class: &str) -> Option<Self> {
         Self::VARIANTS
             .iter()
             .copied()
@@ -62,7 +62,7 @@ impl KnownLimit {
                     spread(app, hosts);
                 }
             }
-            Self::UnhealthyPodBudget if app.budget.is_some() => {
+            Self::UnhealthyPodBudget if app.pdb.is_some() => {
                 app.unhealthy_pods = UnhealthyPods::AlwaysAllow;
             }
             // The other remedies change the cluster or the upgrade.

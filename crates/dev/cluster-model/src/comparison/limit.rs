@@ -84,7 +84,7 @@ impl World {
     fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimit> {
         let app = &self.apps.all[index];
         if app.harm? == Harm::NoDevice
-            && app.budget.is_some()
+            && app.pdb.is_some()
             && cluster.concurrency.is_some()
             && self
                 .machines
@@ -96,7 +96,7 @@ impl World {
         let broken = self.broken_members(index);
         let is_held = broken.iter().any(|member| {
             self.has_drain_timed_out(member.node())
-                && !self.budgets_allow_eviction_of_replica(&member.pod)
+                && !self.pdbs_allow_eviction_of_replica(&member.pod)
         });
         if broken.is_empty() {
             None

@@ -16,7 +16,7 @@ use crate::world::{Actor, World};
 /// Interval at which kubectl repeats an eviction that a PDB has denied.
 const RETRY: Seconds = 5;
 /// Longer than any wait that ends.
-const PATIENCE: Seconds = 900;
+const MAX_WAIT: Seconds = 900;
 
 /// How far the reference gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(super) fn run(cluster: &Cluster) -> Reference {
 impl World {
     /// Lets time pass. Returns false if the condition does not come true.
     fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
-        (0..PATIENCE).any(|_| {
+        (0..MAX_WAIT).any(|_| {
             self.tick();
             let holds = self.api_up_since.is_some() && holds(self);
             self.now += 1;
@@ -78,7 +78,9 @@ impl World {
             world.machines[node].power == Power::On && is_ready(&world.node(node).unwrap())
         });
         self.set_cordon(node, was_cordoned);
-        if self.wait_until(|world| world.short_apps().is_empty() && world.is_storage_healthy()) {
+        if self.wait_until(|world| {
+            world.apps_with_missing_pods().is_empty() && world.is_storage_healthy()
+        }) {
             Ok(())
         } else {
             Err(Verdict::WorkloadMissing(node))
@@ -101,7 +103,7 @@ impl World {
                 .collect();
             if (world.now - started).is_multiple_of(RETRY) {
                 for pod in &left {
-                    if world.budget_allows_eviction(pod) {
+                    if world.pdb_allows_eviction(pod) {
                         world.delete_by_eviction(pod, None, Actor::Administrator);
                     }
                 }

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use crate::catalog::Pods;
 use crate::state::app::{Placement, Shutdown, Startup};
 
-const OF_CLUSTER: [fn(&mut Cluster); 11] = [
+const CLUSTER_STEPS: [fn(&mut Cluster); 11] = [
     |cluster| cluster.fault = None,
     |cluster| cluster.storage_recovery = None,
     |cluster| cluster.workers = cluster.workers.saturating_sub(1),
@@ -21,11 +21,11 @@ const OF_CLUSTER: [fn(&mut Cluster); 11] = [
     |cluster| cluster.health_checks = false,
 ];
 
-const OF_PODS: [fn(&mut Pods); 6] = [
+const POD_STEPS: [fn(&mut Pods); 6] = [
     |pods| pods.hosts.truncate((pods.hosts.len() - 1).max(1)),
     |pods| pods.placement = Placement::default(),
     |pods| pods.storage = None,
-    |pods| pods.budget = None,
+    |pods| pods.pdb = None,
     |pods| pods.startup = Startup::default(),
     |pods| pods.change = None,
 ];
@@ -44,11 +44,11 @@ impl Cluster {
         for index in 0..self.entries.len() {
             add(&|cluster| drop(cluster.entries.remove(index)));
         }
-        for step in OF_CLUSTER {
+        for step in CLUSTER_STEPS {
             add(&step);
         }
         for index in 0..self.entries.len() {
-            for step in OF_PODS {
+            for step in POD_STEPS {
                 add(&|cluster| cluster.entries[index].pods_mut().into_iter().for_each(step));
             }
         }

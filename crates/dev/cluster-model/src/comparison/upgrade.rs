@@ -72,7 +72,10 @@ impl World {
     /// Creates the upgrade when its time has come, and makes sure that it meets its fault.
     pub(super) fn request_upgrade(&mut self, cluster: &Cluster) {
         if self.now == FIRST_OPERATION {
-            assert!(self.short_apps().is_empty(), "{cluster} does not start");
+            assert!(
+                self.apps_with_missing_pods().is_empty(),
+                "{cluster} does not start"
+            );
             self.create_operation(Kind::NodeOpUpgrade, manifest(cluster, &self.apps.all));
             self.request_fault = cluster.fault;
         }

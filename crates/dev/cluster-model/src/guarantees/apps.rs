@@ -9,16 +9,16 @@ use crate::world::World;
 
 impl World {
     /// Reports whether an application that should keep running has fewer Pods than it asks for.
-    pub(crate) fn is_short(&self, index: usize) -> bool {
+    pub(crate) fn has_missing_pods(&self, index: usize) -> bool {
         let app = &self.apps.all[index];
         !app.owner.runs_to_completion()
             && app.startup != Startup::Never
             && self.serving_replicas(index) < self.apps.scales[index].replicas
     }
 
-    pub(crate) fn short_apps(&self) -> Vec<usize> {
+    pub(crate) fn apps_with_missing_pods(&self) -> Vec<usize> {
         (0..self.apps.all.len())
-            .filter(|&app| self.is_short(app))
+            .filter(|&app| self.has_missing_pods(app))
             .collect()
     }
 
@@ -26,7 +26,7 @@ impl World {
         for app in 0..self.apps.all.len() {
             let serves = self.serving_replicas(app) > 0;
             track(&mut self.apps.scales[app].serving_since, serves, self.now);
-            if !serves && self.now >= FIRST_OPERATION && self.is_short(app) {
+            if !serves && self.now >= FIRST_OPERATION && self.has_missing_pods(app) {
                 self.apps.outages.entry(app).or_insert(self.now);
             }
         }
@@ -53,12 +53,12 @@ impl World {
             let owner = self.apps.all[app].owner;
             let (here, elsewhere) = self.count_serving(&self.members(app), node);
             let is_exempt = owner == Owner::DaemonSet || owner.runs_to_completion();
-            if here > 0 && elsewhere > 0 && !is_exempt && !self.is_short(app) {
+            if here > 0 && elsewhere > 0 && !is_exempt && !self.has_missing_pods(app) {
                 self.apps.cut_off.push(app);
             }
         }
-        for budget in self.apps.budgets.clone() {
-            let status = self.budget_status(&budget);
+        for pdb in self.apps.pdbs.clone() {
+            let status = self.pdb_status(&pdb);
             let (here, elsewhere) = self.count_serving(&status.members, node);
             let can_wait = status.members.iter().any(|member| {
                 let state = &self.pods[member.pod.name()];
@@ -66,10 +66,8 @@ impl World {
                 member.is_active() && !state.is_ready && !place.is_empty() && place != node
             });
             if here > 0 && elsewhere < status.desired && can_wait {
-                let explanation = format!(
-                    "{node} reboots under {}, which is short already",
-                    budget.name
-                );
+                let explanation =
+                    format!("{node} reboots under {}, which is short already", pdb.name);
                 self.violate("G9 reboot-breaks-budget", explanation);
             }
         }

@@ -113,7 +113,7 @@ impl World {
             if is_exempt || reboots && (is_stuck || is_protected(&pod, &options)) {
                 continue;
             }
-            let is_held_in_vain = !shows_ready(&pod) && !self.budget_allows_eviction(&pod);
+            let is_held_in_vain = !shows_ready(&pod) && !self.pdb_allows_eviction(&pod);
             if reboots && (is_held_in_vain || !self.fits_elsewhere(&pod, node)) {
                 kept.push(pod.name().to_owned());
                 continue;
@@ -127,7 +127,7 @@ impl World {
         }
         self.history.work(operation, node).kept_pods = kept;
         if action == Action::Reboot {
-            self.check_budgets(node);
+            self.check_pdbs(node);
         }
     }
 

@@ -8,7 +8,9 @@ use super::{RESTORED, has_slot};
 use crate::disturbance::Disturbance;
 use crate::machines::NEW_NODE;
 use crate::scenario::{MAIN, NEW_IMAGE, Role};
-use crate::state::history::{Action, Cordon, Record, Work, entries, has_failed, is_terminal};
+use crate::state::history::{
+    Action, Cordon, OperationRecord, Work, entries, has_failed, is_terminal,
+};
 use crate::store::{Object, text};
 use crate::time::seconds;
 use crate::world::World;
@@ -40,7 +42,7 @@ pub(super) fn count(value: &Value, total: usize) -> Option<usize> {
     }
 }
 
-pub(super) fn concurrency(record: &Record) -> usize {
+pub(super) fn concurrency(record: &OperationRecord) -> usize {
     let default = if record.disrupts { 1 } else { usize::MAX };
     slots(&record.object["spec"], record.selected.len()).unwrap_or(default)
 }
@@ -56,7 +58,7 @@ pub(super) fn slots(spec: &Value, nodes: usize) -> Option<usize> {
 impl World {
     /// Reports whether the failures so far forbid starting another node.
     /// `counts` says whether a worker counts that has failed as not Ready before its command.
-    fn has_too_many_failures(&self, record: &Record, counts: fn(&Work) -> bool) -> bool {
+    fn has_too_many_failures(&self, record: &OperationRecord, counts: fn(&Work) -> bool) -> bool {
         let is_worker = |node: &str| self.machines[node].role == Role::Worker;
         let mut workers = 0;
         let mut control_plane = 0;
@@ -144,7 +146,7 @@ impl World {
         }
     }
 
-    fn check_order(&mut self, record: &Record, node: &str) {
+    fn check_order(&mut self, record: &OperationRecord, node: &str) {
         let attempt = self.history.requests[&record.request].nodes.get(node);
         let runs_harmful_image = self.machines[node].booted.image == NEW_IMAGE
             && self.apps.all.iter().any(|app| app.harm.is_some());

@@ -37,14 +37,14 @@ impl World {
         let (second, count) = &mut self.history.calls;
         *count = if *second == self.now { *count + 1 } else { 1 };
         *second = self.now;
-        let is_calm = *count < MAX_REQUESTS;
-        if !is_calm {
+        let is_within_limit = *count < MAX_REQUESTS;
+        if !is_within_limit {
             self.violate(
                 "G6 busy-loop",
                 "the controller sends requests without a pause",
             );
         }
-        is_calm
+        is_within_limit
     }
 
     /// Reports whether the scenario has ended, and makes the final checks if so.
@@ -187,8 +187,8 @@ impl World {
         let is_here = |pod: &Object| self.pods[pod.name()].node == node;
         self.profiles()
             .into_iter()
-            .filter_map(|profile| self.budget(profile))
-            .any(|budget| budget.pods.iter().any(is_here) && budget.pods.iter().any(is_locked_out))
+            .filter_map(|profile| self.pdb(profile))
+            .any(|pdb| pdb.pods.iter().any(is_here) && pdb.pods.iter().any(is_locked_out))
     }
 
     /// Compares a node's result with what happened to the machine.

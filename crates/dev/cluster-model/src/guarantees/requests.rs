@@ -4,7 +4,7 @@
 use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use serde_json::Value;
 
-use super::REACTION;
+use super::REACTION_TIME;
 use crate::state::faults::Fault;
 use crate::state::history::{has_failed, is_terminal};
 use crate::state::processes::Controller;
@@ -31,7 +31,7 @@ pub(super) fn matches_selector(spec: &Value, node: &Object) -> bool {
 impl World {
     /// Returns the time before which the nodeop-controller must know every edit.
     pub(super) fn known_until(&self) -> Seconds {
-        self.now.saturating_sub(REACTION + self.watch_lag())
+        self.now.saturating_sub(REACTION_TIME + self.watch_lag())
     }
 
     /// Tracks the time before which the upgrade-controller must have passed on every edit.
@@ -40,7 +40,7 @@ impl World {
             || self.has_fault(Fault::WritesFail)
             || self.has_fault(Fault::ResponseLost);
         let started = self.processes.last_start(Controller::Upgrade);
-        let delay = 2 * (REACTION + self.watch_lag());
+        let delay = 2 * (REACTION_TIME + self.watch_lag());
         let history = &mut self.history;
         if is_failing {
             history.relay_resumes_at = self.now + BACKOFF;
@@ -122,7 +122,7 @@ impl World {
                 .rfind(|(_, version)| !version.is_terminating());
             let has_ended = earlier.end.is_some_and(|end| {
                 earlier.edited_at < end.at
-                    && end.at.max(last_write.unwrap().0) + REACTION <= backed_up_at
+                    && end.at.max(last_write.unwrap().0) + REACTION_TIME <= backed_up_at
             });
             has_ended && object.label(RESTORED).is_some()
         });
@@ -175,14 +175,14 @@ impl World {
             .into_iter()
             .filter(|&profile| {
                 let pods = self.pods_of(profile);
-                !pods.iter().any(|pod| self.looks_unstable(pod, node))
+                !pods.iter().any(|pod| self.may_be_crash_looping(pod, node))
             })
             .map(|profile| (profile, self.serving(profile)))
             .collect();
         let has_daemon = self
             .pods_of(Profile::Daemon)
             .iter()
-            .filter(|pod| !self.looks_unstable(pod, node))
+            .filter(|pod| !self.may_be_crash_looping(pod, node))
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
         let degraded = self.degraded_by_lost_node();
         let request = self.history.operations[operation].request.clone();

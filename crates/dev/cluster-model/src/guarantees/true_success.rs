@@ -13,7 +13,7 @@ use crate::time::Seconds;
 use crate::world::World;
 
 /// Time for which a rebooted node still counts after its success.
-const WATCH: Seconds = 3600;
+const RECHECK_PERIOD: Seconds = 3600;
 
 /// Returns the version that a Node shows for its current boot.
 fn shown_version(node: &Object) -> &str {
@@ -94,7 +94,7 @@ impl World {
     /// Reports whether a node has been rebooted with success, and still counts.
     pub(super) fn is_watched(&self, request: &Request, node: &str) -> bool {
         request.nodes.get(node).is_some_and(|attempt| {
-            matches!(attempt.result, Some(NodeResult::Succeeded { at }) if request.renewed_at <= at && self.now < at + WATCH)
+            matches!(attempt.result, Some(NodeResult::Succeeded { at }) if request.renewed_at <= at && self.now < at + RECHECK_PERIOD)
                 && attempt.rebooted_at.is_some()
                 && !request.has_finished
                 && request.renewed_at <= attempt.claimed_at

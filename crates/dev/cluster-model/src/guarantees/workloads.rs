@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::REACTION;
+use super::REACTION_TIME;
 use crate::machines::{claimant, is_ready};
 use crate::state::machine::Power;
 use crate::state::workload::Profile;
@@ -23,12 +23,12 @@ impl World {
 
     /// Checks that the reboot of a drained node leaves each PDB the Pods that it requires, unless
     /// no wait could achieve that.
-    pub(super) fn check_budgets(&mut self, node: &str) {
+    pub(super) fn check_pdbs(&mut self, node: &str) {
         for profile in self.profiles() {
-            let Some(budget) = self.budget(profile) else {
+            let Some(pdb) = self.pdb(profile) else {
                 continue;
             };
-            let (here, elsewhere): (Vec<_>, Vec<_>) = budget
+            let (here, elsewhere): (Vec<_>, Vec<_>) = pdb
                 .pods
                 .iter()
                 .partition(|pod| self.pods[pod.name()].node == node);
@@ -37,17 +37,17 @@ impl World {
                 .filter(|pod| !self.fits_elsewhere(pod, node))
                 .count();
             // Only its operator knows when a custom resource can spare a Pod.
-            let can_hold = budget.expected >= immovable + budget.desired
+            let can_hold = pdb.expected >= immovable + pdb.desired
                 || profile == Profile::VolumeEngine && self.machines.len() > 1;
             let left = elsewhere
                 .iter()
                 .filter(|pod| shows_ready(pod) && !self.is_lost_in_reboot(pod))
                 .count();
-            if can_hold && left < budget.desired && here.iter().any(|pod| self.is_serving(pod)) {
+            if can_hold && left < pdb.desired && here.iter().any(|pod| self.is_serving(pod)) {
                 let explanation = format!(
                     "{node} reboots under {}, which then has {left} of {} required Pods",
                     profile.app(),
-                    budget.desired
+                    pdb.desired
                 );
                 self.violate("G9 reboot-breaks-budget", explanation);
             }
@@ -93,12 +93,12 @@ impl World {
         if !self.history.operations[operation].reboots() {
             return;
         }
-        let is_homeless = self
+        let has_no_other_node = self
             .machines
             .keys()
             .all(|other| other == node || !self.can_run_on(pod, other));
         // Nothing in a Pod shows that its template names the node.
-        if is_homeless && profile.budget().is_none() && !profile.bypasses_scheduler() {
+        if has_no_other_node && profile.pdb().is_none() && !profile.bypasses_scheduler() {
             let explanation = format!("{} has no PDB, and is down until the uncordon", pod.name());
             self.violate("G9 eviction-with-nowhere-to-go", explanation);
         }
@@ -123,7 +123,7 @@ impl World {
             && has_replicas
             && !attempt.degraded.contains(&profile)
             && self.fits_elsewhere(pod, node)
-            && self.now + REACTION < attempt.claimed_at + timeout
+            && self.now + REACTION_TIME < attempt.claimed_at + timeout
         {
             let explanation = format!("{} has no other Ready Pod", profile.app());
             self.violate("G9 last-ready-pod-evicted", explanation);
@@ -151,7 +151,7 @@ impl World {
     }
 
     /// Reports whether a Pod on this node cannot be told from one that is between two crashes.
-    pub(super) fn looks_unstable(&self, pod: &Object, node: &str) -> bool {
+    pub(super) fn may_be_crash_looping(&self, pod: &Object, node: &str) -> bool {
         let state = &self.pods[pod.name()];
         let ran_briefly = state.lost_run.is_some_and(|run| run.lasted < 600);
         let ready_since = seconds(&pod["status"]["conditions"][0]["lastTransitionTime"]);
@@ -188,7 +188,7 @@ impl World {
 
     /// Reports whether a Pod is serving, or whether nobody can know yet that it is not, because its
     /// machine has gone down by itself.
-    fn seems_back(&self, pod: &Object) -> bool {
+    fn appears_recovered(&self, pod: &Object) -> bool {
         let node = &self.pods[pod.name()].node;
         let is_down_by_itself = self.machines.get(node).is_some_and(|machine| {
             let is_rebooted = self
@@ -214,7 +214,10 @@ impl World {
                     .workload(profile)
                     .map_or(0, |workload| workload.nodes.len());
                 let pods = self.pods_of(profile);
-                pods.iter().filter(|pod| self.seems_back(pod)).count() < wanted.min(*needed)
+                pods.iter()
+                    .filter(|pod| self.appears_recovered(pod))
+                    .count()
+                    < wanted.min(*needed)
             });
         }
         self.history.requests = requests;

@@ -65,7 +65,7 @@ pub(crate) enum Storage {
 
 /// The limit of a PDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Limit {
+pub(crate) enum PdbLimit {
     MaxUnavailable(usize),
     MinAvailable(usize),
     MinPercent(usize),
@@ -152,7 +152,7 @@ pub(crate) struct App {
     pub(crate) placement: Placement,
     pub(crate) storage: Option<Storage>,
     /// The PDB that its user has written.
-    pub(crate) budget: Option<Limit>,
+    pub(crate) pdb: Option<PdbLimit>,
     pub(crate) unhealthy_pods: UnhealthyPods,
     pub(crate) startup: Startup,
     pub(crate) change: Option<Change>,
@@ -179,7 +179,7 @@ pub(crate) enum Harm {
 
 impl App {
     /// Returns the name of a replica's claim, which is also that of its volume.
-    pub(crate) fn claim(&self, ordinal: usize) -> Option<String> {
+    pub(crate) fn pvc_name(&self, ordinal: usize) -> Option<String> {
         match self.storage? {
             Storage::EmptyDir => None,
             _ => Some(format!("data-{}-{ordinal}", self.name)),
@@ -221,7 +221,7 @@ pub(crate) struct Pdb {
     pub(crate) apps: Vec<usize>,
     /// The value of the label `role` that those Pods must have.
     pub(crate) role: Option<&'static str>,
-    pub(crate) limit: Limit,
+    pub(crate) limit: PdbLimit,
     pub(crate) owner: Option<CustomKind>,
 }
 
@@ -259,7 +259,7 @@ pub(crate) struct Apps {
     pub(crate) all: Vec<App>,
     /// In the same order.
     pub(crate) scales: Vec<Scale>,
-    pub(crate) budgets: Vec<Pdb>,
+    pub(crate) pdbs: Vec<Pdb>,
     /// The node to which each volume is attached.
     pub(crate) attachments: BTreeMap<String, String>,
     /// The number of large Pods that fit on a node.

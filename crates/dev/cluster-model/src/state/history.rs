@@ -60,7 +60,7 @@ pub(crate) struct Work {
 
 /// What is known about one NodeOp, also after its deletion.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
+pub(crate) struct OperationRecord {
     pub(crate) object: Object,
     pub(crate) spec: NodeOpSpec,
     /// The name of the object that the user has written: its own, or that of its upgrade.
@@ -85,7 +85,7 @@ pub(crate) struct Record {
     pub(crate) work: BTreeMap<String, Work>,
 }
 
-impl Record {
+impl OperationRecord {
     pub(crate) fn entry(&self, node: &str) -> &Value {
         &self.object["status"]["nodeStatuses"][node]
     }
@@ -140,7 +140,7 @@ pub(crate) struct History {
     /// The transitions that any node of any operation has made.
     pub(crate) transitions: BTreeSet<Transition>,
     /// By UID.
-    pub(crate) operations: BTreeMap<String, Record>,
+    pub(crate) operations: BTreeMap<String, OperationRecord>,
     /// By name.
     pub(crate) requests: BTreeMap<String, Request>,
     pub(crate) nodes: BTreeMap<String, NodeRecord>,

@@ -101,7 +101,7 @@ impl Profile {
     }
 
     /// Returns the spec of its PDB, if it has one.
-    pub(crate) fn budget(self) -> Option<Value> {
+    pub(crate) fn pdb(self) -> Option<Value> {
         let mut spec = match self {
             Self::Web | Self::Dns | Self::Ledger | Self::Queue | Self::Cache | Self::Broken => {
                 json!({"maxUnavailable": 1})

@@ -115,19 +115,19 @@ fn local_volume(name: &str, node: &str) -> [(Kind, Value); 2] {
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
         },
     });
-    let claim = json!({
+    let pvc = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": NAMESPACE},
         "spec": {"volumeName": name}, "status": {"phase": "Bound"},
     });
     [
         (Kind::PersistentVolume, volume),
-        (Kind::PersistentVolumeClaim, claim),
+        (Kind::PersistentVolumeClaim, pvc),
     ]
 }
 
 /// Returns the PDB of a workload, if it has one.
-pub(super) fn budget(profile: Profile) -> Option<Value> {
+pub(super) fn pdb(profile: Profile) -> Option<Value> {
     let kind = Kind::PodDisruptionBudget;
-    Some(object("policy/v1", kind, profile, &profile.budget()?))
+    Some(object("policy/v1", kind, profile, &profile.pdb()?))
 }

@@ -89,7 +89,7 @@ pub(crate) fn counts(comparisons: &[Comparison]) -> String {
     );
     row(
         "stop, but a node with a broken Pod is not Failed",
-        &|_, bad| bad.has_unblamed_node,
+        &|_, bad| bad.has_missed_broken_node,
     );
 
     text.push_str("Violations and limits:\n");

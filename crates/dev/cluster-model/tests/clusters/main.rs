@@ -89,7 +89,7 @@ fn failures<'a>(
     results: impl Iterator<Item = (&'a Case, &'a Comparison)>,
 ) -> Vec<&'a Counterexample> {
     let mut failures = Vec::new();
-    let mut of_new_seeds = Vec::new();
+    let mut new_seed_findings = Vec::new();
     for (case, comparison) in results {
         let (coincidences, others): (Vec<_>, Vec<_>) = comparison
             .counterexamples
@@ -107,16 +107,16 @@ fn failures<'a>(
                         .filter(|found| !classes.contains(&found.class)),
                 );
             }
-            Expected::Rare => of_new_seeds.push(coincidences),
+            Expected::Rare => new_seed_findings.push(coincidences),
         }
     }
-    let tolerated = (of_new_seeds.len() * COINCIDENCES_PER_1000).div_ceil(1000);
-    let affected = of_new_seeds
+    let tolerated = (new_seed_findings.len() * COINCIDENCES_PER_1000).div_ceil(1000);
+    let affected = new_seed_findings
         .iter()
         .filter(|findings| !findings.is_empty())
         .count();
     println!("{affected} new seeds may have met a coincidence, and {tolerated} are tolerated.");
-    for found in of_new_seeds.into_iter().flatten() {
+    for found in new_seed_findings.into_iter().flatten() {
         println!("[{}] {}", found.class, found.cluster);
         failures.extend((affected > tolerated).then_some(found));
     }

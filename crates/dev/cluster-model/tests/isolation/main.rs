@@ -200,13 +200,13 @@ async fn a_node_op_completes_among_hostile_objects() {
         let mut pod = object("v1", "Pod", &json!({"nodeName": "worker"}));
         pod["status"] = json!({"phase": "Running"});
         store::create(store, "/api/v1/namespaces/shop/pods", pod);
-        let budget = object(
+        let pdb = object(
             "policy/v1",
             "PodDisruptionBudget",
             &json!({"minAvailable": 0}),
         );
-        let budgets = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets";
-        store::create(store, budgets, budget);
+        let pdbs = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets";
+        store::create(store, pdbs, pdb);
         let spec = json!({
             "command": ["true"], "nodeSelector": {"matchLabels": {"pool": "shop"}},
             "cordon": true,

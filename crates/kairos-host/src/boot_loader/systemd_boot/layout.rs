@@ -163,9 +163,9 @@ impl Layout {
     }
 
     fn default_entry(&self) -> Option<&Entry> {
-        let of_variable = self.default.as_ref().map(|variable| &*variable.value);
+        let efi_variable = self.default.as_ref().map(|variable| &*variable.value);
         let defaults = [
-            of_variable,
+            efi_variable,
             entry::value(&self.config, "default"),
             Some("*"),
         ];

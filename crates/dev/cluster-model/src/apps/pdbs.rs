@@ -4,12 +4,12 @@
 use serde_json::json;
 
 use super::{Member, objects};
-use crate::state::app::{Limit, Pdb, UnhealthyPods};
+use crate::state::app::{Pdb, PdbLimit, UnhealthyPods};
 use crate::store::{Kind, Object};
 use crate::world::World;
 
 /// The status of a PDB.
-pub(crate) struct Status {
+pub(crate) struct PdbStatus {
     pub(crate) members: Vec<Member>,
     expected: usize,
     pub(crate) desired: usize,
@@ -18,7 +18,7 @@ pub(crate) struct Status {
 
 impl World {
     /// Returns a PDB for all Pods of one application.
-    pub(crate) fn budget_for(&self, app: usize, limit: Limit) -> Pdb {
+    pub(crate) fn pdb_for_app(&self, app: usize, limit: PdbLimit) -> Pdb {
         Pdb {
             name: self.apps.all[app].name.clone(),
             apps: vec![app],
@@ -29,21 +29,21 @@ impl World {
     }
 
     /// Replaces all PDBs by those of the operators and those of the users.
-    pub(super) fn set_budgets(&mut self, mut budgets: Vec<Pdb>) {
+    pub(super) fn set_pdbs(&mut self, mut pdbs: Vec<Pdb>) {
         for (index, app) in self.apps.all.iter().enumerate() {
-            budgets.extend(app.budget.map(|limit| self.budget_for(index, limit)));
+            pdbs.extend(app.pdb.map(|limit| self.pdb_for_app(index, limit)));
         }
-        for old in std::mem::replace(&mut self.apps.budgets, budgets) {
-            if self.apps.budgets.iter().all(|new| new.name != old.name) {
+        for old in std::mem::replace(&mut self.apps.pdbs, pdbs) {
+            if self.apps.pdbs.iter().all(|new| new.name != old.name) {
                 self.discard(Kind::PodDisruptionBudget, &old.name);
             }
         }
-        self.publish_budgets();
+        self.publish_pdbs();
     }
 
-    pub(crate) fn publish_budgets(&mut self) {
-        for budget in self.apps.budgets.clone() {
-            let status = self.budget_status(&budget);
+    pub(crate) fn publish_pdbs(&mut self) {
+        for pdb in self.apps.pdbs.clone() {
+            let status = self.pdb_status(&pdb);
             let counters = [
                 ("expectedPods", status.expected),
                 ("desiredHealthy", status.desired),
@@ -53,13 +53,13 @@ impl World {
                     status.healthy.saturating_sub(status.desired),
                 ),
             ];
-            let known = self.store.get(Kind::PodDisruptionBudget, &budget.name);
+            let known = self.store.get(Kind::PodDisruptionBudget, &pdb.name);
             if known.is_none_or(|stored| {
                 counters
                     .iter()
                     .any(|&(name, count)| stored["status"][name] != count)
             }) {
-                let mut object = objects::budget(&budget, &self.apps.all);
+                let mut object = objects::pdb(&pdb, &self.apps.all);
                 for (name, count) in counters {
                     object["status"][name] = json!(count);
                 }
@@ -68,28 +68,28 @@ impl World {
         }
     }
 
-    pub(crate) fn budget_status(&self, budget: &Pdb) -> Status {
-        let members: Vec<Member> = budget
+    pub(crate) fn pdb_status(&self, pdb: &Pdb) -> PdbStatus {
+        let members: Vec<Member> = pdb
             .apps
             .iter()
             .flat_map(|&app| self.members(app))
-            .filter(|member| budget.role.is_none() || member.pod.label("role") == budget.role)
+            .filter(|member| pdb.role.is_none() || member.pod.label("role") == pdb.role)
             .collect();
-        let scale: usize = budget
+        let scale: usize = pdb
             .apps
             .iter()
             .map(|&app| self.apps.scales[app].replicas)
             .sum();
-        let (expected, desired) = match budget.limit {
-            Limit::MaxUnavailable(count) => (scale, scale.saturating_sub(count)),
-            Limit::MinAvailable(count) => (members.len(), count),
-            Limit::MinPercent(percent) => (scale, (scale * percent).div_ceil(100)),
+        let (expected, desired) = match pdb.limit {
+            PdbLimit::MaxUnavailable(count) => (scale, scale.saturating_sub(count)),
+            PdbLimit::MinAvailable(count) => (members.len(), count),
+            PdbLimit::MinPercent(percent) => (scale, (scale * percent).div_ceil(100)),
         };
         let healthy = members
             .iter()
             .filter(|member| member.is_available())
             .count();
-        Status {
+        PdbStatus {
             members,
             expected,
             desired,
@@ -98,7 +98,7 @@ impl World {
     }
 
     /// Decides as the Eviction API does.
-    pub(crate) fn budgets_allow_eviction_of_replica(&self, pod: &Object) -> bool {
+    pub(crate) fn pdbs_allow_eviction_of_replica(&self, pod: &Object) -> bool {
         let Some(replica) = self.pods[pod.name()].replica else {
             return true;
         };
@@ -107,14 +107,14 @@ impl World {
         {
             return true;
         }
-        let selects = |budget: &&Pdb| budget.apps.contains(&replica.app);
-        self.apps.budgets.iter().filter(selects).all(|budget| {
-            let Status {
+        let selects = |pdb: &&Pdb| pdb.apps.contains(&replica.app);
+        self.apps.pdbs.iter().filter(selects).all(|pdb| {
+            let PdbStatus {
                 members,
                 desired,
                 healthy,
                 ..
-            } = self.budget_status(budget);
+            } = self.pdb_status(pdb);
             members
                 .iter()
                 .filter(|member| member.pod.uid() == pod.uid() && member.is_running())
