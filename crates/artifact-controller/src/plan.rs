@@ -60,7 +60,7 @@ pub(crate) enum Source {
 pub(crate) struct Plan {
     /// The name of the `OSArtifact`.
     pub(crate) artifact: String,
-    /// Names that replace it in the names of files, by kind.
+    /// The names that replace the OSArtifact's name in file names, by kind of file.
     pub(crate) names: BTreeMap<String, String>,
     /// The output formats.
     pub(crate) formats: Vec<Format>,
@@ -90,7 +90,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Returns `true` if an image is built, and not only used.
+    /// Returns `true` if the build creates an image instead of starting from an existing one.
     pub(crate) fn builds_image(&self) -> bool {
         !matches!(self.source, Source::Image(_))
     }
@@ -139,7 +139,8 @@ impl Plan {
         }
     }
 
-    /// Returns `true` if the archived image has files that buildah has not put there.
+    /// Returns `true` if the step `pack-image` has to create the image archive, because buildah
+    /// does not build the image or files are added to it afterwards.
     pub(crate) fn needs_packing(&self) -> bool {
         self.archive.is_some()
             && (!self.builds_image() || self.has_changes() || self.pushes_signed_files())
@@ -199,9 +200,9 @@ impl Plan {
         self.files.rootfs_volume.as_ref().or(storage)
     }
 
-    /// Returns `true` if the step's errors may quote values from a Secret: buildah quotes the
-    /// instruction that failed. Redaction misses a value that was transformed, so the instruction
-    /// stays out of the status.
+    /// Returns `true` if the step's errors may quote values from a Secret, because buildah quotes
+    /// the instruction that failed. Redaction misses a value that the template has transformed, so
+    /// such an instruction must stay out of the status.
     pub(crate) fn may_quote_secrets(&self, step: StepName) -> bool {
         let dockerfile = self.dockerfile.as_ref();
         dockerfile.is_some_and(|dockerfile| dockerfile.template_values_from.is_some())
@@ -563,7 +564,8 @@ fn conversion(
             let word = || Some(text.trim().to_owned()).filter(|text| !text.contains('='));
             in_release_text(text, "KAIROS_VERSION").or_else(word)
         });
-        // kairos-init needs a semantic version. Any other word replaces it after the conversion.
+        // kairos-init needs a semantic version. If `kairosRelease` names any other version, the
+        // conversion uses the default, and the step `customize` overwrites it.
         options.version = from_release
             .filter(|version| is_version(version))
             .unwrap_or_else(|| settings.default_version.clone());
@@ -709,7 +711,7 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
     Ok(settings)
 }
 
-/// Returns the names in `nameOverride`, by the kind of files. Its fields have the same names.
+/// Returns the names in `nameOverride` by kind of file. Its fields are named after the kinds.
 fn name_overrides(spec: &OSArtifactSpec) -> BTreeMap<String, String> {
     let fields = serde_json::to_value(&spec.name_override).unwrap_or_default();
     fields

@@ -16,8 +16,8 @@ pub(crate) fn is_reference(text: &str) -> bool {
         && text.split('/').rev().skip(1).all(has_port_or_no_colon)
 }
 
-/// Returns `true` if a colon in a part before the last `/` only precedes a port. Tools would read
-/// `dir:/etc` as a local directory.
+/// Returns `true` if a part before the last `/` has no colon, or only one before a port. Other
+/// colons are rejected, because tools would read `dir:/etc` as a local directory.
 fn has_port_or_no_colon(part: &str) -> bool {
     part.ends_with(']')
         || part.rsplit_once(':').is_none_or(|(_, port)| {
@@ -25,8 +25,9 @@ fn has_port_or_no_colon(part: &str) -> bool {
         })
 }
 
-/// Returns the reference with its registry; Docker Hub if it names none. buildah would try to
-/// prompt for the registry and fail. AuroraBoot would misread the tag in `docker:27` or `dir:v1`.
+/// Returns the reference with its registry, which defaults to Docker Hub. Without a registry,
+/// buildah would try to prompt for one and fail, and AuroraBoot would misread the tag in
+/// `docker:27` or `dir:v1`.
 pub(crate) fn with_registry(text: &str) -> String {
     let is_registry =
         |first: &str| first.contains(['.', ':']) || first == "localhost" || first.starts_with('[');

@@ -80,7 +80,7 @@ pub(crate) fn pod_status(pod: &Value, phase: &str, done: usize, current: &Value)
     json!({"phase": phase, "initContainerStatuses": init, "containerStatuses": main})
 }
 
-/// Returns the time in this number of seconds.
+/// Returns the time that is this many seconds from now.
 pub(crate) fn at(seconds: i64) -> String {
     (Timestamp::now() + SignedDuration::from_secs(seconds)).to_string()
 }

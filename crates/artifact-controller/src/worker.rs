@@ -85,7 +85,8 @@ enum StepArgs {
 /// termination message, which the status of the OSArtifact shows.
 pub fn main() -> ExitCode {
     let step = StepArgs::parse();
-    // The sidecar has done its work then, and must not look like the cause of a failure.
+    // SIGTERM is the normal end of the cleanup sidecar. It exits with 0, so that it is not reported
+    // as the cause of a failure.
     let code = if matches!(step, StepArgs::CleanUp) {
         0
     } else {
@@ -113,8 +114,9 @@ pub fn main() -> ExitCode {
     code
 }
 
-/// The worker is PID 1 of its container, for which the kernel ignores signals without a handler.
-/// When it exits, the kernel kills the tools.
+/// Waits for SIGTERM, clears the scratch volumes, and exits. The worker needs this handler because
+/// it is PID 1 of its container, for which the kernel ignores unhandled signals. When the worker
+/// exits, the kernel kills the tools.
 fn exit_on_sigterm(code: i32) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {

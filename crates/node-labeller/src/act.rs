@@ -22,7 +22,7 @@ use crate::pod::{self, Mounts};
 pub(crate) enum Outcome {
     /// The next step can follow immediately.
     Advanced,
-    /// The next step follows an event, or the end of this time.
+    /// The next step follows a watch event, or this delay if there is one.
     Waiting(Option<Duration>),
     /// The Node has changed since it was read.
     Conflict,
@@ -105,7 +105,7 @@ fn explain_rejection(error: ApiError, namespace: &str) -> anyhow::Error {
 async fn delete_pod(context: &Context, node: &NodeId) -> Result<()> {
     let namespace = &context.settings.detect_namespace;
     let name = pod::name(&node.uid);
-    // The Pod only reads files, so it does no harm if it continues to run.
+    // Skip the grace period. The Pod only reads files, so it does no harm if it keeps running.
     let params = DeleteParams::default().grace_period(0);
     let requests = &context.requests;
     requests.delete::<Pod>(namespace, &name, None, params).await
@@ -138,8 +138,8 @@ async fn label(context: &Context, node: &Node, detected: &Detected) -> Result<Ou
     let id = NodeId::from_node(node);
     let requests = &context.requests;
     let mut patch = node::patch(node, detected, requests.now());
-    // The patch applies only to the resourceVersion that was read, so that no label is written
-    // after a switch to `kairos.io/managed=false`, or to another node of the same name.
+    // With this precondition, no label is written if the Node has meanwhile been labeled
+    // `kairos.io/managed=false`, or replaced by another Node of the same name.
     patch["metadata"]["resourceVersion"] = json!(node.metadata.resource_version);
     let action = format!("label node {}", id.name);
     let written = requests.merge_patch::<Node>(None, &id.name, &action, &patch);

@@ -20,7 +20,8 @@ pub(crate) const POD_TIMEOUT: Duration = Duration::from_mins(10);
 pub(crate) struct Observed {
     pub(crate) node: Node,
     pub(crate) detection: Option<Detection>,
-    /// The Pod of a running detection. `None` is authoritative, because no cache is involved.
+    /// The Pod of a running detection. It is read from the API server, so `None` during a running
+    /// detection means that the Pod is gone.
     pub(crate) pod: Option<Pod>,
     /// The wall-clock time, to compare with the record on the Node.
     pub(crate) now: Timestamp,
@@ -31,8 +32,8 @@ pub(crate) struct Observed {
 /// The next step of a detection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// No detection is needed now, so give up any place in the queue or slot. Has the time until
-    /// the next one, unless that depends on a change of the Node.
+    /// No detection is needed now, so leave the queue or release the slot. Contains the time until
+    /// the next detection, or `None` if only a change of the Node can make one necessary.
     Idle(Option<Duration>),
     /// Wait for a slot.
     Enqueue,
@@ -81,7 +82,8 @@ fn check_pod(pod: Option<&Pod>, mounts: Mounts, age: Duration) -> Action {
         return Action::Finish(Err("another client deleted the Pod".to_owned()));
     };
     match pod::report(pod) {
-        // With Trusted Boot, the kernel command line does not reveal the boot state.
+        // With Trusted Boot, the kernel command line does not reveal the boot state, so a second
+        // Pod reads the marker files.
         Some(Ok(values)) if mounts == Mounts::Basic && has_unknown_boot_state(&values) => {
             Action::StartPod(Mounts::WithMarkers)
         }

@@ -26,7 +26,8 @@ pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
         })
         .collect();
     if values.is_empty() {
-        // Only Kairos has this file. Without labels, the node would silently drop out of upgrades.
+        // Only Kairos has this file, so a node with an empty one is broken. Treating it as another
+        // system would remove its labels, and it would silently drop out of upgrades.
         ensure!(
             !host.exists(KAIROS_RELEASE),
             "failed to read /etc/kairos-release of the node: it has no KAIROS_ keys. Restore the \

@@ -65,7 +65,8 @@ impl Detection {
     fn holds_slot(&self) -> bool {
         match self {
             Self::Admitted => true,
-            // An unwritten result counts too, which limits the work that a crash loses.
+            // A result that is not yet on the Node keeps its slot, which limits how many results a
+            // crash can lose.
             Self::Running { since, .. } | Self::Finished { since, .. } => {
                 since.elapsed() < SLOT_TIMEOUT
             }

@@ -18,9 +18,10 @@ const MAX_LABEL_VALUE_LENGTH: usize = 63;
 
 /// Time after which the detection is repeated on a node that has not rebooted.
 const REPEAT_AFTER: SignedDuration = SignedDuration::from_hours(24);
-/// The same for a node that has lost its label.
+/// Time after which the detection is repeated on a Kairos node that has lost its label
+/// `kairos.io/managed`.
 const RELABEL_AFTER: SignedDuration = SignedDuration::from_mins(1);
-/// The same after the first failure. It doubles with each further one.
+/// Time after which a failed detection is retried. It doubles with each further failure.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -42,7 +43,8 @@ pub(crate) enum Due {
     Never,
 }
 
-/// The last detection, from which any process can determine which nodes need no new one.
+/// A node's last detection, stored in an annotation. From it, a new process can tell which nodes
+/// need no detection.
 #[derive(Serialize, Deserialize)]
 struct LastDetection {
     /// When the detection finished.
@@ -54,7 +56,7 @@ struct LastDetection {
     failures: u32,
 }
 
-/// Drops the largest parts of a Node, which are unused, because the controller caches all Nodes.
+/// Drops the unused `managedFields` to save memory, because the controller caches all Nodes.
 pub(crate) fn trim(node: &mut Node) {
     node.metadata.managed_fields = None;
 }
@@ -106,7 +108,7 @@ pub(crate) fn is_disabled(node: &Node) -> bool {
     value.is_some_and(|value| value == VALUE_FALSE)
 }
 
-/// Returns the record of a detection in the node's current boot.
+/// Returns the last detection, unless the node has rebooted since.
 fn last_detection(node: &Node) -> Option<LastDetection> {
     let text = node.annotations().get(ANNOTATION_DETECTED)?;
     let last: LastDetection = serde_json::from_str(text).ok()?;
@@ -123,8 +125,9 @@ pub(crate) fn boot_id(node: &Node) -> &str {
     system(node).map_or("", |system| &system.boot_id)
 }
 
-/// Returns the message about a failed detection. `own_architecture` is that of this controller, as
-/// Rust names it. Its image is only known to run there.
+/// Returns the message for a failed detection. `own_architecture` is the controller's architecture,
+/// as Rust names it. The detection image may not exist for other architectures, so the message for
+/// such a node suggests checking that.
 pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) -> String {
     let own = match own_architecture {
         "x86_64" => "amd64",
@@ -143,8 +146,9 @@ pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) 
     format!("The labels of this node were not updated: {cause}.{next_step}")
 }
 
-/// Returns the merge patch for a Node after a detection: the record, and exactly the labels and
-/// annotations with a value. After a failure, they stay as they are.
+/// Returns the merge patch for a Node after a detection. The patch records the detection, sets the
+/// labels and annotations that have a value, and removes the others. After a failure, it only
+/// records the detection.
 pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp) -> Value {
     let failures = failures(node);
     let last = LastDetection {

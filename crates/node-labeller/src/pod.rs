@@ -14,8 +14,9 @@ pub(crate) const SELECTOR: &str = "app.kubernetes.io/name=node-labeller-detect";
 /// Name of the container that reads the files.
 const CONTAINER: &str = "detect";
 
-/// Name, path and type of the hostPath volumes. Files in /etc may link to /usr/lib. A container in
-/// a virtual machine has a different kernel command line in its own /proc.
+/// Name, path and type of the hostPath volumes. /usr is mounted because files in /etc may link to
+/// /usr/lib. /proc/cmdline is mounted because a container that runs in a virtual machine sees a
+/// different kernel command line.
 const VOLUMES: [(&str, &str, &str); 3] = [
     ("etc", "/etc", "Directory"),
     ("usr", "/usr", "Directory"),

@@ -18,7 +18,7 @@ use crate::decide::{Observed, decide};
 use crate::detections::{Detection, NodeId};
 use crate::{node, pod};
 
-/// The watch event usually comes first.
+/// Requeue delay after a conflict. The watch event for the other change usually comes sooner.
 const AFTER_CONFLICT: Duration = Duration::from_secs(1);
 /// Longest interval between two sweeps, which send requests only if they have a Pod to delete.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,7 +72,8 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     }))
 }
 
-/// Reads an object from the API server. It uses a list, which needs no `get` permission.
+/// Returns the parameters that list one object by name. Unlike a get, a list needs no further RBAC
+/// permission.
 fn named(name: &str) -> ListParams {
     ListParams::default().fields(&format!("metadata.name={name}"))
 }
@@ -98,8 +99,8 @@ pub(crate) async fn run_sweeps(
     }
 }
 
-/// Cancels the detections of Nodes that were deleted or are no longer selected, because those are
-/// not reconciled. Also reassigns the slots of stuck Pods.
+/// Cancels the detections of Nodes that were deleted or are no longer selected, because such Nodes
+/// are not reconciled. Also reassigns the slots of stuck Pods.
 async fn sweep(context: &Context, nodes: &Store<Node>) {
     for id in context.detections.nodes() {
         let cached = nodes.get(&ObjectRef::new(&id.name));

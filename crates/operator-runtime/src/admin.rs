@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::metrics::Metrics;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Time for which scrapes share one response. A flood then costs one encoding in this time, and the
-/// memory of the few responses that are younger than [`CONNECTION_TIMEOUT`].
+/// How long scrapes share one response. During a flood of scrapes, the metrics are encoded once in
+/// this time, and only the few responses younger than [`CONNECTION_TIMEOUT`] take memory.
 const SCRAPE_CACHE_TTL: Duration = Duration::from_secs(2);
 /// Maximum number of open connections.
 const MAX_CONNECTIONS: usize = 128;
@@ -35,18 +35,21 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed `accept`, for example when the process has no file descriptor left.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What /readyz still waits for, such as caches. Leadership is not part of it: a standby is ready,
-/// so a rolling update continues, and the next leader has filled caches. Clones share the state.
+/// The conditions that /readyz still waits for, such as filled caches. Clones share the state.
+///
+/// Leadership is not one of the conditions. A standby has to be ready, or a rolling update would
+/// never continue.
 #[derive(Debug, Clone, Default)]
 pub struct Readiness(Arc<Mutex<BTreeSet<&'static str>>>);
 
 impl Readiness {
-    /// Adds something to wait for. Call it before the first `await`, or /readyz is ready too early.
+    /// Adds a condition to wait for. Call it before the first `await`, or /readyz is ready too
+    /// early.
     pub fn wait_for(&self, name: &'static str) {
         self.0.lock().insert(name);
     }
 
-    /// Records that this is reached, from now on.
+    /// Marks a condition as met, so that /readyz no longer waits for it.
     pub fn reached(&self, name: &'static str) {
         self.0.lock().remove(name);
     }

@@ -39,13 +39,13 @@ pub type Result<T, E = ApiError> = std::result::Result<T, E>;
 pub enum Creation<K> {
     /// The request has created this object.
     New(K),
-    /// This object has the name already. The caller must check who owns it.
+    /// An object with this name already exists. The caller must check who owns it.
     Exists(K),
     /// The request was rejected, or got no response.
     Failed(ApiError),
 }
 
-/// An object in a namespace, as most requests need it.
+/// The bounds that most requests need of a namespaced object.
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned
 {
@@ -119,17 +119,17 @@ impl Requests {
         (self.now)()
     }
 
-    /// Awaits a read until the deadline. `action` completes "failed to …" in the error.
+    /// Awaits a read request, with a timeout. `action` completes "failed to …" in the error.
     pub async fn read<T>(
         &self,
         action: &str,
         request: impl Future<Output = kube::Result<T>>,
     ) -> Result<T> {
-        // On the heap, or the future of each caller would contain the request once more.
+        // Boxed, because the caller's future would otherwise contain a second copy of the request.
         deadline(self.timeout, action, Box::pin(request)).await
     }
 
-    /// Makes a write if this replica still leads, and awaits it until the deadline.
+    /// Sends a write request, with a timeout. Fails if this replica is no longer the leader.
     pub async fn write<T>(
         &self,
         action: &str,
@@ -142,7 +142,7 @@ impl Requests {
         self.read(action, request).await
     }
 
-    /// Gets an object that has no namespace. Returns `None` if it does not exist.
+    /// Gets a cluster-scoped object. Returns `None` if it does not exist.
     pub async fn get<K>(&self, name: &str) -> Result<Option<K>>
     where
         K: Untrusted<DynamicType = (), Scope = ClusterResourceScope>,
@@ -230,7 +230,7 @@ impl Requests {
         self.clients.without_retry.clone()
     }
 
-    /// Creates an object. A name that is taken is an error.
+    /// Creates an object. Fails if an object with this name exists.
     pub async fn create_new<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<()> {
         let action = format!("create {}", describe(wanted));
         let request = untrusted::send(&self.clients.api, post(wanted, &self.post_params()));
@@ -256,8 +256,8 @@ impl Requests {
     pub async fn evict(&self, eviction: &Eviction) -> Result<()> {
         let namespace = eviction.metadata.namespace.as_deref().unwrap_or_default();
         let name = eviction.metadata.name.as_deref().unwrap_or_default();
-        // Not `Api::evict`: kube 5.0 sends the field as `delete_options`. The API server ignores
-        // it, and the UID and grace period with it.
+        // `Api::evict` of kube 5.0 misspells the field as `delete_options`, so the API server would
+        // ignore the UID precondition and the grace period.
         let body = json!(eviction).to_string().into_bytes();
         let options = eviction.delete_options.as_ref();
         let params = PostParams {
@@ -271,8 +271,8 @@ impl Requests {
             .await
     }
 
-    /// Creates `wanted` unless its name is taken. Fails if it is taken and the object cannot be
-    /// read.
+    /// Creates `wanted`, or returns the existing object with its name. Fails only if such an object
+    /// exists but cannot be read.
     pub async fn create<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<Creation<K>> {
         let namespace = wanted.namespace().unwrap_or_default();
         let name = wanted.name_any();
@@ -292,7 +292,6 @@ impl Requests {
         found.map(Creation::Exists).ok_or(taken)
     }
 
-    /// Returns the parameters of a creation.
     fn post_params(&self) -> PostParams {
         PostParams {
             dry_run: false,
@@ -315,7 +314,7 @@ impl Requests {
         flatten_messages(&mut after);
         let change = difference(&json!(object.status()), &after);
         let patch = Patch::Merge(json!({
-            // The API server answers 409 unless both are still the same.
+            // The API server responds with 409 if the UID or the resourceVersion has changed.
             "metadata": {"uid": object.uid(), "resourceVersion": object.resource_version()},
             "status": change.unwrap_or_else(|| json!({})),
         }));
@@ -365,8 +364,9 @@ impl Requests {
         unless_changed(self.write(&action, request).await).map(|_| ())
     }
 
-    /// Merges the patch that records in its annotations that an object has finished. A rejection,
-    /// as by an admission policy that is newer than the object, is only published as an Event.
+    /// Applies the patch that marks an object as finished in its annotations. If the API server
+    /// denies the patch, for example because of an admission policy that is newer than the object,
+    /// this publishes a Warning Event and succeeds.
     pub async fn record_end<K: Namespaced>(&self, object: &K, patch: &Value) -> Result<()> {
         let action = format!("annotate {}", describe(object));
         let namespace = object.namespace();

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 /// Delay after the first failure. It doubles with each further one.
 const MIN_DELAY: Duration = Duration::from_secs(1);
-/// Short for a controller, because a node may be cordoned while its operation backs off.
+/// The longest delay. It is shorter than usual, because a node may stay cordoned while its
+/// operation backs off.
 const MAX_DELAY: Duration = Duration::from_mins(1);
 /// Failures are forgotten after this time, so that deleted objects take no memory.
 const FORGET_AFTER: Duration = Duration::from_mins(10);

@@ -25,8 +25,8 @@ const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 pub struct Clients {
     /// For reads, and for writes that may be repeated: retries after 429, 503 and 504.
     pub api: Client,
-    /// For evictions, lease renewals and creations that must not be repeated, and for watches, as
-    /// they restart by themselves: sends each request once.
+    /// Sends each request only once. For evictions, Lease renewals and creations that must not be
+    /// repeated, and for watches, which restart by themselves.
     pub without_retry: Client,
 }
 
@@ -79,8 +79,8 @@ pub async fn configuration(
         // Like kubectl, use the service account in a Pod without a kubeconfig.
         None => Config::infer().await?,
     };
-    // kube adds the proxy of the environment also for a server in `NO_PROXY`, and fails then,
-    // because it is compiled without proxies.
+    // kube uses the proxy from the environment even for a server in `NO_PROXY`, and then fails
+    // because it is compiled without proxy support. Remove that proxy.
     let proxies = ["HTTPS_PROXY", "https_proxy"].map(|name| env::var(name).ok()?.parse().ok());
     config.proxy_url = config
         .proxy_url
@@ -205,7 +205,8 @@ impl ApiError {
     }
 
     /// Returns `true` if the API server found the object itself invalid, so that only an edit
-    /// helps. What a webhook or a policy denies may be allowed later.
+    /// helps. A denial by a webhook or a policy does not count, because the object may be allowed
+    /// later.
     pub fn is_invalid(&self) -> bool {
         self.status().is_some_and(|status| {
             let has_policy_cause = status
@@ -213,8 +214,9 @@ impl ApiError {
                 .iter()
                 .flat_map(|details| &details.causes)
                 .any(|cause| cause.reason.is_empty());
-            // The cause of a policy has no reason, and most webhooks deny with 400 and no reason.
-            // Source: `pkg/admission/plugin/policy/validating/dispatcher.go` in k8s.io/apiserver.
+            // A denial by a policy has a cause without a reason, and most webhooks deny with 400
+            // and no reason. Source: `pkg/admission/plugin/policy/validating/dispatcher.go` in
+            // k8s.io/apiserver.
             matches!(status.reason.as_str(), "BadRequest" | "Invalid") && !has_policy_cause
         })
     }

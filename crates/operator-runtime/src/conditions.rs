@@ -22,7 +22,7 @@ pub struct Update<'a> {
     pub is_true: bool,
     /// The cause, as one word in `CamelCase`.
     pub reason: &'a str,
-    /// The cause, for people.
+    /// The human-readable cause.
     pub message: &'a str,
     /// The generation of the spec that it describes.
     pub observed_generation: Option<i64>,

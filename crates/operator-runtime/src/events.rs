@@ -29,7 +29,7 @@ const MAX_SERIES: usize = 4096;
 /// Shortest time between two updates of one series. Repeats in between are added to the next one.
 const SERIES_UPDATE_INTERVAL: Duration = Duration::from_mins(1);
 
-/// When [`EventRecorder::record`] returns.
+/// Selects when [`EventRecorder::record`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// Immediately, so that Events never delay a reconcile.
@@ -54,7 +54,7 @@ pub struct EventRecorder {
 struct State {
     /// Each Event with the number of its occurrences so far.
     queue: VecDeque<(Event, i32)>,
-    /// By the name of the Event.
+    /// The series of repeated Events, by Event name.
     series: HashMap<String, Series>,
 }
 
@@ -132,14 +132,15 @@ impl EventRecorder {
         }
     }
 
-    /// Returns the outcome for the metric.
+    /// Creates the Event or updates its series. Returns the value for the metric's label `outcome`.
     async fn create_or_update(
         &self,
         event: &Event,
         occurrences: i32,
     ) -> Result<&'static str, ApiError> {
         let resource = Request::new(Event::url_path(&(), event.metadata.namespace.as_deref()));
-        // A series has at least two occurrences. A new process does not know of earlier ones.
+        // After a restart, the first occurrence may repeat an Event of the previous process. The
+        // count is then 2, which is the minimum for a series.
         let series = json!({"count": occurrences.max(2), "lastObservedTime": event.event_time});
         let patch = Patch::Merge(json!({"series": series}));
         let update = || resource.patch(&event.name_any(), &PatchParams::default(), &patch);

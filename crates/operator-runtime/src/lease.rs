@@ -77,7 +77,7 @@ pub(crate) struct ObservedLease {
     /// The resourceVersion, or `None` if the Lease does not exist.
     version: Option<u64>,
     spec: LeaseSpec,
-    /// Until then, its holder may consider itself the leader.
+    /// The time until which the Lease's holder may consider itself the leader.
     held_until: Option<Instant>,
 }
 
@@ -95,8 +95,8 @@ impl ObservedLease {
         }
     }
 
-    /// Reads the Lease. A process that has written it since the last read may lead for its whole
-    /// duration.
+    /// Reads the Lease. If it has changed since the last read, its holder may be the leader for a
+    /// full Lease duration from now.
     async fn read(&mut self) -> Result<(), ApiError> {
         let found = self
             .request("read", untrusted::get(&self.api, &self.name))
@@ -104,7 +104,8 @@ impl ObservedLease {
         let spec = found.as_ref().and_then(|lease| lease.spec.clone());
         let spec = spec.unwrap_or_default();
         if spec != self.spec {
-            // A deletion does not stop the holder.
+            // The holder of a deleted Lease continues to lead, so the last known spec still
+            // applies.
             let is_deleted = found.is_none() && self.is_held();
             let last = if is_deleted { &self.spec } else { &spec };
             let seconds = last.lease_duration_seconds.unwrap_or(15).unsigned_abs();
@@ -159,7 +160,7 @@ fn holder(spec: &LeaseSpec) -> &str {
 pub(crate) struct LeaseHolder {
     /// The Lease of the controller.
     pub(crate) own: ObservedLease,
-    /// While another client holds one of these, this process does not lead.
+    /// The Leases of other operators. While any of them is held, this process does not lead.
     pub(crate) others: Vec<ObservedLease>,
     pub(crate) identity: String,
     /// After this time without a renewal, another process may take the Lease.
@@ -186,7 +187,7 @@ impl LeaseHolder {
         let loss = loop {
             let started = Instant::now();
             let end = self.end();
-            // A term ends on time, even while a request has no answer yet.
+            // The timeout ends the term on time even if a request is still pending.
             let attempt = match end {
                 Some(end) => timeout_at(end, self.try_acquire()).await,
                 None => Ok(self.try_acquire().await),
@@ -219,7 +220,7 @@ impl LeaseHolder {
 
     /// Releases the Lease, so that the next leader need not wait. Call it after the last write.
     pub(crate) async fn release(mut self) {
-        // It is read again, because a renewal may have been interrupted with unknown result.
+        // Read the Lease again, because an interrupted renewal may have changed it.
         if self.end().is_none() || self.own.read().await.is_err() || !self.is_own() {
             return;
         }

@@ -73,7 +73,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Flat
             |json: &str| serde_json::from_str::<Map<String, Value>>(json).unwrap_or_default();
         let mut line = Map::new();
         for span in context.event_scope().into_iter().flat_map(Scope::from_root) {
-            // kube's span names the object a second time.
+            // Skip kube's own span, which would name the object a second time.
             if !span.metadata().target().starts_with("kube_runtime")
                 && let Some(fields) = span.extensions().get::<FormattedFields<JsonFields>>()
             {

@@ -1,5 +1,5 @@
-//! Computes JSON merge patches (RFC 7396) with only what has changed. Pure. They are small even if
-//! a status has thousands of nodes, and keep fields that the controller does not know.
+//! Computes JSON merge patches (RFC 7396) with only what has changed. Pure. Such a patch is small
+//! even if a status has thousands of nodes, and it keeps fields that the controller does not know.
 
 use serde_json::{Map, Value};
 

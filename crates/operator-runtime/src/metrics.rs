@@ -24,7 +24,7 @@ use crate::watch::WATCHES_OUT_OF_SYNC;
 use objects::ObjectCollector;
 pub use objects::{Labels, ObjectGauge, ObjectSeries, Series};
 
-/// Precedes the names of all metrics but the standard ones about the process.
+/// The prefix of all metric names, except for the standard process metrics.
 const PREFIX: &str = "kairos";
 /// Upper bounds of the buckets for the duration of a reconcile, in seconds.
 const RECONCILE_BUCKETS: [f64; 9] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 5.0, 15.0, 60.0];
@@ -214,7 +214,8 @@ impl ReconcileMetrics {
 pub(crate) struct RunningReconciles(Arc<Mutex<Vec<Weak<Instant>>>>);
 
 impl RunningReconciles {
-    /// Records the start of a reconcile, which is in progress until the result is dropped.
+    /// Records the start of a reconcile, which counts as running until the returned value is
+    /// dropped.
     pub(crate) fn start(&self) -> Arc<Instant> {
         let start = Arc::new(Instant::now());
         let mut running = self.0.lock();

@@ -42,9 +42,9 @@ pub fn truncate(text: &str, max: usize) -> String {
     format!("{}{MARK}", &text[..end])
 }
 
-/// Returns `true` if the text can be the name of an object in the path of a request. Check each
-/// name that others can write (in an annotation, a status, a Lease): `/` and `?` would change the
-/// request.
+/// Returns `true` if the text is safe to use as an object name in the path of a request. Check
+/// every name that other clients can write, such as one in an annotation, a status or a Lease,
+/// because `/` or `?` in it would change the request.
 pub fn is_object_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
     !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_plain)

@@ -1,5 +1,6 @@
-//! The namespaces in which a controller works. It watches all of them, because a watch of one
-//! namespace would end with it, and ignores objects in the others.
+//! Restricts a controller to some namespaces. The controller still watches the whole cluster, and
+//! ignores the objects in other namespaces. With one watch per namespace, deleting a namespace and
+//! its Roles would make that watch fail, and stall the caches of all the others.
 
 use std::future::ready;
 

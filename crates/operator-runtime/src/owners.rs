@@ -21,8 +21,8 @@ fn reference_to<'a, K: Resource<DynamicType = ()>>(
     owner: &K,
 ) -> Option<&'a OwnerReference> {
     let owner = owner.meta();
-    // A reference has no namespace: it means that of the object, unless the owner is
-    // cluster-scoped.
+    // An owner reference has no namespace. It refers to an owner in the object's own namespace, or
+    // to a cluster-scoped one.
     if owner.namespace.is_some() && owner.namespace != object.meta().namespace {
         return None;
     }

@@ -2,8 +2,8 @@
 
 use crate::client::ErrorKind;
 
-/// Part of the message of such a rejection, a 403. No field of the response identifies the plugin.
-/// Source: `admission/admission.go` in k8s.io/pod-security-admission.
+/// Identifies a 403 from Pod Security admission. No field of the response names the plugin, so the
+/// message is matched. Source: `admission/admission.go` in k8s.io/pod-security-admission.
 const VIOLATION: &str = "violates PodSecurity";
 
 /// Returns `true` if the error with this code and message comes from Pod Security admission.

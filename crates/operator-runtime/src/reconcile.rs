@@ -1,4 +1,4 @@
-//! Runs reconciles, and decides when the next one of an object follows.
+//! Runs reconciles, and decides when each object is reconciled again.
 
 use std::fmt::Debug;
 use std::sync::Arc;

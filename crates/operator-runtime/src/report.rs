@@ -5,7 +5,7 @@
 pub struct Report<R = ()> {
     /// Name of the node that the report is about, if any.
     pub node: Option<String>,
-    /// Distinguishes Events of one reason, beside the node.
+    /// Distinguishes Events that have the same reason and node.
     pub key: String,
     /// Reason of the Event.
     pub reason: String,
@@ -38,7 +38,7 @@ impl<R> Report<R> {
         }
     }
 
-    /// Returns the report as one about this node of the object.
+    /// Sets the node that the report is about.
     #[must_use]
     pub fn on_node(self, name: &str) -> Self {
         Self {

@@ -81,7 +81,7 @@ pub fn run(
         let metrics = Metrics::new(name, version);
         metrics.transitions.inc_by(transitions);
         let ended = runtime.block_on(run_once(name, args, &listener, &metrics, &build));
-        // A name lookup that hangs must not delay what follows.
+        // Do not wait for blocking tasks, because a DNS lookup may hang.
         runtime.shutdown_background();
         if ended? == Stopped::Shutdown {
             return Ok(());
@@ -189,7 +189,8 @@ async fn supervise(
             None => std::future::pending().await,
         }
     };
-    // The block drops the controller at its end, because no write may follow the release.
+    // The controller is dropped at the end of this block, so that it cannot write after the Lease
+    // is released.
     let ended = {
         let mut controller = pin!(controller);
         tokio::select! {

@@ -1,6 +1,8 @@
-//! Reads custom resources one by one. The API server may have stored one under a CRD that was
-//! less strict, and a list would fail as a whole. kube's `DeserializeGuard` does not name the
-//! field.
+//! Reads custom resources one at a time, and reports those that do not match their type.
+//!
+//! The API server may have stored an object under an older, less strict CRD, and a typed list would
+//! then fail as a whole. kube's `DeserializeGuard` avoids that, but does not name the bad field.
+//! For built-in kinds, see [`untrusted`].
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Request};
@@ -28,7 +30,7 @@ pub struct Unreadable {
 pub enum Stored<K> {
     /// The object fits its type.
     Readable(K),
-    /// It does not.
+    /// The object does not fit its type.
     Unreadable(Box<Unreadable>),
 }
 
@@ -81,13 +83,13 @@ fn parse<K: Namespaced>(object: DynamicObject) -> Stored<K> {
     Stored::Unreadable(Box::new(Unreadable { object, message }))
 }
 
-/// Returns a message that names the field and the remedy. The text of serde's error may quote the
-/// value, which may be a secret.
+/// Returns a message that names the field and the remedy. It leaves out serde's error, which may
+/// quote a secret value.
 fn message(kind: &str, path: &str, error: &str) -> String {
     let missing = error.strip_prefix("missing field `");
     let name = missing.and_then(|rest| rest.split('`').next());
     let path = name.map_or(path.to_owned(), |name| format!("{path}.{name}"));
-    // The keys of a map can be long.
+    // The path may contain map keys of any length.
     let field = truncate(path.trim_start_matches('.'), 250);
     format!("{field} is missing or has another type. See `kubectl explain {kind}.spec`")
 }

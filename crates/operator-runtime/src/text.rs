@@ -1,5 +1,5 @@
-//! Makes messages safe to show. They quote names, conditions and output that tenants and kubelets
-//! write, so every status and Event passes through here. Pure.
+//! Makes messages safe to show. Messages quote names, conditions and output that tenants and
+//! kubelets write, so every status and Event passes through this module. Pure.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -28,13 +28,14 @@ pub fn one_line(text: &str, max: usize) -> String {
     format!("{head}{MARK}{tail}")
 }
 
-/// Control characters, and Unicode's line separators and overrides of the writing direction.
+/// Returns `true` for control characters, and for Unicode's line separators and overrides of the
+/// writing direction.
 fn changes_layout(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns an ID or a name that a kubelet has reported, or `invalid` if no real one looks like
-/// this. For values that a status stores in order to compare them later.
+/// Returns an ID or a name that a kubelet has reported, or `invalid` if it is too long or is not
+/// printable ASCII without spaces. Use it for values that a status stores for later comparison.
 pub fn identifier(text: &str) -> &str {
     /// An image ID is the longest: a repository of 255 bytes, and a digest.
     const MAX_BYTES: usize = 512;

@@ -2,15 +2,41 @@
 //!
 //! The API server accepts values that our types cannot represent, such as the time
 //! `9999-12-31T23:59:59Z`, and objects of more than a megabyte. `kube::Api` buffers a whole list
-//! response and fails on the first such value. [`get`], [`list`] and [`stream`] replace it:
+//! response and fails on the first such value. A tenant who may create one Pod could therefore
+//! break every list and watch that includes the Pod, or exhaust the controller's memory. [`get`],
+//! [`list`] and [`stream`] replace those methods, and avoid most failures:
 //!
 //! - A list is read incrementally, one object at a time.
-//! - Only the fields in [`Untrusted::FIELDS`] are parsed. Others are `None` or empty.
+//! - Only the fields in [`Untrusted::FIELDS`] are parsed. Other fields are `None` or empty.
 //! - Times are clamped to the years 1970 to 2999, so date arithmetic cannot overflow.
-//! - An object that is still too large or does not match its type is logged, counted, and replaced
-//!   by a placeholder in its least safe state; see [`unreadable_reason`]. It is never left out.
 //!
-//! No error or log line quotes a response body.
+//! # Unreadable objects
+//!
+//! An object is *unreadable* if the parsed fields still exceed [`Untrusted::MAX_BYTES`] or do not
+//! match their type. Skipping such an object would be dangerous, because controllers act on what is
+//! absent: a node without Pods is drained, and may reboot. Instead, the object is logged, counted,
+//! and replaced by a *placeholder*. The placeholder has the object's identity, whichever of its
+//! labels, annotations, owners, finalizers and `spec.nodeName` can be read, and otherwise its least
+//! safe state, which is the state in which a controller is most careful.
+//! [`Untrusted::assume_least_safe`] defines that state for each kind.
+//!
+//! For example, the Pod `shop/db-0` on `worker-1` has a `nodeSelector` with 20,000 keys. A list of
+//! Pods returns all other Pods as usual, and a placeholder for `db-0` that is Running on
+//! `worker-1`, even if the real Pod has succeeded. The drain of `worker-1` waits for `db-0` to be
+//! deleted, while drains of other nodes are unaffected. Likewise, an unreadable PDB covers its
+//! whole namespace and allows no eviction, and an unreadable Node is a control-plane node that is
+//! down.
+//!
+//! The following must stay true:
+//!
+//! - An unreadable object is never left out of a list or a watch, and never makes one fail.
+//! - A field that is missing from a placeholder says nothing about the real object. Code that would
+//!   do something irreversible because a field is missing must check [`unreadable_reason`] first.
+//!   For example, a placeholder for a PVC has no phase, but its volume may hold data.
+//! - No error or log line quotes a response body, because the body may contain secrets.
+//!
+//! The operator's own custom resources are read in full by [`stored`](crate::stored), which returns
+//! an unreadable one with the name of the bad field, so that its status can report the problem.
 
 mod decode;
 mod fields;

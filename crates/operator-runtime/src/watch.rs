@@ -1,7 +1,7 @@
 //! Watches that neither an outage of the API server nor a bad object can end.
 //!
 //! This is the list-and-watch loop of `kube::runtime::watcher` on top of [`crate::untrusted`].
-//! kube's own buffers each page of a list, which can take hundreds of megabytes.
+//! kube's own watcher buffers each page of a list, which can take hundreds of megabytes.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

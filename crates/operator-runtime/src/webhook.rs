@@ -3,8 +3,8 @@
 use crate::client::ErrorKind;
 use crate::names::truncate;
 
-/// Part of the API server's message for such an error, a 500. No field names the webhook. Source:
-/// `ErrCallingWebhook` in `staging/src/k8s.io/apiserver/pkg/util/webhook/error.go`.
+/// Precedes the webhook's name in the message of a 500. No field of the response has that name.
+/// Source: `ErrCallingWebhook` in `staging/src/k8s.io/apiserver/pkg/util/webhook/error.go`.
 const CALLING: &str = "failed calling webhook \"";
 
 /// Returns the remedy if the error with this code and message is caused by an unresponsive webhook.

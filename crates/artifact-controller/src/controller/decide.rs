@@ -58,11 +58,13 @@ pub(crate) fn decide<'a>(observed: &'a Observed<'_>, settings: &Settings) -> Dec
         Stage::Build(name) => builder::decide(&mut decision, observed, settings, &plan, &name),
         Stage::Export | Stage::Failed => {}
     }
-    // Also right after the build, so that an OSArtifact without exporters is never Exporting.
+    // This also runs in the reconcile that finishes the build, so that an OSArtifact without
+    // exporters goes straight to Ready.
     if status::is_built(&decision.status) {
         exporters::decide(&mut decision, observed, settings);
     }
-    // Only once the result is stored, because the Pods and Jobs are its only other record.
+    // Releasing the PVC may delete the Pods and Jobs. Wait until the status has stored their
+    // result, which would otherwise be lost.
     let is_stored = observed.artifact.status.as_ref() == Some(&decision.status);
     if is_stored && decision.activity == Activity::Finished {
         pvc::release(&mut decision, observed, &plan);
@@ -105,7 +107,8 @@ fn stage(observed: &Observed<'_>, plan: &Plan, status: &OSArtifactStatus) -> Sta
     }
 }
 
-/// Stops a build in progress. Finished files stay: they are valid again if the edit is undone.
+/// Reports an invalid spec, and stops a build in progress. The files of a finished build are kept,
+/// because they are valid again if the edit is undone.
 fn reject_spec<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>, message: &str) {
     if !status::is_built(&decision.status) {
         decision.status.builder_pod = None;
@@ -173,7 +176,8 @@ fn start_build<'a>(
     let pod = observed.builder_pods().map(|pod| ("Pod", &pod.metadata));
     let job = observed.jobs.iter().map(|job| ("Job", &job.metadata));
     if let Some((kind, object)) = pod.chain(job).next() {
-        // No timeout: a second build must not write to the volume while the first one might.
+        // This wait has no timeout, because the new build must not write to the volume while the
+        // previous one may still be running.
         let wait = Wait::for_deletion(kind, object, observed, settings);
         let phase = ArtifactPhase::Pending;
         return decision.set_phase(phase, wait.reason(phase), &wait.message);

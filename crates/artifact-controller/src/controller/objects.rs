@@ -55,7 +55,7 @@ const ARCH: &str = "kubernetes.io/arch";
 /// Returns the name of the builder Pod. It is a hash of everything that the user has requested, so
 /// one build cannot have two Pods, and a different name means a different build.
 pub(crate) fn builder_name(artifact: &OSArtifact, plan: &Plan, retry: Option<&str>) -> String {
-    // The spec was parsed from JSON.
+    // Serialization cannot fail, because the spec was parsed from JSON.
     let mut spec = serde_json::to_value(&artifact.spec).unwrap_or_default();
     for field in FIELDS_THAT_CHANGE_NO_FILE {
         spec.as_object_mut().map(|spec| spec.remove(field));
@@ -121,11 +121,12 @@ pub(crate) fn builder_pod(
         .collect();
     request_storage(&mut step_containers, plan);
     let last_step = step_containers.pop();
-    // After the first step, which saves the plan.
+    // The sidecar reads the plan, so it starts after the first step, which saves the plan.
     step_containers.splice(1..1, clean_up(plan, settings));
     let mut init_containers = spec.importers.clone().unwrap_or_default();
     for importer in &mut init_containers {
-        // The Go operator allows names such as `prepare`.
+        // The Go operator allows an importer to have the name of one of our steps, such as
+        // `prepare`.
         if StepName::from_str(&importer.name).is_ok() {
             importer.name.push_str("-importer");
         }
@@ -154,7 +155,8 @@ pub(crate) fn builder_pod(
         labels.extend(arch.clone());
     }
     labels.extend(settings.node_selector.iter().cloned());
-    // An image that turns out not to be a Kairos image is converted, which runs its binaries.
+    // Prefer a node of the image's architecture even if none is required. If the image turns out
+    // not to be a Kairos image, its conversion runs the image's binaries.
     let prefer_arch = || {
         let mut nodes = NodeAffinity::default();
         let term = NodeSelectorTerm {
@@ -175,8 +177,8 @@ pub(crate) fn builder_pod(
             active_deadline_seconds: spec.active_deadline_seconds,
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
-            // A build that is stopped has nothing to save, but removes its files from a scratch
-            // volume.
+            // A stopped build has nothing to save. It needs more time only to remove its files from
+            // a scratch volume.
             termination_grace_period_seconds: Some(plan.scratch_volume().map_or(10, |_| 45)),
             priority_class_name: settings.priority_class_name.clone(),
             image_pull_secrets: Some(pull_secrets.collect()),
@@ -209,8 +211,9 @@ fn request_storage(containers: &mut [Container], plan: &Plan) {
     }
 }
 
-/// Returns how many times the size of its system a build has on the node's disk at its peak, as
-/// `cargo xtask bench builds` measures it. An existing image is taken for a Kairos image.
+/// Returns the build's peak usage of the node's disk, as a multiple of the size of the unpacked
+/// system. The factors come from `cargo xtask bench builds`. An existing image is assumed to need
+/// no conversion.
 fn copies_on_node(plan: &Plan) -> usize {
     let on_node = |volume: Option<&String>, copies| if volume.is_none() { copies } else { 0 };
     let scratch = |copies| on_node(plan.scratch_volume(), copies);

@@ -17,15 +17,18 @@ use super::cluster::observe::observe;
 use super::decide::{Activity, decide};
 use super::state::transitions::transitions;
 
-/// The watch event usually comes first.
+/// Requeue delay after a conflict. The watch event for the other change usually comes sooner.
 const AFTER_CONFLICT: Duration = Duration::from_millis(200);
-/// Only Events explain some waits, and they are not watched.
+/// Requeue delay while waiting. Some waits are explained only by Events, which are not watched.
 const WHILE_WAITING: Duration = Duration::from_secs(5);
-/// A change of a quota, a policy or someone else's object triggers no reconcile.
+/// Requeue delay after a rejection. A change of a quota, a policy or a conflicting object triggers
+/// no reconcile, so the controller has to poll.
 const WHILE_REJECTED: Duration = Duration::from_secs(10);
-/// A safety net: the watches report every change of a running Pod or Job.
+/// Requeue delay while a container runs. It is only a safety net, because the watches report every
+/// change of a Pod or Job.
 const WHILE_RUNNING: Duration = Duration::from_mins(5);
-/// PVCs are not watched, so `kubectl delete pvc` takes up to this long.
+/// Requeue delay after a build whose Pods still refer to the PVC. PVCs are not watched, so `kubectl
+/// delete pvc` can take this long.
 const WHILE_HOLDING_PVC: Duration = Duration::from_mins(5);
 
 /// The outcome of updating the status.

@@ -50,9 +50,11 @@ pub(crate) fn arguments(options: &BuildOptions) -> [(&'static str, Option<String
 }
 
 /// Returns the iPXE script that boots the files of `name` at `url`, which the plan has validated.
-/// AuroraBoot has `nodepair.enable`, which would wait for pairing, instead of `install-mode`. The
-/// root file system is a plain squashfs, which needs `rd.live.overlay.overlayfs`. As in the ISO,
-/// `selinux=0` and `net.ifnames=1` keep Fedora from hanging (kairos#1867, kairos#2573).
+///
+/// Unlike AuroraBoot's script, it uses `install-mode` instead of `nodepair.enable`, which would
+/// wait for pairing. The root file system is a plain squashfs, which needs
+/// `rd.live.overlay.overlayfs`. As in the ISO, `selinux=0` and `net.ifnames=1` keep Fedora from
+/// hanging (kairos#1867, kairos#2573).
 pub(crate) fn ipxe(url: &str, name: &str) -> String {
     format!(
         "#!ipxe\nkernel {url}/{name}-kernel initrd={name}-initrd rd.live.overlay.overlayfs \

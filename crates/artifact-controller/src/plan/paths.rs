@@ -94,7 +94,7 @@ pub(crate) const VALUES_SECRET: &str = "/kairos/values";
 pub(crate) const BUILD_SECRETS: &str = "/kairos/build-secrets";
 /// The whole volume of `image.storageVolume`, for removing the build's directory.
 pub(crate) const STORAGE_VOLUME: &str = "/kairos/storage-volume";
-/// The same for `artifacts.rootfsVolume`.
+/// The whole volume of `artifacts.rootfsVolume`, for removing the build's directory.
 pub(crate) const ROOTFS_VOLUME: &str = "/kairos/rootfs-volume";
 /// The Secret with the cloud config, mounted as the file `cloud-config.yaml`.
 pub(crate) const CLOUD_CONFIG_SECRET: &str = "/kairos/cloud-config";

@@ -28,7 +28,7 @@ pub(crate) enum StepName {
     BuildCloudImage,
     /// Builds signed images.
     BuildUki,
-    /// Creates the image with that root file system.
+    /// Creates the container image from the customized root file system.
     PackImage,
     /// Moves the finished files to the volume, and reports them in its termination message.
     Collect,

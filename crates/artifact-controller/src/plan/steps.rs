@@ -46,7 +46,8 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     if plan.scratch_volume().is_some()
         && let Some(first_tool) = steps.get_mut(1)
     {
-        // A build that was killed leaves files there, which this build would mistake for its own.
+        // A killed build may have left files in the scratch volume, which this build would mistake
+        // for its own.
         let clear = ["--clear", paths::SCRATCH].map(str::to_owned);
         first_tool.options.extend(clear);
     }
@@ -102,7 +103,8 @@ impl Plan {
         self.source == Source::Dockerfile && !self.needs_root()
     }
 
-    /// Returns the step that runs the user's instructions, or else the only one that builds.
+    /// Returns the first step that runs buildah. If the user has given instructions, this step runs
+    /// them.
     pub(crate) fn first_build(&self) -> StepName {
         match self.source {
             Source::Dockerfile => StepName::BuildImage,
@@ -110,8 +112,9 @@ impl Plan {
         }
     }
 
-    /// Returns the step that may reuse the image of the previous build. Files of a build context
-    /// are not compared.
+    /// Returns the step that may reuse the image of the previous build. Returns `None` if the image
+    /// is not an output, or if there is a build context, whose files are not compared.
+    /// `worker/reuse.rs` explains the mechanism.
     pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
         (self.archive.is_some() && !self.has_context()).then(|| self.first_build())
     }
@@ -149,8 +152,9 @@ impl Plan {
             step.options.push("--record-origin".to_owned());
         }
         if name == StepName::ConvertImage && self.needs_root() {
-            // AuroraBoot needs the space. A push loads the image from its archive again. buildah
-            // keeps the directories of `RUN --mount=type=cache` among the temporary files.
+            // Free the space for AuroraBoot. buildah's storage is no longer needed, because a push
+            // loads the image from its archive. The temporary files include the directories of `RUN
+            // --mount=type=cache`.
             step.options
                 .extend(["--discard", paths::STORAGE, "--discard", paths::TMP].map(str::to_owned));
         }
@@ -163,7 +167,8 @@ impl Plan {
     /// Returns the step that unpacks an image to the root file system, under these conditions.
     fn unpack(&self, name: StepName, image: &str, conditions: &[&str]) -> Step {
         let mut commands = vec![auroraboot::unpack(image, paths::ROOT, &self.pull())];
-        // Without `arch`, AuroraBoot finds out the image's architecture, but signs for the node's.
+        // Without `arch`, AuroraBoot detects the image's architecture. It always signs for the
+        // node's architecture, though, so a signed image is checked too.
         if self.files.arch.is_some() || self.is_signed() {
             commands.push(self.worker("check-architecture", &[]));
         }
@@ -192,7 +197,8 @@ impl Plan {
             }
         };
         steps.push(self.unpack(StepName::UnpackImage, &image, &[]));
-        // A conversion reads neither of the two, and replaces both.
+        // A conversion reads neither the root file system nor the built archive, and replaces both,
+        // so they are removed first.
         let options = [
             "--unless-kairos",
             "--clear",
@@ -216,7 +222,8 @@ impl Plan {
         (!commands.is_empty()).then(|| step(StepName::UnpackBundles, &[], commands))
     }
 
-    /// Returns the step that pushes the finished archive, so that both have the same image.
+    /// Returns the step that pushes the finished archive, so that the registry and the volume have
+    /// the same image.
     fn push(&self) -> Step {
         let name = self.archive_name();
         let archive = format!("docker-archive:{}/{}", paths::ARTIFACTS, self.image_file());
@@ -244,8 +251,8 @@ impl Plan {
     fn output(&self, name: StepName) -> Step {
         let files = &self.files;
         let cloud_config = files.cloud_config_ref.as_ref().map(|_| paths::CLOUD_CONFIG);
-        // AuroraBoot writes the cloud config into its log. Steps without the flag for it get it in
-        // an overlay or in the ISO.
+        // AuroraBoot writes the cloud config into its log. This also applies to steps without
+        // `--cloud-config`, which get the cloud config in an overlay or in the ISO.
         let hide = ["--hide", paths::CLOUD_CONFIG];
         let mut options = if cloud_config.is_some() {
             hide.to_vec()

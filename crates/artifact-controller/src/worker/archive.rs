@@ -136,7 +136,7 @@ impl Writer {
         let built = source.built_image()?;
         let mut archive = tar::Builder::new(File::create(target)?);
         let mut names: Vec<&String> = built.layers.iter().chain([&built.config]).collect();
-        // An image may have the same layer twice.
+        // An image may have the same layer twice, but the archive needs only one copy.
         names.sort();
         names.dedup();
         for name in names {
@@ -151,8 +151,9 @@ impl Writer {
         })
     }
 
-    /// Like [`Self::from_built_image`], but moves the archive instead of copying it. Everything
-    /// after the image's content is cut off, which must include the manifest.
+    /// Like [`Self::from_built_image`], but moves the archive instead of copying it. The archive is
+    /// truncated after the image's content, so this fails unless the manifest comes after that
+    /// content.
     pub(super) fn take_built_image(source: &Path, target: &Path) -> io::Result<Self> {
         let mut reader = Reader::open(source)?;
         let built = reader.built_image()?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::report::{list_names, suspicious};
 use crate::plan::{Plan, Source, generated};
 
-/// More names than a message can show.
+/// Maximum number of names to collect, which is more than a message can show.
 const MAX_NAMES: usize = 100;
 
 /// The build arguments of which buildah has warned. It reports them only in its log.
@@ -53,8 +53,8 @@ impl Reported {
     }
 }
 
-/// Returns a warning if build arguments have the names of options. In Kairos' own Dockerfile they
-/// would reach kairos-init.
+/// Returns a warning if build arguments are named like fields of `buildOptions`. Kairos' own
+/// Dockerfile passes such arguments to kairos-init, but the generated one does not.
 pub(super) fn ignored_args_warning(plan: &Plan) -> Option<String> {
     let names = list_names(
         plan.build_args()

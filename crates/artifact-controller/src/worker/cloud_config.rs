@@ -33,11 +33,12 @@ pub(super) fn check(text: &str, is_signed: bool) -> Result<Vec<&'static str>> {
             "The cloud config contains \"[[[\", which AuroraBoot reads as the beginning of a \
              template.",
         );
-        // It only has to be YAML after it was rendered.
+        // A template has to be valid YAML only after it is rendered, so skip the other checks.
         return Ok(warnings);
     }
     check_syntax(text)?;
-    // Valid YAML need not be valid JSON.
+    // Valid YAML may not be representable as JSON, so errors other than a duplicate key are
+    // ignored.
     let config = serde_saphyr::from_str::<Value>(text);
     if let Err(error) = &config
         && let Error::DuplicateMappingKey { location, .. } = error.without_snippet()
@@ -51,7 +52,7 @@ pub(super) fn check(text: &str, is_signed: bool) -> Result<Vec<&'static str>> {
     let config = config.unwrap_or_default();
     let install = &config["install"];
     let needs_admin = install["auto"] == true && install["nousers"] != true;
-    // The users may come from that URL.
+    // With `config_url`, the users may be defined in the remote config.
     if needs_admin && config["config_url"].is_null() && !has_admin(&config) {
         warnings.push(
             "The cloud config has install.auto but no user in the group admin, so the \
@@ -67,7 +68,8 @@ pub(super) fn check(text: &str, is_signed: bool) -> Result<Vec<&'static str>> {
     Ok(warnings)
 }
 
-/// Fails on errors of the parser. The deserializer's own limits are not those of Kairos.
+/// Fails on syntax errors only. Other errors come from limits of our deserializer that Kairos does
+/// not have.
 fn check_syntax(text: &str) -> Result<()> {
     let error = serde_saphyr::from_multiple::<IgnoredAny>(text).err();
     match error.as_ref().map(Error::without_snippet) {

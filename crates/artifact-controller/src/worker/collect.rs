@@ -55,7 +55,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     reuse::attach_origin(layout, &staging.join(plan.image_file()));
     for name in &names {
         let target = volume.join(name);
-        // A directory replaces only an empty directory.
+        // `rename` cannot replace a directory that is not empty.
         if target.is_dir() {
             remove(&target)?;
         }
@@ -65,7 +65,8 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
             std::fs::rename(staging.join(name), &target),
         )?;
     }
-    // Exporters copy everything in the volume.
+    // Remove the outdated files of the previous build, because exporters copy everything in the
+    // volume.
     for name in plan
         .previous_files
         .iter()

@@ -3,9 +3,10 @@
 
 use kairos_host::output::{disk_error, shorten};
 
-/// Two such lines leave room for the tool's own error.
+/// Maximum length of a quoted line. Two such lines leave room for the tool's own error.
 const MAX_LINE_BYTES: usize = 130;
-/// What the tools write before the output of a command, which lasts until their next log record.
+/// The labels that precede the output of a command. The output lasts until the tool's next log
+/// record.
 const OUTPUT_LABELS: [&str; 5] = [
     "Command output:",
     "command output:",
@@ -24,7 +25,7 @@ const MIRROR_ERRORS: [&str; 5] = [
     "WARNING: fetching",
     "WARNING: updating",
 ];
-/// The record with which kairos-init interrupts a long step.
+/// The log record that kairos-init prints during a long step. It does not start a new step.
 const HEARTBEAT: &str = "Still running";
 
 /// How far the tool has come.
@@ -34,7 +35,8 @@ enum Progress {
     Running,
     /// The current record reports an error.
     Failing,
-    /// The first failure is known. kairos-init goes on, and later failures follow from it.
+    /// The first failure is known. kairos-init continues, but its later failures are only
+    /// consequences.
     Failed,
 }
 

@@ -11,7 +11,8 @@ use super::root::Root;
 use crate::plan::{Plan, paths};
 
 /// Copies the bundles, then the overlay, and then sets the keys of `osRelease` and `kairosRelease`.
-/// Lists what has changed in [`paths::CHANGED_FILES`], so that the image can get the same.
+/// Lists what has changed in [`paths::CHANGED_FILES`], so that the image can get the same files as
+/// a layer.
 pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
     let root = file("open", &path, Root::open(&path))?;
@@ -32,7 +33,8 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
         ("etc/os-release", &["IMAGE_ID"][..], &files.os_release),
         (
             "etc/kairos-release",
-            // kairos-init gives both the same value. The node's label shows the second.
+            // kairos-init gives both keys the same value. The node's release label shows
+            // `KAIROS_RELEASE`.
             &["KAIROS_VERSION", "KAIROS_RELEASE"],
             &files.kairos_release,
         ),

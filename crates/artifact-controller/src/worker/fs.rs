@@ -60,8 +60,9 @@ pub(super) fn volume_content(volume: &Path) -> PathBuf {
     data.unwrap_or_else(|| volume.to_owned())
 }
 
-/// Empties the directory, which may be a mount point, or creates it as this user. It may become the
-/// root directory of an image, and systemd does not work in one that root does not own.
+/// Empties a directory, which may be a mount point, or creates it as the current user. The owner
+/// matters, because the directory may become the root directory of an image, and systemd does not
+/// work if that is not owned by root.
 pub(super) fn clear_directory(directory: &Path) -> Result<()> {
     create_directory(directory)?;
     for (_, path) in entries(directory)? {

@@ -28,7 +28,7 @@ pub(crate) enum Instruction {
     Omitted,
 }
 
-/// The last lines of a tool's output that say anything, since the current instruction began.
+/// The last informative lines of a tool's output since the current instruction began.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     lines: VecDeque<String>,
@@ -56,9 +56,9 @@ impl Tail {
         self.lines.push_back(shorten(line.trim_end(), MAX_BYTES));
     }
 
-    /// Returns the cause of the tool's failure as one line: its last line, followed by the output
-    /// before it if a command within the tool has failed. The tool then knows only its exit status.
-    /// If the tool has logged the errors of that command, they come first.
+    /// Returns the cause of the tool's failure as one line. Usually this is the tool's last line.
+    /// If a command within the tool has failed, that line has only an exit status, so the preceding
+    /// output is appended. If the tool has logged the errors of that command, they come first.
     pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
         let error = self.lines.pop_back()?;
         let error = error.trim_start();
@@ -96,7 +96,7 @@ impl Tail {
     }
 }
 
-/// Returns the last line of `output` that says anything, which is where tools print their error.
+/// Returns the last line of `output` that is informative, which is where tools print their error.
 pub(crate) fn last_error(output: &str) -> Option<String> {
     let output = strip_ansi_codes(output);
     let line = output

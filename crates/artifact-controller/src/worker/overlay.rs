@@ -1,5 +1,6 @@
 //! Assembles the files that AuroraBoot adds to an ISO. They may be large, so they go to the scratch
-//! directory, which the unprivileged first step cannot write if it is on the user's volume.
+//! directory. The first step cannot do this, because it is unprivileged and may be unable to write
+//! to the user's scratch volume.
 
 use std::path::Path;
 
@@ -84,8 +85,9 @@ pub(super) fn signed_iso(layout: &Layout, plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Copies the user's files to this directory. Symlinks are followed, because a ConfigMap volume
-/// contains only symlinks, but only within the volume, because this container also has Secrets.
+/// Copies the user's ISO overlay to this directory. Symlinks are followed, because a ConfigMap
+/// volume contains only symlinks. They are resolved within the volume, so that they cannot reach
+/// the Secrets that this container mounts.
 fn copy_volume(layout: &Layout, plan: &Plan, directory: &Path) -> Result<()> {
     create_directory(directory)?;
     if plan.files.overlay_iso_volume.is_some() {
@@ -98,7 +100,7 @@ fn copy_volume(layout: &Layout, plan: &Plan, directory: &Path) -> Result<()> {
 
 fn copy_files(volume: &Root, source: &Path, target: &Path) -> Result<()> {
     for name in file("read the ISO overlay's", source, volume.names(source))? {
-        // The kubelet's own directories, and a directory that every ext4 disk has.
+        // Skip the kubelet's own directories, and the directory that every ext4 volume has.
         if name.as_encoded_bytes().starts_with(b"..") || name == "lost+found" {
             continue;
         }

@@ -21,7 +21,8 @@ case "$*" in *-comp*) ;; *) set -- "$@" -comp gzip -Xcompression-level 2 ;; esac
 PATH=${PATH#*:}
 exec mksquashfs "$@"
 "#;
-/// The warning after the last template value was removed from a spec.
+/// The warning for escaped braces in a Dockerfile that is not a template, which happens when the
+/// last template value is removed from a spec.
 const NEEDLESS_ESCAPE: &str = "The inline Dockerfile has no template values, so {{ \"{{\" }} stays \
     as it is. Write plain braces instead.";
 /// The files that sign images.
@@ -119,7 +120,8 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
         );
     }
     let convert = generated::convert_dockerfile(base, &plan.conversion, instructions)?;
-    // The values are not known here, but an instruction may get another Secret or variable.
+    // The values of build Secrets and variables are not known here, so the hash covers their
+    // definitions. An instruction that gets another Secret or variable then causes a new build.
     let mounted = plan.dockerfile.as_ref().map(|file| &file.secrets);
     let arguments: Vec<_> = plan.build_args().collect();
     let inputs = serde_json::to_string(&(mounted, &plan.image.build_env, arguments))?;
@@ -150,7 +152,8 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
     } else {
         let source = dockerfile.inline.unwrap_or_default();
         if values.is_empty() && dockerfile.template_values_from.is_none() {
-            // Its braces are meant for another tool, such as Kairos in a cloud config.
+            // Without values, an inline Dockerfile is not a template. Any braces in it are meant
+            // for another tool, such as Kairos in a cloud config.
             let warning = source
                 .contains(r#""{{""#)
                 .then(|| NEEDLESS_ESCAPE.to_owned());
@@ -178,7 +181,8 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
         let error = redactor.redact(&error.to_string());
         anyhow!("failed to render the Dockerfile {place}: {error}")
     })?;
-    // Later steps run the image's binaries, so they get no value that the Dockerfile does not have.
+    // Later steps run the image's binaries, which can read the saved values. So keep only the
+    // values that the Dockerfile contains anyway.
     secrets.retain(|name, value| {
         let mut redactor = Redactor::default();
         redactor.add_value(name, value);

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use super::last_error::Instruction;
 use super::template;
 
-/// Shorter values would match everywhere.
+/// Minimum length of a value to redact. Shorter values would match everywhere.
 const MIN_VALUE_BYTES: usize = 3;
-/// The length of `#node-config`, the shortest header of a cloud config. Shorter lines, such as
-/// `install:`, can be part of any message.
+/// Minimum length of a secret line that is also matched inside a longer line. This is the length of
+/// `#node-config`, the shortest header of a cloud config. Shorter lines, such as `install:`, can be
+/// part of any message.
 const MIN_QUOTED_LINE_BYTES: usize = 12;
 /// The encodings that a template can apply to a value.
 const ENCODINGS: [&str; 4] = [

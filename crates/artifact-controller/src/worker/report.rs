@@ -1,7 +1,8 @@
-//! What the steps report in their termination messages: warnings, and the finished files. It must
-//! be short: the containers of a Pod share 12 KiB equally, and longer messages are silently
-//! truncated. So checksums are in base64, and the files have no names: they are those of the plan,
-//! in its order.
+//! The warnings and finished files that steps report in their termination messages.
+//!
+//! The containers of a Pod share 12 KiB equally, and longer messages are silently truncated. To
+//! save space, checksums are in base64, and files are identified by their order in the plan instead
+//! of by name.
 
 use std::fmt::Write as _;
 
@@ -11,7 +12,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use operator_runtime::names::truncate;
 use serde::{Deserialize, Serialize};
 
-/// Leaves room for the longest error after a warning with a list of names.
+/// Maximum length of a list of names in a warning. It leaves room for the longest error after the
+/// warning.
 const MAX_NAMES_BYTES: usize = 140;
 
 /// The report of the step `collect`.

@@ -1,5 +1,32 @@
-//! Reuses the image of the previous build, if it was built from the same Dockerfiles and the same
-//! base images.
+//! Reuses the container image of the previous build if its sources and base images are unchanged.
+//!
+//! An edit that changes any output file starts a new build, even if the edit does not affect the
+//! image. Building the image again would be slow. It would also install whichever packages are
+//! current and give the image a new digest, and a new digest makes an upgrade reboot every node.
+//! The worker has no access to the API server, so the information for this decision is kept with
+//! the image: the archive `NAME.tar` in the output volume has its [`Origin`] in an extended
+//! attribute.
+//!
+//! For example, the OSArtifact `edge` converts `debian:13` to Kairos, adds an overlay, and builds
+//! an ISO. After buildah has run, [`record_origin`] saves a hash of the sources and the ID of every
+//! image that buildah has pulled, and [`attach_origin`] later stores both on `edge.tar`. The next
+//! day, the user edits `grubConfig`. In the new build, [`restore`] finds the same hash, pulls
+//! `debian:13` again, and gets the same ID. It copies the image out of `edge.tar` instead of
+//! building it, and the status gets the warning `ImageReused`. If `debian:13` had moved to another
+//! image, or the user had changed the rebuild annotation, the image would have been built.
+//!
+//! The following must stay true:
+//!
+//! - A changed input must lead to a new image. The hash covers the Dockerfiles, the build
+//!   arguments, `buildEnv`, the references to build Secrets, the architecture and the rebuild
+//!   annotation. A build with a context volume never reuses an image. The worker cannot see changes
+//!   in what the instructions download, and does not compare the contents of build Secrets or of
+//!   `valueFrom` in `buildEnv`. After such a change, the user has to set the rebuild annotation.
+//! - Only the layers that buildah has built are reused. Bundles, the overlay and the release files
+//!   are applied again in every build, and [`layer_mtime`] keeps their layer identical for as long
+//!   as its content is the same.
+//! - Reuse is only an optimization. If [`restore`] fails, for example because the volume does not
+//!   support extended attributes, the image is built.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -47,8 +74,8 @@ struct Changes {
     mtime: u64,
 }
 
-/// Whether an image was converted to Kairos. The result of a Dockerfile is converted only if the
-/// spec has files or changes.
+/// Whether an image was converted to Kairos. The image of a Dockerfile is converted only if the
+/// build needs its root file system, for boot files or for changes.
 #[derive(Debug, Serialize, Deserialize)]
 enum Conversion {
     NotRequested,
@@ -63,8 +90,9 @@ struct StoredImage {
     names: Option<Vec<String>>,
 }
 
-/// Records the origin of the image that was just built. Asking buildah what it has pulled also
-/// finds the images of `COPY --from`, and those that a build argument names.
+/// Records the origin of the image that was just built. The base images come from buildah's storage
+/// and not from the Dockerfile, so they include the images of `COPY --from` and images named by a
+/// build argument.
 pub(super) fn record_origin(
     layout: &Layout,
     plan: &Plan,
@@ -90,7 +118,8 @@ pub(super) fn record_origin(
     } else {
         Conversion::NotNeeded
     };
-    // A conversion adds to the record of the user's Dockerfile.
+    // If this step converts the image of the user's Dockerfile, keep the warnings of that earlier
+    // step.
     let earlier = layout.read_json::<Origin>(paths::IMAGE_ORIGIN);
     let origin = Origin {
         sources: sources(layout)?,
@@ -126,8 +155,8 @@ pub(super) fn layer_mtime(layout: &Layout, content: String) -> Result<u64> {
     Ok(mtime)
 }
 
-/// Marks a finished archive with the recorded origin. Some file systems have no extended
-/// attributes; there, no image is reused.
+/// Stores the recorded origin on a finished archive. Errors are ignored, because some file systems
+/// have no extended attributes. On such a file system, images are never reused.
 pub(super) fn attach_origin(layout: &Layout, archive: &Path) {
     if let Ok(origin) = std::fs::read(layout.path(paths::IMAGE_ORIGIN)) {
         setxattr(archive, ORIGIN, &origin, XattrFlags::empty()).ok();
@@ -162,7 +191,8 @@ pub(super) fn restore(
     ensure!(fits, "only one of the two builds converts the image");
     for (name, id) in &origin.bases {
         ensure!(is_reference(name), "a base image is not from a registry");
-        // A build would have to pull it anyway.
+        // This pull costs nothing extra if the image has to be built, which needs the base image
+        // too.
         let pull = with_usable_driver(layout, &buildah::pull(name, &plan.pull()), log)?;
         let printed = capture_stdout(&pull, redactor, log)?;
         ensure!(
@@ -173,7 +203,7 @@ pub(super) fn restore(
     let restored = Writer::from_built_image(&archive, target)
         .and_then(|image| image.finish(plan.archive_name()));
     if restored.is_err() {
-        // buildah does not overwrite an archive.
+        // Remove the partial archive, because buildah would not overwrite it.
         remove(target)?;
     }
     file("copy", &archive, restored)?;

@@ -99,7 +99,7 @@ impl Root {
         let group = Some(Gid::from_raw(metadata.gid()));
         chownat(&parent, name, user, group, AtFlags::SYMLINK_NOFOLLOW)?;
         if kind != FileType::Symlink {
-            // After the change of owner, which clears the setuid and setgid bits.
+            // Set the mode after the owner, because `chown` clears the setuid and setgid bits.
             let mode = Mode::from_raw_mode(metadata.mode());
             chmodat(&parent, name, mode, AtFlags::empty())?;
         }

@@ -27,7 +27,7 @@ use crate::plan::{Plan, paths};
 
 /// Separates one command from the next. No argument can equal it, because no value starts with `-`.
 pub(crate) const THEN: &str = "--then";
-/// More loop devices than a node uses at once.
+/// Number of loop device files to create, which is more than a node uses at once.
 const MAX_LOOP_DEVICES: u32 = 256;
 /// The major device number of loop devices.
 const LOOP: u32 = 7;
@@ -35,7 +35,7 @@ const LOOP: u32 = 7;
 /// and fails because it cannot ask which one to use. The image's own files in this directory win.
 const SEARCH_FILE: &str = "/etc/containers/registries.conf.d/0-docker-hub.conf";
 const SEARCH: &str = "unqualified-search-registries = [\"docker.io\"]\n";
-/// The warning of a build that has not built its image.
+/// The warning of a build that has reused the previous image.
 const REUSED: &str = "The image of the previous build was reused, because its Dockerfile and its \
     base images are unchanged. For newer packages, give the annotation build.kairos.io/rebuild a \
     new value.";
@@ -141,7 +141,8 @@ impl Run {
         for directory in paths::SCRATCH_DIRECTORIES {
             create_directory(&layout.path(directory))?;
         }
-        // Only the buildah image has the directory. If it is read-only, full names still work.
+        // Ignore errors. Only the buildah image has this directory, and if it is read-only, fully
+        // qualified image names still work.
         std::fs::write(layout.path(SEARCH_FILE), SEARCH).ok();
         if self.loop_devices {
             create_loop_devices(&layout.path("/dev"));
@@ -191,8 +192,8 @@ impl Run {
             .try_for_each(|argv| run_filtered(argv, redactor, log, |line| reported.read(line)));
         let warnings = reported.warnings(plan);
         if let Err(mut error) = result {
-            // A missing argument is often the cause. The controller takes the last line as the
-            // error.
+            // A missing build argument is often the cause, so keep the warnings. They go first,
+            // because the controller takes the last line as the error.
             if let Some(failure) = error.downcast_mut::<ToolError>() {
                 failure.message.insert_str(0, &warnings);
             }
@@ -220,7 +221,7 @@ impl Run {
         if self.omit_instruction {
             redactor.instruction = Instruction::Omitted;
         }
-        // Only the step that runs the user's instructions has these.
+        // Only the step that runs the user's instructions mounts the build Secrets.
         let mounted = Some(layout.path(paths::BUILD_SECRETS)).filter(|path| path.exists());
         let mounted = mounted.map(|path| secret_files(&path)).transpose()?;
         for (name, value) in layout

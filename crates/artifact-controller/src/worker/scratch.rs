@@ -5,13 +5,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::fs::{Layout, remove};
 use crate::plan::paths;
 
-/// After SIGTERM, the tool still creates files while they are removed.
+/// Number of attempts to remove a directory. After SIGTERM, the tool is still running and may
+/// create files during the removal.
 const ATTEMPTS: usize = 3;
 
 /// Removes the directories. An error is only logged, because it does not change the result.
 ///
-/// The caller holds the returned lock until it has ended the process or has nothing to report. A
-/// tool that fails because its files are gone is then not reported as the cause.
+/// The SIGTERM handler holds the returned lock until the process exits. If a tool fails because its
+/// files were removed, the main thread then blocks here, and does not report that failure as the
+/// cause.
 pub(super) fn remove_all(layout: &Layout) -> MutexGuard<'static, ()> {
     static REMOVING: Mutex<()> = Mutex::new(());
     let lock = REMOVING.lock().unwrap_or_else(PoisonError::into_inner);

@@ -22,7 +22,7 @@ const NAME: &str = "Dockerfile";
 const END: &str = "\0end";
 /// Prefix of a marker that is not printed. It holds the line number of the next node.
 const LINE: &str = "\0line ";
-/// Prefix of another such marker. It holds the name of a value that the next node prints.
+/// Prefix of a marker that is not printed. It holds the name of a value that the next node prints.
 const PRINTS: &str = "\0prints ";
 /// Functions that handle a missing value on purpose.
 const TESTS: [&str; 6] = ["and", "eq", "len", "ne", "not", "or"];
@@ -89,7 +89,8 @@ fn at_line(line: usize, reason: &str) -> anyhow::Error {
 fn parse(source: &str) -> Result<ListNode> {
     // After a comment, gotmpl 0.6.1 also trims the text behind it if only `{{-` asks for trimming.
     let mut source = source.replace("{{- /*", "{{- \"\"}}{{/*");
-    // Reports an action without `}}`, which would otherwise contain END.
+    // Parse the source without the marker first, so that an action without `}}` is reported before
+    // it can swallow END.
     Parser::new(&source, "{{", "}}")?;
     source.push_str(END);
     let (mut tree, definitions) = Parser::new(&source, "{{", "}}")?.parse()?;

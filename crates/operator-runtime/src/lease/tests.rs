@@ -177,7 +177,8 @@ async fn term_survives_bad_network_and_deleted_lease() {
     assert_eq!(server.holder(), "a");
 }
 
-/// Watches would resume from a resourceVersion that the API server does not have yet.
+/// After a restore, watches would resume from a resourceVersion that the API server has not reached
+/// yet, so the standby has to start over.
 #[tokio::test(start_paused = true)]
 async fn restore_from_backup_ends_standby() {
     let server = Server::start();

@@ -33,8 +33,8 @@ pub struct ObjectGauge {
 pub struct Labels(Vec<(&'static str, String)>);
 
 impl Labels {
-    /// Returns the labels that identify a namespaced object. `namespace` would be overwritten with
-    /// that of the controller by a `ServiceMonitor`.
+    /// Returns the labels that identify a namespaced object. The label is not called `namespace`,
+    /// because a `ServiceMonitor` would overwrite that label with the controller's namespace.
     pub fn for_object(object: &ObjectMeta) -> Self {
         Self::default()
             .with("resource_namespace", &object.namespace)
@@ -114,7 +114,7 @@ pub type ObjectSeries = Arc<[Series]>;
 /// Encodes the series of all objects, up to [`MAX_BYTES`].
 pub(super) struct ObjectCollector<F> {
     pub(super) controller: &'static str,
-    /// The most important gauge comes first, because the last series are omitted first.
+    /// The gauges, most important first. If a scrape is too large, the last series are omitted.
     pub(super) gauges: &'static [&'static ObjectGauge],
     pub(super) objects: F,
 }
@@ -138,7 +138,7 @@ impl<F: Fn() -> Vec<ObjectSeries> + Send + Sync + 'static> Collector for ObjectC
                 .flat_map(|object| object.iter())
                 .filter(|series| series.gauge.name == gauge.name)
                 .collect();
-            // Every scrape omits the same series.
+            // Sort the series, so that every scrape omits the same ones.
             all.sort_unstable_by_key(|series| &series.labels);
             for series in all {
                 bytes += series.bytes();

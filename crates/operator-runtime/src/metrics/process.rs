@@ -1,4 +1,4 @@
-//! The usual metrics about the process. They are left out where only the kubectl plugin runs.
+//! The standard process metrics. They are read from /proc, so this module exists only on Linux.
 
 use std::time::Duration;
 

@@ -76,7 +76,7 @@ pub fn unreadable_reason(object: &impl Resource) -> Option<&str> {
 
 /// Parses one object. Fails only if it has no valid identity, which the API server never sends.
 pub(crate) fn decode<K: Untrusted>(api: &Api<K>, json: &[u8]) -> kube::Result<K> {
-    // The error of serde is not used, because it may quote a value.
+    // serde's error may quote a secret value, so the reason is a fixed text.
     let reason = match project(json, K::FIELDS, K::MAX_BYTES).map(serde_json::from_value) {
         Ok(Ok(object)) => return Ok(object),
         Ok(Err(_)) => "it has a field of an unexpected type",
@@ -93,7 +93,7 @@ pub(crate) fn decode<K: Untrusted>(api: &Api<K>, json: &[u8]) -> kube::Result<K>
 /// Returns an object with the identity and as much of the metadata as can be read.
 fn salvage<K: Untrusted>(json: &[u8]) -> serde_json::Result<K> {
     let mut salvaged = project(json, IDENTITY, Some(MAX_SALVAGED_BYTES))?;
-    // This also proves that `salvaged` can be indexed.
+    // If this succeeds, `salvaged` is a JSON object, so indexing it below cannot panic.
     let mut object = K::deserialize(&salvaged)?;
     for (section, key, fields) in SALVAGED {
         let found = project(json, fields, Some(MAX_SALVAGED_BYTES)).unwrap_or_default();

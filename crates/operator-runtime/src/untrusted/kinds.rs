@@ -31,7 +31,7 @@ const SHORT_METADATA: Fields = fields! {
     "deletionTimestamp", "ownerReferences",
 };
 const CONDITION: Fields = fields! {"type", "status", "reason", "message", "lastTransitionTime"};
-/// Of a probe, only its presence matters.
+/// Controllers only check whether a readiness probe exists, so none of its fields are parsed.
 const CONTAINER: Fields = fields! {"name", "image", "restartPolicy", "readinessProbe": {}};
 const CONTAINER_STATUS: Fields = fields! {
     "name", "image", "imageID", "state", "lastState", "ready", "started", "restartCount",
@@ -56,13 +56,13 @@ impl Untrusted for Pod {
         },
     };
 
-    /// It still runs on its node.
+    /// An unreadable Pod counts as running on its node.
     fn assume_least_safe(&mut self, _reason: &str) {
         self.status.get_or_insert_default().phase = Some("Running".to_owned());
     }
 }
 
-/// A placeholder has no conditions, so it has not finished.
+/// A placeholder has no conditions, so an unreadable Job counts as unfinished.
 impl Untrusted for Job {
     const FIELDS: Fields = fields! {
         "metadata": METADATA,
@@ -90,7 +90,7 @@ impl Untrusted for Node {
     /// Generous, because one unreadable Node stops all work on the control plane.
     const MAX_BYTES: Option<usize> = Some(512 << 10);
 
-    /// It is a control-plane node that is down.
+    /// An unreadable Node counts as a control-plane node that is down.
     fn assume_least_safe(&mut self, reason: &str) {
         let role = "node-role.kubernetes.io/control-plane";
         self.labels_mut().insert(role.to_owned(), String::new());
@@ -115,7 +115,7 @@ impl Untrusted for PodDisruptionBudget {
     };
     const MAX_BYTES: Option<usize> = Some(16 << 10);
 
-    /// It covers every Pod of its namespace and allows no eviction.
+    /// An unreadable PDB covers every Pod of its namespace and allows no eviction.
     fn assume_least_safe(&mut self, _reason: &str) {
         self.spec.get_or_insert_default().selector = Some(LabelSelector::default());
         self.status = Some(PodDisruptionBudgetStatus {
@@ -125,7 +125,8 @@ impl Untrusted for PodDisruptionBudget {
     }
 }
 
-/// A placeholder has no node affinity, so it is no reason to leave a Pod on a node that reboots.
+/// A placeholder has no node affinity, so an unreadable volume is never the reason to leave a Pod
+/// on a node that reboots.
 impl Untrusted for PersistentVolume {
     const FIELDS: Fields = fields! {
         "metadata": SHORT_METADATA,
@@ -165,7 +166,8 @@ impl Untrusted for events::Event {
 impl Untrusted for Lease {
     const FIELDS: Fields = fields! {"metadata": SHORT_METADATA, "spec"};
 
-    /// It is held by someone else, who renews it whenever the object changes.
+    /// An unreadable Lease counts as held by another client, and as renewed whenever the object
+    /// changes.
     fn assume_least_safe(&mut self, _reason: &str) {
         let version = self.resource_version().unwrap_or_default();
         let spec = self.spec.get_or_insert_default();

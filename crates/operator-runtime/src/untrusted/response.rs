@@ -17,14 +17,15 @@ use tokio::sync::Semaphore;
 
 /// Objects per page unless the caller sets a limit, as in client-go.
 const PAGE_SIZE: u32 = 500;
-/// Longest JSON value. An object has at most 3 MiB, and escaping makes it six times as long.
+/// Longest JSON value. An object has at most 3 MiB, and escaping can make it six times as long.
 const MAX_VALUE_BYTES: usize = 32 << 20;
 /// Size from which a value counts as large. Also the most that is read beyond the end of a value.
 const LARGE_VALUE_BYTES: usize = 512 << 10;
 
 thread_local! {
-    /// Lets only one list at a time buffer a large value. A controller has one thread, and tests
-    /// with their own clocks must not wait for each other.
+    /// Lets only one list at a time buffer a large value. Thread-local suffices because a
+    /// controller has one thread, and it keeps tests with their own clocks from waiting for each
+    /// other.
     static LARGE_VALUE: Arc<Semaphore> = Arc::new(Semaphore::new(1));
 }
 
@@ -245,7 +246,7 @@ impl<R: AsyncBufRead + Unpin> Scanner<R> {
         parse(&self.value().await?).map(Some)
     }
 
-    /// Consumes the next token if it is this one.
+    /// Consumes the next token if it equals `token`, and returns `true` if it did.
     async fn consume(&mut self, token: u8) -> kube::Result<bool> {
         let is_next = self.peek().await? == token;
         self.position += usize::from(is_next);
@@ -273,7 +274,8 @@ impl<R: AsyncBufRead + Unpin> Scanner<R> {
         if length <= LARGE_VALUE_BYTES {
             return Ok(self.buffer[start..self.position].to_vec());
         }
-        // The large buffer goes with the value.
+        // Return the buffer itself, which avoids a second large allocation and leaves the scanner
+        // with a small buffer.
         let rest = self.buffer.split_off(self.position);
         let mut value = std::mem::replace(&mut self.buffer, rest);
         value.drain(..start);

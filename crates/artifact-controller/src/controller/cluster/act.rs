@@ -35,16 +35,17 @@ pub(crate) async fn act(
             Action::CreatePvc(pvc) => {
                 rejections.extend(create(requests, artifact, &**pvc).await?);
             }
-            // A Pod without its PVC would only wait for it.
+            // If the PVC was rejected, do not create the Pod, which could never start.
             Action::CreatePod(_) if !rejections.is_empty() => {}
             Action::CreatePod(pod) => rejections.extend(create(requests, artifact, &**pod).await?),
             Action::CreateJob(job) => rejections.extend(create(requests, artifact, &**job).await?),
             Action::DeletePod(pod) => delete::<Pod>(requests, pod, DeleteParams::default()).await?,
-            // The Job stays until its Pods are gone.
+            // With foreground deletion, the Job exists until its Pods are gone.
             Action::DeleteJob(job) => {
                 delete::<Job>(requests, job, DeleteParams::foreground()).await?;
             }
-            // It may have been bound since it was read.
+            // Delete the PVC only if it is unchanged, because it may have been bound since it was
+            // read.
             Action::DeleteUnboundPvc(pvc) => requests.delete_unchanged(*pvc).await?,
             Action::RetainPvc(pvc) => retain_pvc(requests, artifact, pvc).await?,
             Action::SetJobTtl { job, seconds } => {
@@ -80,8 +81,8 @@ pub(crate) async fn remove_go_operator_finalizer(
     patch::<OSArtifact>(requests, artifact, verb, &body).await
 }
 
-/// Creates an object, unless the OSArtifact already owns one of that name. Returns its name with
-/// the rejection, if there is one.
+/// Creates an object, unless the OSArtifact already owns one of that name. If the object cannot be
+/// created, returns its name and the rejection.
 async fn create<K: Namespaced + Serialize>(
     requests: &Requests,
     artifact: &OSArtifact,
@@ -107,7 +108,7 @@ fn explain_rejection<K: Namespaced>(object: &K, error: &ApiError) -> Option<Reje
             let message = format!("The {kind} {name} is invalid: {cause}. Correct the spec.");
             return Some(Rejection::Invalid(message));
         }
-        // The API server's own message lists every violation of every container.
+        // Leave out the API server's message, which lists every violation of every container.
         (code, cause) if pod_security::is_rejection(code, cause) => {
             let namespace = object.namespace().unwrap_or_default();
             format!(

@@ -79,8 +79,8 @@ impl Metrics {
     }
 }
 
-/// The watched part of an OSArtifact. Every stored object has it, so an object with an unreadable
-/// spec does not block the others. A reconcile reads the whole object.
+/// The part of an OSArtifact that is watched. It leaves out the spec, so that an object with an
+/// unreadable spec does not block the others. A reconcile reads the whole object.
 #[derive(Resource, Clone, Debug, Default, Deserialize)]
 #[resource(inherit = OSArtifact)]
 #[serde(default)]

@@ -20,7 +20,8 @@ use crate::controller::state::observed::Observed;
 
 /// Maximum number of Events to read for one object. A series counts once.
 const MAX_EVENTS: u32 = 100;
-/// Maximum number of objects whose Events are read. The Pods of a parallel Job stall alike.
+/// Maximum number of objects whose Events are read. A parallel Job may have many Pods, but they
+/// stall for the same reason.
 const MAX_STALLED_OBJECTS: usize = 16;
 
 /// Reads the Pods, Jobs and PVC of an OSArtifact, and the Events of those that are stalled.
@@ -35,7 +36,7 @@ pub(crate) async fn observe<'a>(
         artifact,
         now: requests.now(),
         jobs,
-        // After the Jobs, so that the Pod of a failed Job is known to have failed.
+        // List the Pods after the Jobs. If a Job has failed, the list then shows its failed Pod.
         pods: list(requests, artifact).await?,
         pvc: get_pvc(requests, artifact).await?,
         events: BTreeMap::new(),

@@ -20,12 +20,13 @@ use crate::plan::step_name::StepName;
 use crate::syntax::mebibytes;
 use crate::worker::report::{BuildReport, parse_warnings};
 
-/// How often a build is restarted. There is a limit, because the build may be what fills its node.
+/// Maximum number of restarts after an interruption. Without a limit, a build that is evicted
+/// because it fills its node's disk would never end.
 const MAX_INTERRUPTIONS: i64 = 3;
-/// Follows the cause of an interruption.
+/// Appended to the cause of an interruption.
 const RESTARTS: &str = " The build restarts.";
 
-/// Decides about the build whose Pod has this name.
+/// Decides the next step of the build whose Pod has this name.
 pub(super) fn decide<'a>(
     decision: &mut Decision<'a>,
     observed: &'a Observed<'_>,
@@ -36,7 +37,7 @@ pub(super) fn decide<'a>(
     let (current, stray): (Vec<_>, Vec<_>) = observed
         .builder_pods()
         .partition(|pod| pod.name_any() == name);
-    // A previous leader that was frozen has created these late.
+    // A previous leader that was frozen may have created the Pod of an older build late.
     decision
         .actions
         .extend(stray.into_iter().map(Action::DeletePod));
@@ -44,7 +45,7 @@ pub(super) fn decide<'a>(
     match current.first() {
         None if was_seen => count_interruption(decision, name),
         None => create_pod(decision, observed, settings, plan, name),
-        // It is being replaced, which is not an interruption.
+        // The controller has deleted this Pod to replace it, which is not an interruption.
         Some(pod) if !was_seen && pod.metadata.deletion_timestamp.is_some() => {
             let wait = Wait::for_deletion("Pod", &pod.metadata, observed, settings);
             report_wait(decision, settings, ArtifactPhase::Pending, &wait);
@@ -172,7 +173,7 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     let warnings: Vec<BuildWarning> = status
         .steps
         .iter()
-        // The messages of importers are not ours.
+        // Skip importers, whose termination messages are not written by the worker.
         .filter(|step| StepName::from_str(&step.name).is_ok())
         .filter_map(|step| pod_status::termination_message(pod, &step.name))
         .flat_map(parse_warnings)
@@ -191,8 +192,9 @@ fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     }
 }
 
-/// Returns `true` if a new Pod might get further. An edit of `nodeSelector` or `imagePullSecrets`
-/// changes no file, so it does not interrupt a running build, but it may be what a stuck one needs.
+/// Returns `true` if a new builder Pod might get further than this one. An edit of `nodeSelector`
+/// or `imagePullSecrets` changes no file, so it does not interrupt a running build. If the Pod is
+/// stuck, however, such an edit may be the fix.
 fn needs_replacement(observed: &Observed<'_>, plan: &Plan, pod: &Pod) -> bool {
     if pod_status::has_started(pod) {
         return observed.is_spec_edited() && pod_status::blocker(pod).is_some();

@@ -42,13 +42,13 @@ pub(crate) enum Action<'a> {
 pub(crate) enum Activity {
     /// Nothing happens until the user changes something.
     Finished,
-    /// Finished, with Pods that would block the deletion of the PVC.
+    /// The build is finished, but its Pods would block a deletion of the PVC.
     HoldingPvc,
     /// A container is running.
     Running,
     /// The API server has rejected an object, which is tried again.
     Rejected,
-    /// Something has to start, or to go away.
+    /// The controller waits for an object to start or to be deleted.
     Waiting,
 }
 

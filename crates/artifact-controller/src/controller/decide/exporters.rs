@@ -13,7 +13,7 @@ use crate::controller::objects::exporter::{exporter_job, exporter_name, run_hash
 use crate::controller::state::observed::{JobResult, Observed, Rejection, job_result};
 use crate::controller::state::{pod_status, status};
 
-/// The state of a run that the status has as running.
+/// The progress of an exporter whose phase in the status is Running.
 enum Progress {
     /// Its Job is about to be created, or to start a Pod.
     Starting,
@@ -24,7 +24,7 @@ enum Progress {
     Failed(String),
 }
 
-/// Decides about all exporters, and sets the phase.
+/// Decides the next step of each exporter, and sets the phase.
 pub(super) fn decide<'a>(
     decision: &mut Decision<'a>,
     observed: &'a Observed<'_>,
@@ -53,7 +53,7 @@ pub(super) fn decide<'a>(
         );
         decision.status.exporters.push(run);
     }
-    // The spec no longer has the exporters of these Jobs.
+    // The remaining Jobs belong to exporters that were removed from the spec.
     decision
         .actions
         .extend(jobs.into_iter().map(Action::DeleteJob));
@@ -231,14 +231,15 @@ fn record_progress(
     })
 }
 
-/// Returns what to do with the Job of a run whose result is stored. Doing this any earlier could
-/// lose the result, and run the exporter twice.
+/// Returns the cleanup for the Job of a run whose result is stored in the status. Cleaning up
+/// before that could lose the result, and the exporter would run twice.
 fn clean_up<'a>(exporter: &JobSpec, run: &ExporterStatus, job: &'a Job) -> Option<Action<'a>> {
     if !is_job_of(job, run) {
         return None;
     }
     if job_result(job).is_none() {
-        // It has timed out, or only a sidecar is still running.
+        // The Job is still active although the run has a result. Either the run has timed out, or
+        // only a sidecar is still running.
         return Some(Action::DeleteJob(job));
     }
     let seconds = exporter.ttl_seconds_after_finished?;

@@ -1,4 +1,4 @@
-//! Decides about the PVC that the controller creates for the built files.
+//! Manages the PVC that the controller creates for the built files.
 
 use api_types::names::{ANNOTATION_VOLUME_HASH, LABEL_ARTIFACT};
 use api_types::osartifact::{OSArtifact, WarningReason};
@@ -20,9 +20,9 @@ pub(super) enum PvcState<'a> {
     Usable,
     Missing,
     Terminating(&'a PersistentVolumeClaim),
-    /// It was never bound, and `spec.volume` has changed since it was created.
+    /// The PVC was never bound, and `spec.volume` has changed since it was created.
     Outdated(&'a PersistentVolumeClaim),
-    /// It belongs to someone else.
+    /// The PVC does not belong to this OSArtifact.
     Foreign(&'a PersistentVolumeClaim),
 }
 
@@ -46,8 +46,8 @@ pub(super) fn name(artifact: &OSArtifact) -> Option<String> {
     source.map(|source| source.claim_name)
 }
 
-/// Does what the PVC needs in every phase: retains it on request, and notices edits that cannot
-/// take effect and files that were deleted with it.
+/// Runs in every phase. Retains the PVC on request, warns about edits that cannot take effect, and
+/// removes the files from the status if the PVC was deleted.
 pub(super) fn maintain<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>, plan: &Plan) {
     if let Some(pvc) = &observed.pvc
         && is_retained(observed.artifact)
@@ -65,8 +65,8 @@ pub(super) fn maintain<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'
     }
 }
 
-/// Lets the deletion of a finished build's PVC complete. Kubernetes keeps a PVC for as long as
-/// any Pod names it, even one that has completed.
+/// Deletes the Pods and Jobs of a finished build if its PVC is being deleted. Kubernetes keeps a
+/// PVC for as long as any Pod refers to it, even a completed Pod.
 pub(super) fn release<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>, plan: &Plan) {
     match state(observed, plan) {
         PvcState::Terminating(_) => {
@@ -81,7 +81,8 @@ pub(super) fn release<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_
     }
 }
 
-/// Warns if `spec.volume` was edited after the PVC was bound, unless the PVC was edited alike.
+/// Warns if `spec.volume` was edited after the PVC was bound, unless the same edit was made to the
+/// PVC.
 pub(super) fn warn_if_not_updated(
     decision: &mut Decision<'_>,
     observed: &Observed<'_>,
@@ -108,15 +109,17 @@ pub(super) fn warn_if_not_updated(
     );
 }
 
-/// A retained PVC has no owner, but still has the label.
+/// Returns `true` if the PVC belongs to the OSArtifact. A retained PVC has no owner, so it is
+/// recognized by its label.
 fn is_ours(pvc: &PersistentVolumeClaim, artifact: &OSArtifact) -> bool {
     let label = label_value(&artifact.name_any());
     is_owned_by(pvc, artifact)
         || pvc.owner_references().is_empty() && pvc.labels().get(LABEL_ARTIFACT) == Some(&label)
 }
 
-/// Compares hashes, because the API server and webhooks change the spec of a PVC. A PVC without
-/// a hash was not created by this controller, and is never replaced.
+/// Returns `true` if `spec.volume` has changed since the PVC was created. This compares hashes,
+/// because the API server and webhooks modify the spec of a PVC. A PVC without a hash was not
+/// created by this controller, and is never outdated.
 fn is_outdated(pvc: &PersistentVolumeClaim, artifact: &OSArtifact) -> bool {
     let hash = pvc.annotations().get(ANNOTATION_VOLUME_HASH);
     hash.is_some_and(|hash| *hash != objects::volume_hash(artifact))

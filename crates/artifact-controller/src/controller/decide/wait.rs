@@ -82,7 +82,8 @@ impl Wait {
                 Some(format!("The claim {name} is not bound: {problem}."))
             })
         } else if pod_status::has_started(pod) {
-            // Its Events describe problems that are over, as do those of the scheduler below.
+            // The Pod has started, so its Events describe problems that are over. The same is true
+            // of the scheduler's Events below, once the Pod is scheduled.
             None
         } else {
             let current = events

@@ -55,8 +55,8 @@ pub(super) fn container(
     }
 }
 
-/// Returns the sidecar that clears the scratch volumes if the Pod ends while no step can: between
-/// two steps, or because one was killed. `None` without such a volume.
+/// Returns the sidecar that clears the scratch volumes if no step can, because the Pod ends between
+/// two steps or a step is killed. Returns `None` if the build has no scratch volume.
 pub(super) fn clean_up(plan: &Plan, settings: &Settings) -> Option<Container> {
     plan.scratch_volume()?;
     Some(Container {
@@ -92,7 +92,8 @@ fn resources_for(
         .find_map(|row| serde_json::from_value(fields.get(row.kind)?.clone()).ok())
 }
 
-/// The worker writes the termination message. If it was killed, the end of the log replaces it.
+/// Returns the termination message policy. If the worker is killed before it writes a message, the
+/// end of the log is used instead, unless the log may quote a Secret.
 fn message_policy(plan: &Plan, step: StepName) -> &'static str {
     if plan.may_quote_secrets(step) {
         "File"
@@ -101,8 +102,8 @@ fn message_policy(plan: &Plan, step: StepName) -> &'static str {
     }
 }
 
-/// The worker also runs the commands in the tools' images, so conditions and sequences need no
-/// shell.
+/// Returns the container's command. The worker starts the tools in their own images too, so that
+/// conditions and sequences of commands need no shell.
 fn command(step: &Step) -> Vec<String> {
     if step.commands.is_empty() {
         return [WORKER, step.name.name()].map(str::to_owned).to_vec();
@@ -111,7 +112,8 @@ fn command(step: &Step) -> Vec<String> {
     command.extend(step.options.iter().cloned());
     command.push("--".to_owned());
     let args = step.commands.join(&THEN.to_owned());
-    // In a build argument, Kubernetes would replace `$$`, and `$(NAME)` with a value of `buildEnv`.
+    // Escape `$`. In a build argument, Kubernetes would otherwise turn `$$` into `$`, and replace
+    // `$(NAME)` with a value from `buildEnv`.
     command.extend(args.iter().map(|arg| arg.replace('$', "$$")));
     command
 }
@@ -126,15 +128,15 @@ fn environment(plan: &Plan, step: StepName) -> Vec<EnvVar> {
     if step == StepName::Prepare {
         // Serialization of a plan cannot fail.
         let text = serde_json::to_string(plan).unwrap_or_default();
-        // Kubernetes would replace `$$` and `$(NAME)`.
+        // Escape `$` in the JSON, because Kubernetes would expand `$$` and `$(NAME)`.
         environment.push(variable(PLAN, &text.replace('$', "\\u0024")));
     }
     if step.accesses_registries() {
         let build_env = plan.image.build_env.as_deref().unwrap_or_default();
         environment.extend(build_env.iter().cloned());
         environment.extend(proxies_in_lower_case(build_env));
-        // Both tools are written in Go: they read this directory in addition to the certificates in
-        // their image.
+        // buildah and AuroraBoot are written in Go, so they read this directory in addition to the
+        // certificates in their image.
         if plan.image.ca_certificates_volume.is_some() {
             environment.push(variable("SSL_CERT_DIR", paths::CERTIFICATES));
         }
@@ -148,7 +150,7 @@ fn environment(plan: &Plan, step: StepName) -> Vec<EnvVar> {
 }
 
 /// Returns lowercase copies of the proxy variables, unless they are set. apt, which runs in
-/// Dockerfiles, reads only those, and curl reads only `http_proxy`.
+/// Dockerfiles, reads only the lowercase names, and curl reads only `http_proxy`.
 fn proxies_in_lower_case(all: &[EnvVar]) -> impl Iterator<Item = EnvVar> {
     all.iter()
         .map(|variable| EnvVar {

@@ -22,7 +22,7 @@ pub(crate) fn exporter_name(artifact: &str, index: usize) -> String {
 /// Returns the hash that identifies one run of an exporter: its spec, the build, and the value of
 /// the retry annotation.
 pub(crate) fn run_hash(exporter: &JobSpec, build: &str, retry: Option<&str>) -> String {
-    // The spec was parsed from JSON.
+    // Serialization cannot fail, because the spec was parsed from JSON.
     let text = serde_json::to_string(exporter).unwrap_or_default();
     short_hash(&[&text, build, retry.unwrap_or_default()])
 }
@@ -68,8 +68,8 @@ pub(crate) fn exporter_job(
     }
 }
 
-/// Confines the Pod to the nodes that may build, and steers it to the one that has built, because
-/// the files may be only there.
+/// Restricts the Pod to the nodes that may run builds. Also prefers or requires the node that ran
+/// this build, because the files may exist only there.
 fn schedule(pod: &mut PodSpec, artifact: &OSArtifact, settings: &Settings) {
     if let Some(inherited) = tolerations(artifact, settings) {
         pod.tolerations.get_or_insert_default().extend(inherited);
@@ -102,7 +102,8 @@ fn schedule(pod: &mut PodSpec, artifact: &OSArtifact, settings: &Settings) {
     pod.affinity.get_or_insert_default().node_affinity = Some(nodes);
 }
 
-/// Adds the variable as the first one of each container, so that the others can refer to it.
+/// Adds the variable with the pushed image to each container. It comes first, so that the
+/// container's own variables can refer to it.
 fn set_pushed_image(pod: &mut PodSpec, image: &str) {
     let variable = EnvVar {
         name: ENV_PUSHED_IMAGE.to_owned(),

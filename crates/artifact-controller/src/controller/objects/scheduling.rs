@@ -26,8 +26,8 @@ pub(super) fn equals(key: &str, value: &str) -> Vec<NodeSelectorRequirement> {
     }]
 }
 
-/// Narrows the allowed nodes to those with these fields. A node has to match only one term, so
-/// each term gets them.
+/// Narrows the allowed nodes to those that match `fields`. A node has to match only one term, so
+/// the fields are added to every term.
 pub(super) fn require(nodes: &mut NodeAffinity, fields: &[NodeSelectorRequirement]) {
     let required = &mut nodes.required_during_scheduling_ignored_during_execution;
     let terms = &mut required.get_or_insert_default().node_selector_terms;

@@ -145,8 +145,8 @@ fn projected(name: &str, sources: Vec<VolumeProjection>) -> Volume {
     }
 }
 
-/// Returns `true` if the step accesses registries and has pull Secrets. buildah fails if its
-/// credentials file does not exist.
+/// Returns `true` if the step accesses registries and the build has pull Secrets. Without pull
+/// Secrets there is no credentials file, and buildah fails if it is pointed to a missing one.
 pub(super) fn uses_pull_secrets(plan: &Plan, step: StepName) -> bool {
     !plan.pull_secrets.is_empty() && step.accesses_registries()
 }
@@ -218,8 +218,9 @@ pub(super) fn clean_up_mounts(plan: &Plan) -> Vec<VolumeMount> {
         .collect()
 }
 
-/// Returns the mounts of the user's scratch volumes: the parts of the build's own directory, and
-/// the whole volumes, because any step may be the last one and remove that directory.
+/// Returns the mounts of the user's scratch volumes. A step mounts the subdirectories that it uses
+/// of the build's own directory. It also mounts each whole volume, because any step may turn out to
+/// be the last one and then has to remove the build's directory.
 fn scratch_mounts(plan: &Plan, step: StepName) -> Vec<VolumeMount> {
     let part = |name: &String, part: &str, path: &str| VolumeMount {
         sub_path: Some(format!("{}/{part}", plan.scratch_directory)),

@@ -80,8 +80,9 @@ impl Observed<'_> {
         status.and_then(|status| status.observed_generation) != self.artifact.metadata.generation
     }
 
-    /// Returns the builder Pods of this and earlier builds. Download Pods have the same owner.
-    /// The Go operator does not mark the OSArtifact as the controller of its objects.
+    /// Returns the builder Pods of this and earlier builds, without the download Pods, which have
+    /// the same owner. Any owner reference counts, because the Go operator does not mark the
+    /// OSArtifact as the controller of its objects.
     pub(crate) fn builder_pods(&self) -> impl Iterator<Item = &Pod> {
         self.pods
             .iter()
@@ -100,21 +101,22 @@ impl Observed<'_> {
         pvc.filter(|pvc| pvc.metadata.deletion_timestamp.is_none())
     }
 
-    /// Returns the PVC, if it is waiting for a volume. One that has lost its volume is in phase
-    /// `Lost`.
+    /// Returns the PVC, if it is waiting for a volume. A PVC that has lost its volume is in phase
+    /// `Lost`, and is not returned.
     pub(crate) fn unbound_pvc(&self) -> Option<&PersistentVolumeClaim> {
         self.live_pvc().filter(|pvc| {
             let phase = pvc
                 .status
                 .as_ref()
                 .and_then(|status| status.phase.as_deref());
-            // The placeholder of an unreadable PVC has no phase either.
+            // The placeholder for an unreadable PVC has no phase either, but that PVC may be bound.
             matches!(phase, None | Some("Pending")) && unreadable_reason(*pvc).is_none()
         })
     }
 
-    /// Returns `true` if the PVC certainly holds no data. The phase alone does not show that: it is
-    /// written after the binding, and a PVC restored from a backup starts as `Pending`.
+    /// Returns `true` if the PVC certainly holds no data. The phase alone does not show that,
+    /// because the phase is written after the binding, and a PVC restored from a backup starts as
+    /// `Pending`.
     pub(crate) fn is_pvc_never_bound(&self) -> bool {
         self.unbound_pvc().is_some_and(|pvc| {
             let volume = pvc
@@ -126,8 +128,8 @@ impl Observed<'_> {
         })
     }
 
-    /// Returns since when no container of an unfinished Pod has run, if that is longer than a
-    /// normal start.
+    /// Returns the time since which an unfinished Pod has had no running container, or `None` if
+    /// the Pod may still be starting normally.
     pub(crate) fn stalled_since(&self, pod: &Pod) -> Option<Timestamp> {
         if pod_status::is_terminal(pod) {
             return None;

@@ -16,7 +16,8 @@ const MAX_MESSAGE_BYTES: usize = 1024;
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// containerd's reason for a container that was killed by a reboot.
 const LOST: &str = "Unknown";
-/// A Pod that has had no sandbox for this long is lost. After a reboot, the kubelet leaves it so.
+/// A Pod that has had no sandbox for this long counts as lost. After a node reboots, the kubelet
+/// leaves the Pod in that state.
 const MAX_WITHOUT_SANDBOX: SignedDuration = SignedDuration::from_secs(60);
 
 /// A Pod whose own containers have exited, while a container that a webhook has injected runs on.
@@ -43,8 +44,8 @@ pub(crate) fn has_started(pod: &Pod) -> bool {
     statuses(pod).any(|status| is_running(status) || terminated(status).is_some())
 }
 
-/// Returns `true` if the Pod or its main container has failed. An injected sidecar keeps the Pod in
-/// phase Running.
+/// Returns `true` if the Pod or its main container has failed. The phase alone is not enough,
+/// because an injected sidecar keeps the Pod in phase Running.
 pub(crate) fn has_failed(pod: &Pod, main_container: &str) -> bool {
     let exit = status_of(pod, main_container).and_then(terminated);
     phase(pod) == Some("Failed") || exit.is_some_and(|exit| exit.exit_code != 0)
@@ -176,8 +177,8 @@ pub(crate) fn unschedulable(pod: &Pod) -> Option<String> {
     Some(with_reason(condition.message.as_deref(), reason))
 }
 
-/// Returns since when no container of the Pod has run, or `None` while one is running. Native
-/// sidecars do not count, because they also run while everything else is stuck.
+/// Returns the time since which the Pod has had no running container, or `None` while one is
+/// running. Native sidecars do not count, because they also run while everything else is stuck.
 pub(crate) fn idle_since(pod: &Pod) -> Option<Timestamp> {
     let is_working = step_names(pod)
         .into_iter()

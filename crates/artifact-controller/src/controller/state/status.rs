@@ -10,7 +10,7 @@ use operator_runtime::text::one_line;
 
 /// Maximum length of `status.message`.
 const MAX_MESSAGE_BYTES: usize = 4096;
-/// Maximum length of the part of it that the condition Ready repeats.
+/// Maximum length of the part of `status.message` that the condition Ready repeats.
 const MAX_SUMMARY_BYTES: usize = 320;
 
 /// Sets the phase with its reason and message, and the conditions that follow from it. Built stays
@@ -54,7 +54,7 @@ pub(crate) fn set_phase(
             now,
         );
     }
-    // Flux takes an object for failed if this condition is True, and expects it to be absent
+    // Flux considers an object failed if this condition is True, and expects it to be absent
     // otherwise. <https://github.com/kubernetes-sigs/cli-utils/tree/master/pkg/kstatus>
     let all = &mut status.conditions;
     if phase == ArtifactPhase::Error {
@@ -79,7 +79,7 @@ fn summary(message: &str) -> String {
         .split_once("`kubectl ")
         .and_then(|(before, _)| before.rsplit_once(". "))
         .map_or(message, |(cause, _)| cause);
-    // The error of a tool ends with its cause.
+    // Shorten the middle, because the error of a tool ends with its cause.
     let summary = one_line(cause, MAX_SUMMARY_BYTES);
     if summary == message {
         return summary;

@@ -22,8 +22,8 @@ pub(crate) fn transitions(before: &OSArtifactStatus, after: &OSArtifactStatus) -
     });
     reports
         .extend(ignored_edit.map(|edit| Report::warning("ClaimNotUpdated", edit.message.clone())));
-    // Events with the same reason and key are one Event, so the key tells attempts and causes
-    // apart.
+    // Events with the same reason and key are merged into one series, so the key includes the
+    // attempt and the cause.
     let interruptions = after.interruptions.unwrap_or_default().to_string();
     for report in &mut reports {
         let mut parts = vec![after.builder_pod.as_deref().unwrap_or_default()];

@@ -8,7 +8,7 @@ use crate::plan::paths::{BUILD_SECRETS, PUSHED_DIGEST, RUN_STORAGE, STORAGE};
 /// Stands for the limit of open files, which only the worker knows. By default, buildah raises the
 /// limit of each RUN to [`DEFAULT_LIMIT`], which fails on nodes with a lower one, such as k0s.
 pub(crate) const FILE_LIMIT: &str = "nofile=LIMIT";
-/// The same for the limit of processes.
+/// Like [`FILE_LIMIT`], for the limit of processes.
 pub(crate) const PROCESS_LIMIT: &str = "nproc=LIMIT";
 /// The value of both limits if the node allows it.
 pub(crate) const DEFAULT_LIMIT: u64 = 1 << 20;
@@ -55,7 +55,8 @@ pub(crate) fn build(
         .flag_if("--authfile", pull.auth_file)
         .switch_if("--tls-verify=false", pull.insecure);
     for (name, value) in inputs.build_args.iter().flatten() {
-        // One argument, so that the worker cannot take the value for one that it replaces.
+        // Flag and value are one argument, so that the worker cannot mistake the value for a
+        // placeholder such as `FILE_LIMIT`.
         call = call.switch_if(&format!("--build-arg={name}={value}"), true);
     }
     for BuildSecret { id, .. } in inputs.secrets.iter().flatten() {
