@@ -73,15 +73,15 @@ pub struct UpgradeOptions {
     pub stage: UpgradeStage,
     /// The nodes whose active system is left alone.
     pub skip: SkipPolicy,
-    /// How to judge a node that has not recorded the digest of its image.
+    /// How to decide whether a node already runs the image, if the node has not recorded a digest.
     pub unknown_digest: UnknownDigest,
-    /// A node that was created after this time, in seconds since 1970, is downgraded only if
-    /// `allow` says so, whatever `skip` says.
+    /// Seconds since 1970. A node that was created after this time is downgraded only if `allow`
+    /// contains `Downgrade`, regardless of `skip`.
     pub new_nodes_since: Option<i64>,
     /// Checks whose failure does not stop the upgrade.
     pub allow: Vec<OverridableCheck>,
-    /// The image was changed back to one that has completed before. That permits a downgrade,
-    /// except of new nodes.
+    /// The image was changed back to an image that has completed before. This permits a downgrade,
+    /// except on new nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_reverted: bool,
     /// Make kairos-agent write detailed logs.
@@ -117,31 +117,31 @@ impl UpgradeStage {
     }
 }
 
-/// How to judge a node that has not recorded the digest of its image.
+/// How to decide whether a node already runs the image, if the node has not recorded a digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnknownDigest {
-    /// It runs the image if their release files agree.
+    /// The node runs the image if their release files agree.
     #[default]
     CompareRelease,
-    /// It does not run the image. For upgrades that name a digest.
+    /// The node is assumed not to run the image. For upgrades that name a digest.
     Upgrade,
 }
 
-/// The versions with which a node keeps its active system.
+/// Which nodes an upgrade skips.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SkipPolicy {
     /// Every node is upgraded.
     Never,
-    /// The node runs the image, and boots it next.
+    /// Skips a node that runs the image, and also boots it next.
     #[default]
     SameVersion,
-    /// The same, or the node has a newer version.
+    /// Also skips a node that has a newer version.
     SameOrNewerVersion,
 }
 
 impl UpgradeOptions {
-    /// Returns `true` if the failure of this check does not stop the upgrade. An upgrade that skips
-    /// no node, or is reverted, may downgrade them too.
+    /// Returns `true` if a failure of this check does not stop the upgrade. A downgrade is also
+    /// allowed if the upgrade skips no node, or returns to an earlier image.
     pub fn allows(&self, check: OverridableCheck) -> bool {
         self.allow.contains(&check)
             || check == OverridableCheck::Downgrade

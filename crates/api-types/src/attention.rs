@@ -1,13 +1,14 @@
-//! The one table of which reasons need a person. The state `Blocked` in the metrics, the alert on
-//! it, the types of Events and the plugin all follow it. Pure.
+//! Says which reasons need an administrator. The state `Blocked` in the metrics, the alert on that
+//! state, the types of Events and the plugin all follow this table. Pure.
 
 use crate::conditions::Reason;
 use crate::node_reason::NodeReason;
 
-/// Whether an operation needs a person.
+/// Whether an operation needs an administrator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attention {
-    /// It works, waits as requested, or is queued behind something that reports its own problems.
+    /// The operation is progressing, waits as requested, or is queued behind something that reports
+    /// its own problems.
     NotNeeded,
     /// The cause often ends by itself, as when storage rebuilds a replica.
     IfItLasts,
@@ -16,7 +17,7 @@ pub enum Attention {
 }
 
 impl Reason {
-    /// Returns whether an operation with this reason needs a person.
+    /// Returns how urgently an operation with this reason needs an administrator.
     pub fn attention(self) -> Attention {
         match self {
             Self::NoMatchingNodes
@@ -60,15 +61,15 @@ impl Reason {
         }
     }
 
-    /// Returns `true` if the operation needs a person, now or if this reason lasts.
+    /// Returns `true` if the operation needs an administrator, now or if this reason lasts.
     pub fn needs_attention(self) -> bool {
         self.attention() != Attention::NotNeeded
     }
 }
 
 impl NodeReason {
-    /// Returns `true` if a wait with this reason needs a person if it lasts. False for results and
-    /// warnings, which are no waits.
+    /// Returns `true` if a lasting wait with this reason needs an administrator. Reasons that are
+    /// only results or warnings return `false`.
     pub fn needs_attention(self) -> bool {
         match self {
             Self::DrainBlocked

@@ -41,8 +41,9 @@ pub fn has_finished(conditions: &[Condition]) -> bool {
         .any(|known| known.status == "True" && ends.contains(&&*known.type_))
 }
 
-/// Derives the conditions by which kstatus, which Flux uses to wait for objects, tells whether a
-/// NodeOp or NodeOpUpgrade is in progress, has succeeded or has failed.
+/// Derives the conditions Ready, Reconciling and Stalled. Flux waits for objects with kstatus,
+/// which reads these conditions to tell whether an object is in progress, has succeeded or has
+/// failed.
 pub fn add_kstatus(conditions: &mut Vec<Condition>) {
     let ours = [types::READY, types::RECONCILING, types::STALLED];
     conditions.retain(|known| !ours.contains(&&*known.type_));
@@ -73,9 +74,9 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
     }
 }
 
-/// Replaces a general reason in the conditions of [`add_kstatus`] with that of the nodes: `Running`
-/// with what they wait for, such as `DrainBlocked`, and `Stopped` with its cause, such as
-/// `FellBack`. The other conditions keep the reason of the whole operation.
+/// Makes the reason in the conditions of [`add_kstatus`] more specific. `Running` becomes what the
+/// nodes wait for, such as `DrainBlocked`. `NodeFailed` and `Stopped` become the cause of the
+/// failure, such as `FellBack`. The other conditions keep the reason of the whole operation.
 pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, NodeStatus>) {
     for condition in conditions {
         if ![types::READY, types::RECONCILING, types::STALLED].contains(&&*condition.type_) {

@@ -125,8 +125,8 @@ fn each_schema(crd: &mut CustomResourceDefinition, change: impl Fn(&mut JSONSche
 
 /// Corrects what the derive macros generate and Kubernetes understands differently.
 fn tidy(schema: &mut JSONSchemaProps) {
-    // Then a null in a manifest (Go programs write `creationTimestamp: null`) is dropped or
-    // replaced by the default before any rule sees it.
+    // Without `nullable`, the API server drops or defaults a null in a manifest before any rule
+    // sees it. Go programs write `creationTimestamp: null`, for example.
     schema.nullable = None;
     schema.default = schema.default.take().filter(|value| !value.0.is_null());
     // Kubernetes knows only int32 and int64, and warns about other formats.

@@ -1,5 +1,5 @@
-//! The record of an operation's end in its metadata. Backup tools restore the annotations of an
-//! object, but not its status.
+//! The annotation that records how an operation ended. Backup tools restore the annotations of an
+//! object but not its status, so a restored operation would otherwise run again.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -31,17 +31,18 @@ pub struct Finished {
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationResult {
-    /// It succeeded.
+    /// The operation succeeded.
     Completed,
-    /// It failed.
+    /// The operation failed.
     Failed,
 }
 
 impl Finished {
-    /// Returns the record in the annotation, if it is about this object and this request.
+    /// Parses the annotation. Returns `None` unless it is about this object and this request.
     ///
-    /// The author of the object may have written it, so its times are limited to the range from
-    /// 1970 to `now`. An upgrade from the future would take precedence over all later ones.
+    /// The author of the object may have written the annotation, so its times are clamped to the
+    /// range from 1970 to `now`. Otherwise, an upgrade with a time in the future would take
+    /// precedence over all later upgrades.
     pub fn from_annotation(
         operation: &impl Resource,
         request: &str,

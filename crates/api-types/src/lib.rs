@@ -55,8 +55,9 @@ pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};
 pub use resources::PodResources;
 
-/// The version that all binaries report: the tag of their images, or else that of the workspace.
-/// Only builds of images set the variable, so a commit makes no other build start over.
+/// The version that all binaries report: the tag of their images, or else the version of the
+/// workspace. Only image builds set the variable, so a new commit does not invalidate the cache of
+/// other builds.
 pub const BUILD_VERSION: &str = match option_env!("KAIROS_OPERATOR_VERSION") {
     Some(version) if !version.is_empty() => version,
     _ => env!("CARGO_PKG_VERSION"),

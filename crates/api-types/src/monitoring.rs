@@ -14,20 +14,20 @@ use crate::rollout::RolloutStatus;
 /// Maximum number of nodes of one operation that have a series of their own.
 const MAX_NODES: usize = 250;
 
-/// Whether an operation needs attention. Unlike the phase, it tells working from waiting.
+/// The state of an operation in metrics. Unlike the phase, it distinguishes progress from waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum RolloutState {
     /// Nodes are in progress, or are about to start.
     Running,
-    /// It waits as requested, for example for a maintenance window.
+    /// The operation waits as requested, for example for a maintenance window.
     Waiting,
-    /// It waits for something that may need an administrator.
+    /// The operation waits for something that may need an administrator.
     Blocked,
-    /// It has succeeded.
+    /// The operation has succeeded.
     Completed,
-    /// It has failed.
+    /// The operation has failed.
     Failed,
-    /// An upgrade has failed, but later ones have succeeded on the nodes that it has left.
+    /// An upgrade has failed, but later upgrades have succeeded on its failed and remaining nodes.
     Repaired,
 }
 
@@ -36,7 +36,7 @@ impl RolloutState {
     pub fn from_conditions(conditions: &[Condition]) -> Self {
         let find = |name: &str| conditions.iter().find(|known| known.type_ == name);
         let is_true = |name: &str| find(name).is_some_and(|known| known.status == "True");
-        // While all nodes in progress are held up, only this condition has their reason.
+        // If all nodes in progress are held up, only the Ready condition shows their reason.
         let reason = find(types::READY).map(|ready| ready.reason.as_str());
         let node_reason = NodeReason::deserialize(json!(reason));
         match find(types::PROGRESSING) {
@@ -83,8 +83,8 @@ pub fn next_window(rollout: Option<&RolloutStatus>) -> Option<Time> {
     instant.parse().ok().map(Time)
 }
 
-/// Returns the nodes that have failed, are in progress, or wait for more than a slot. If there are
-/// too many, those in this order are kept.
+/// Returns the nodes that have failed, are in progress, or wait for more than a slot. Truncates the
+/// list, keeping failed nodes first and nodes with a slot second.
 pub fn notable_nodes(entries: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &NodeStatus)> {
     let rank = |entry: &NodeStatus| match (entry.phase, entry.step) {
         // An edit has interrupted the node, and the next NodeOp resumes it.
@@ -103,7 +103,8 @@ pub fn notable_nodes(entries: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &N
     nodes
 }
 
-/// Returns when a node entered its step, or failed. The start of 1970 if the status does not say.
+/// Returns when a node entered its step or failed, in seconds since 1970. Returns 0 if the status
+/// does not say.
 pub fn since(entry: &NodeStatus) -> i64 {
     let entered = if entry.step.is_some() {
         entry.since.as_ref()

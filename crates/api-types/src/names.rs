@@ -79,7 +79,7 @@ pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
 // The remaining names are our own.
 
 /// Annotation on a Node: the workloads that were Ready there before an operation claimed it, as
-/// JSON. After a failure, it stays until an operation that reboots the node succeeds. New.
+/// JSON. After a failure, it stays until an operation that reboots the node succeeds.
 pub const ANNOTATION_WORKLOADS: &str = "operator.kairos.io/workloads";
 
 /// Annotation on a Node: the NodeOp that may cordon, drain and reboot the node now, as
@@ -135,14 +135,14 @@ pub const ANNOTATION_RETRY: &str = "build.kairos.io/retry";
 /// Annotation on an OSArtifact: any new value builds everything again, also the image.
 pub const ANNOTATION_REBUILD: &str = "build.kairos.io/rebuild";
 
-/// Annotation on an OSArtifact or its volume claim: with [`VALUE_TRUE`], the claim stays when the
-/// OSArtifact is deleted.
+/// Annotation on an OSArtifact or its PVC: with [`VALUE_TRUE`], the PVC stays when the OSArtifact
+/// is deleted.
 pub const ANNOTATION_RETAIN: &str = "build.kairos.io/retain";
 
-/// Annotation on a retained volume claim: the uid of its OSArtifact.
+/// Annotation on a retained PVC: the UID of its OSArtifact.
 pub const ANNOTATION_ARTIFACT_UID: &str = "build.kairos.io/artifact-uid";
 
-/// Annotation on the claim of an OSArtifact: a hash of the `spec.volume` that it was created from.
+/// Annotation on the PVC of an OSArtifact: a hash of the `spec.volume` that it was created from.
 pub const ANNOTATION_VOLUME_HASH: &str = "build.kairos.io/volume-hash";
 
 /// Prefix of the names of Pods that only read the files of an OSArtifact.
@@ -182,10 +182,12 @@ pub const ENV_VERIFY_TIMEOUT_SECONDS: &str = "VERIFY_TIMEOUT_SECONDS";
 pub const ENV_NODE_CREATED_AT: &str = "NODE_CREATED_AT";
 
 /// Environment variable of checks: the minor versions of Kubernetes on control-plane nodes, the
-/// oldest first, such as `1.35 1.36`. If the control plane has no Nodes: that of the API server.
+/// oldest first, such as `1.35 1.36`. If the control plane has no Nodes: the version of the API
+/// server.
 pub const ENV_API_SERVER_VERSIONS: &str = "API_SERVER_VERSIONS";
 
-/// Environment variable of checks: the same of workers that are Ready.
+/// Environment variable of checks: like [`ENV_API_SERVER_VERSIONS`], for the workers that are
+/// Ready.
 pub const ENV_WORKER_VERSIONS: &str = "WORKER_VERSIONS";
 
 /// Environment variable of checks: `yes` if the operation drains the node, so that other nodes take

@@ -1,4 +1,4 @@
-//! The mark on a Node whose next reboot may start an image that an upgrade has not verified.
+//! The annotation on a Node whose next reboot may start an image that an upgrade has not verified.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::names::ANNOTATION_NEXT_BOOT;
 
-/// Maximum size of the annotation, in bytes. A kubelet can write it too, and it is shown to users.
+/// Maximum size of the annotation, in bytes. The value is untrusted, because a kubelet can write it
+/// too, and it is shown to users.
 const MAX_BYTES: usize = 1024;
 
 /// The value of the annotation [`ANNOTATION_NEXT_BOOT`], as JSON.
@@ -16,7 +17,7 @@ const MAX_BYTES: usize = 1024;
 pub struct NextBoot {
     /// The image that the node boots next.
     pub image: String,
-    /// The boot in which the mark was set. The mark says nothing about any other boot.
+    /// The boot in which the annotation was set. The annotation does not apply to any other boot.
     #[serde(rename = "bootID")]
     pub boot_id: String,
     /// The upgrade that wrote the image, as `namespace/name`. It may no longer exist.
@@ -37,7 +38,8 @@ pub enum Installation {
 }
 
 impl NextBoot {
-    /// Returns the mark of a Node, unless the node has rebooted since it was set.
+    /// Parses the annotation of a Node. Returns `None` if the node has rebooted since it was set,
+    /// or if the value is invalid or unsafe to print.
     pub fn from_node(node: &Node) -> Option<Self> {
         let value = node.annotations().get(ANNOTATION_NEXT_BOOT)?;
         if value.len() > MAX_BYTES {
@@ -56,7 +58,7 @@ impl NextBoot {
     }
 }
 
-/// A clause about the node, with the remedy.
+/// Formats a clause that follows the name of the node, and then the remedy.
 impl fmt::Display for NextBoot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match self.installation {

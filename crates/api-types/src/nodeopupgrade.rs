@@ -247,8 +247,8 @@ pub struct NodeOpUpgradeSpec {
 }
 
 impl NodeOpUpgradeSpec {
-    /// Returns what the upgrade's first NodeOp writes. If no system is selected, as the Go operator
-    /// allowed, that is the active system.
+    /// Returns which system the upgrade's first NodeOp writes. The Go operator allowed a spec that
+    /// selects no system, which means the active system.
     pub fn first_stage(&self) -> UpgradeStage {
         match (self.upgrade_active, self.upgrade_recovery) {
             (_, false) => UpgradeStage::Active,
@@ -267,8 +267,8 @@ impl NodeOpUpgradeSpec {
 }
 
 impl NodeOpUpgrade {
-    /// Returns `true` if another upgrade owns this one, which then previews an edit of its owner.
-    /// It never starts a node, so it neither waits for its owner nor holds up any upgrade.
+    /// Returns `true` if this upgrade previews an edit of another upgrade, which is its owner. A
+    /// preview never starts a node, so it neither waits for its owner nor blocks any upgrade.
     pub fn previews_edit(&self) -> bool {
         self.metadata
             .owner_references

@@ -300,7 +300,7 @@ pub fn pvc_name(artifact: &str) -> String {
 }
 
 impl OSArtifactSpec {
-    /// Returns the volume that artifacts.volume names. `None` means the claim that the controller
+    /// Returns the volume that artifacts.volume names. `None` means the PVC that the controller
     /// creates.
     pub fn own_volume(&self) -> Option<&Volume> {
         let name = self.artifacts.as_ref()?.volume.as_ref()?;

@@ -162,8 +162,8 @@ pub struct HealthCheck {
     pub expression: String,
 }
 
-// The API server assumes megabytes of text here, so a list of values costs it less than a regular
-// expression.
+// The API server estimates the cost of this rule for megabytes of text, so a list of values is
+// cheaper than a regular expression.
 fn count_schema(_: &mut SchemaGenerator) -> Schema {
     let quoted: Vec<String> = (1..=100).map(|percent| format!("'{percent}%'")).collect();
     let percentages = quoted.join(", ");
@@ -236,7 +236,7 @@ impl RolloutStatus {
         rollout?.after_last_node
     }
 
-    /// Sets that state, and removes `status.rollout` if it then reports nothing.
+    /// Sets the state of the post-rollout Job, and removes `status.rollout` if it is then empty.
     pub fn set_after_last_node(rollout: &mut Option<Self>, state: Option<PostRolloutJobState>) {
         rollout.get_or_insert_default().after_last_node = state;
         rollout.take_if(|rollout| *rollout == Self::default());

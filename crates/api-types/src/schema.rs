@@ -104,7 +104,8 @@ pub(crate) fn label_selector(generator: &mut SchemaGenerator) -> Schema {
 pub(crate) fn node_selector(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = label_selector(generator);
     let rules = json!([{
-        // Before Kubernetes 1.33, a stored object could otherwise get no status.
+        // Accept an unchanged empty selector. Otherwise, before Kubernetes 1.33, the API server
+        // would reject status updates of a stored object that has one.
         "optionalOldSelf": true,
         "rule": "has(self.matchLabels) && self.matchLabels.size() > 0 || \
                  has(self.matchExpressions) && self.matchExpressions.size() > 0 || \

@@ -63,7 +63,7 @@ pub(crate) async fn complete(mut args: Vec<OsString>) -> anyhow::Result<ExitCode
             .unwrap_or_default();
         candidates(args, move |names| {
             let lookup = async { timeout(TIMEOUT, look_up(names, &typed)).await };
-            // An error message would garble the line that is being typed.
+            // Ignore errors, because a message would garble the line that is being typed.
             runtime
                 .block_on(lookup)
                 .ok()
@@ -82,9 +82,9 @@ pub(crate) async fn complete(mut args: Vec<OsString>) -> anyhow::Result<ExitCode
 enum Names {
     Objects(&'static [ObjectKind]),
     Nodes,
-    /// The nodes of the operation, or the steps of the build, that is already typed.
+    /// The nodes of the operation, or the steps of the build, that the command line already names.
     Logs,
-    /// The files of the OSArtifact that is already typed.
+    /// The files of the OSArtifact that the command line already names.
     Files,
     Namespaces,
     Contexts,

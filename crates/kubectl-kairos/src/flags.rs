@@ -89,12 +89,11 @@ pub(crate) struct DryRunFlags {
 }
 
 impl DryRunFlags {
-    /// Returns `true` if this is a dry run.
     pub(crate) fn is_set(&self) -> bool {
         self.dry_run.is_some()
     }
 
-    /// In a dry run, prints the manifest. Returns `true` if it is a dry run.
+    /// In a dry run, prints the manifest and returns `true`.
     pub(crate) fn print(&self, manifest: &Value) -> anyhow::Result<bool> {
         if self.is_set() {
             let text = serde_saphyr::to_string(manifest)?;

@@ -29,7 +29,7 @@ mod testing;
 /// Parses the command line of this process and runs the subcommand. Errors go to stderr.
 pub async fn run() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
-    // A partial command line does not parse.
+    // Handle completion before clap, which would reject a partial command line.
     let result = if args
         .next()
         .is_some_and(|first| first == completion::COMPLETE)

@@ -9,8 +9,9 @@ use operator_runtime::webhook;
 
 use crate::decide::Action;
 
-/// Sends the API request for an action. The name of a NodeOp follows from the upgrade, so none is
-/// created twice. If the API server rejects the request, returns its message with a remedy.
+/// Sends the API request for an action. If the API server rejects the request, returns its message
+/// with a remedy. NodeOp names are derived from the upgrade, so repeating a request cannot create a
+/// duplicate.
 pub(crate) async fn act(
     requests: &Requests,
     upgrade: &NodeOpUpgrade,

@@ -24,15 +24,16 @@ use crate::metrics::upgrades::GAUGES;
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
-/// Time by which two watches of the same objects may differ. Upgrades that include new nodes are
-/// also resynced, in case it was longer.
+/// How far one watch may lag behind another watch of the same objects. In case the lag is longer,
+/// upgrades that include new nodes are also reconciled periodically.
 const WATCH_SKEW: Duration = Duration::from_millis(500);
 /// Maximum number of edits that share one delay.
 const MAX_BATCH: usize = 1000;
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub fn run(runtime: Runtime, args: Args) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    // Each crate that awaits an `async fn` compiles it again, with all that it awaits.
+    // Boxed, because each crate that awaits an `async fn` compiles it again, together with
+    // everything that it awaits.
     Box::pin(watch_and_reconcile(runtime, args))
 }
 
@@ -59,7 +60,8 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
     });
     let node_op_watch = args.namespaces.watch(&client, &watcher::Config::default());
     let node_ops = cached(node_op_watch, node_op_writer).touched_objects();
-    // Whether an upgrade may include new nodes depends on all others.
+    // Whether an upgrade may include new nodes depends on all other upgrades, so an edit of any
+    // upgrade triggers a reconcile of each upgrade that includes new nodes.
     let edits = edits(args.namespaces.watch(&client, &watcher::Config::default()));
     let summaries = context.summaries.clone();
     let followers = edits.flat_map(move |()| stream::iter(summaries.including_new_nodes()));
@@ -111,7 +113,8 @@ fn edits(
     batches.then(|_| tokio::time::sleep(WATCH_SKEW)).boxed()
 }
 
-/// Returns the upgrade that owns a NodeOp, or that did so before a restore.
+/// Returns the upgrade that owns a NodeOp. A restored NodeOp may have lost its owner reference, so
+/// this falls back to the label.
 fn owner_of(node_op: &WatchedNodeOp) -> Option<ObjectRef<WatchedUpgrade>> {
     let name = node_op
         .owner_references()

@@ -83,7 +83,8 @@ fn proceed(
         return keep_result(upgrade, before, now);
     }
     match node_op {
-        // The edit that has stopped the NodeOp was reverted.
+        // An edit stopped the NodeOp and was then reverted. A stopped NodeOp cannot continue, so it
+        // has to be replaced anyway.
         Some(stopped) if is_replaced(stopped) => restart(observed, node_op, before, now),
         Some(node_op) => synchronize(observed, node_op, now),
         None if before.node_op_name.is_none() => start(observed, now),
@@ -91,8 +92,8 @@ fn proceed(
     }
 }
 
-/// Removes the NodeOps of the previous request, and creates the next one, unless that would forget
-/// a failure.
+/// Replaces the NodeOps of the previous request with a new NodeOp. Holds the edit back instead if
+/// the replacement would forget a failed node.
 fn restart(
     observed: &Observed<'_>,
     node_op: Option<&NodeOp>,
@@ -123,7 +124,7 @@ pub(crate) fn is_finished(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal) && !needs_new_node_op(upgrade)
 }
 
-/// Returns `true` if this upgrade has created the NodeOp, but no upgrade owns it, as after a
+/// Returns `true` if this upgrade created the NodeOp, but the NodeOp has no owner, as after a
 /// restore.
 pub(crate) fn is_orphan(node_op: &impl Resource, upgrade: &NodeOpUpgrade) -> bool {
     upgrade_name(node_op) == upgrade.metadata.name.as_deref()
@@ -158,7 +159,8 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
     }
 }
 
-/// Returns `true` if a finished NodeOp can continue, which one of the Go operator cannot.
+/// Returns `true` if the NodeOp can continue for new nodes after it has finished. A NodeOp that was
+/// adopted from the Go operator cannot.
 fn can_resume(node_op: &NodeOp) -> bool {
     let complete = reported(node_op)
         .and_then(|status| operator_runtime::conditions::find(&status.conditions, types::COMPLETE));
@@ -172,8 +174,8 @@ fn admits_new_nodes(node_op: &NodeOp) -> bool {
         && node_op.metadata.deletion_timestamp.is_none()
 }
 
-/// Keeps the result of a finished upgrade. An edit that does not restart it has no effect for now,
-/// but Flux waits until the new generation is observed.
+/// Keeps the result of a finished upgrade. The observed generation still advances, because Flux
+/// waits for it even after an edit that restarts nothing.
 fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
     let mut status = NodeOpUpgradeStatus {
         observed_generation: upgrade.metadata.generation,
@@ -199,9 +201,9 @@ fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timest
     Plan::report(status)
 }
 
-/// Stops the NodeOp, saves its results and deletes it, so that a new one can take its name. If
-/// another upgrade takes precedence, the old NodeOp is kept until that one finishes, and its nodes
-/// stay cordoned.
+/// Stops the NodeOp, saves its results and deletes it, so that a new NodeOp can take its name. If
+/// another upgrade takes precedence, the old NodeOp and its cordons stay until the other upgrade
+/// has finished.
 fn replace(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     let upgrade = observed.upgrade;
     let name = upgrade.name_any();
@@ -211,7 +213,7 @@ fn replace(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
         Some(reported) => status::mirror(upgrade, node_op, reported),
         None => before.clone(),
     };
-    // The nodes that a stopped NodeOp finishes get the new timeouts too.
+    // A stopped NodeOp still finishes its nodes in progress, so give it the new timeouts.
     if is_replaced(node_op) && is_running(node_op) && !is_being_deleted {
         let spec = updated_spec(upgrade, node_op, desired_node_op(observed, now).spec);
         if let Some(edit) = Action::edit(node_op, &spec) {
@@ -226,7 +228,7 @@ fn replace(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Plan {
     }
     let is_saved = before.node_op_name.is_none() && before.node_statuses == status.node_statuses;
     status = status::restarted(status);
-    // After a reverted edit, this upgrade continues, and others are still waiting for it.
+    // After a reverted edit, do not wait: the other upgrade is still waiting for this upgrade.
     if needs_new_node_op(upgrade)
         && let Some(other) = &observed.precedence.blocking
     {
@@ -276,7 +278,8 @@ fn start(observed: &Observed<'_>, now: Timestamp) -> Plan {
         return name_is_taken(upgrade, other, before, now);
     }
     if !needs_new_node_op(upgrade) {
-        // The edit that has stopped the previous NodeOp may have been reverted.
+        // If the edit that stopped the previous NodeOp was reverted, no new request is accepted, so
+        // pin the digest that some nodes already have here.
         let installed = request::installed_image(upgrade);
         if let Some(accepted) = &mut before.accepted
             && accepted.pinned_image != installed
@@ -309,8 +312,9 @@ fn desired_node_op(observed: &Observed<'_>, now: Timestamp) -> NodeOp {
     desired
 }
 
-/// Returns the later upgrade to which this one leaves new nodes. That lasts after its deletion,
-/// because this upgrade has not seen the nodes that have joined meanwhile, and would change them.
+/// Returns the later upgrade that is responsible for new nodes. The answer stays the same after the
+/// later upgrade is deleted. Otherwise, this upgrade would treat the nodes that have joined
+/// meanwhile as new, and install its own image on them.
 fn superseded_by(observed: &Observed<'_>, now: Timestamp) -> Option<String> {
     let upgrade = observed.upgrade;
     accept(upgrade, now).superseded_by.or_else(|| {
@@ -402,7 +406,7 @@ fn synchronize(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Pla
         }
         _ => Plan::update(status, then),
     };
-    // An edit counts as accepted once both NodeOps have got it.
+    // Record an edit as accepted only once it has reached both NodeOps.
     if let Plan::UpdateStatus(status, _) = &mut plan
         && observed.rejection.is_none()
     {

@@ -14,13 +14,12 @@
 //! 4. Otherwise the status is written, and its transitions are logged, counted in `metrics` and
 //!    published as Events.
 //!
-//! Whatever a NodeOp accepts in place, such as limits and timeouts, is copied to it. Any other
-//! edit, or a retry, stops the NodeOp and replaces it with a new one, which takes over its
-//! successes. After a node has failed in its command or later, only a retry or a new image does so.
-//! A finished upgrade restarts only if the edit asks for something new. If two upgrades have
-//! different images and may select the same node, one waits for the other to finish, and only the
-//! later one includes new nodes. If both systems are to be upgraded, a second NodeOp writes the
-//! recovery system after the first one has completed.
+//! An edit is copied to the NodeOp, replaces the NodeOp, or waits for a retry. `decide/change.rs`
+//! explains which, and why.
+//!
+//! If two upgrades have different images and may select the same node, one waits for the other to
+//! finish, and only the later upgrade includes new nodes. If both systems are to be upgraded, a
+//! second NodeOp writes the recovery system after the first NodeOp has completed.
 //!
 //! See `docs/decisions/upgrades.md` for the design.
 

@@ -24,7 +24,8 @@ pub(crate) struct Related {
 
 pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Result<Related> {
     let status = upgrade.status.as_ref();
-    // The status lists the nodes of that NodeOp before it is created.
+    // `status.recovery` is written before the recovery NodeOp is created, so without that field
+    // there is no such NodeOp.
     let recovery_op = if status.is_some_and(|status| status.recovery.is_some()) {
         read_node_op(context, upgrade, &recovery_name(upgrade)).await?
     } else {
@@ -42,8 +43,9 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
     })
 }
 
-/// Reads from the API server, because a cache could be stale. If the object cannot be deserialized,
-/// its owner and the progress of its nodes are sufficient.
+/// Reads a NodeOp from the API server, because a cache could be stale. If the NodeOp cannot be
+/// deserialized, returns its readable parts: its owner and the progress of its nodes are
+/// sufficient.
 async fn read_node_op(
     context: &Context,
     upgrade: &NodeOpUpgrade,
@@ -81,8 +83,9 @@ pub(crate) async fn read_upgrade(
     }
 }
 
-/// Reads the other upgrades one at a time, because the cache holds only their metadata. Those that
-/// this process knows to be finished matter only to an upgrade that they may supersede.
+/// Reads the other upgrades from the API server one at a time, because the cache holds only their
+/// metadata. An upgrade that is known to be finished blocks nothing, so it is only read if it may
+/// supersede `upgrade`.
 async fn read_others(context: &Context, upgrade: &NodeOpUpgrade) -> Result<Precedence> {
     let mut precedence = Precedence::default();
     let needs_finished = yields_to_later_upgrades(upgrade);

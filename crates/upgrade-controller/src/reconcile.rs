@@ -26,7 +26,7 @@ const AFTER_CONFLICT: Duration = Duration::from_millis(200);
 /// Maximum number of decisions in one reconcile. Replacing both NodeOps takes nine.
 const MAX_DECISIONS: usize = 12;
 
-/// Reported like a rejection if a NodeOp needs the patch again that it has just got.
+/// Reported like a rejection if a patch succeeds, but the NodeOp still needs the same patch.
 const NO_EFFECT: &str = "the edit had no effect. Check for a mutating webhook, and for errors in \
                          the status of the NodeOp.";
 
@@ -98,7 +98,8 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
 /// Deletes the NodeOps of this upgrade that have lost their owner. They never start.
 async fn delete_orphans(context: &Context, upgrade: &NodeOpUpgrade) -> Result<()> {
     if upgrade.metadata.deletion_timestamp.is_some() {
-        // It may have orphaned them on request.
+        // The upgrade may have been deleted with `--cascade=orphan`, which asks to keep its
+        // NodeOps.
         return Ok(());
     }
     for node_op in context.node_ops.state() {
@@ -183,7 +184,7 @@ fn requeue(
         StatusUpdate::Unchanged | StatusUpdate::Written(_) => poll,
     };
     if rejection.is_some() {
-        // A change of a quota or a policy triggers no reconcile.
+        // Poll, because a change of a quota or a policy triggers no reconcile.
         Next::After(delay.min(RETRY))
     } else if is_terminal(status) && !upgrade.spec.rollout.include_new_nodes {
         Next::OnChange

@@ -55,8 +55,8 @@ pub(crate) fn is_terminal(status: &NodeOpUpgradeStatus) -> bool {
         || is_from_go_operator(status) && terminal_phases.contains(&status.phase)
 }
 
-/// The Go operator writes no conditions. Progressing proves nothing, because it is also set on an
-/// upgrade that cannot be read.
+/// Returns `true` if the status has no Complete condition, which the Go operator never writes.
+/// Progressing proves nothing, because this controller also sets it on an unreadable upgrade.
 pub(crate) fn is_from_go_operator(status: &NodeOpUpgradeStatus) -> bool {
     conditions::find(&status.conditions, types::COMPLETE).is_none()
 }
@@ -85,7 +85,8 @@ pub(crate) fn mirror(
         node_statuses,
     } = reported.clone();
     let before = upgrade.status.clone().unwrap_or_default();
-    // Otherwise Flux would keep reporting a validation error after the spec was corrected.
+    // Keep the old generation until the NodeOp has seen the edit. Otherwise, Flux would keep
+    // reporting a validation error after the spec was corrected.
     let is_older_than_edit =
         observed_generation < node_op.metadata.generation && !has_finished(&conditions);
     let generation = if is_older_than_edit {
@@ -116,7 +117,7 @@ pub(crate) fn mirror(
         // `last_updated` is set when the status is written.
         ..before
     };
-    // The recovery system has a say in the result, once it has been started or is about to be.
+    // If a recovery stage follows a complete NodeOp, the result of the upgrade is not known yet.
     let has_recovery_stage = status.recovery.is_some()
         || upgrade.spec.first_stage() == UpgradeStage::ActiveBeforeRecovery;
     if has_finished(&status.conditions) && !(is_complete && has_recovery_stage) {
@@ -137,8 +138,8 @@ pub(crate) fn record_in_history(status: &mut NodeOpUpgradeStatus, node_op: &Node
     add_history_entry(status, image, digest);
 }
 
-/// Records the result of the active system if an edit interrupts the upgrade before that of the
-/// recovery system is known.
+/// Adds the result of this NodeOp to the history, unless the newest entry is already about its
+/// image. This covers an edit that interrupts the upgrade before its recovery stage has a result.
 pub(crate) fn record_unless_known(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
     let known = status.history.clone();
     record_in_history(status, node_op);
@@ -157,9 +158,9 @@ pub(crate) fn exclude_new_nodes(status: &mut NodeOpUpgradeStatus, why: Option<St
     status.rollout = Some(rollout).filter(|rollout| *rollout != RolloutStatus::default());
 }
 
-/// Merges the nodes that the NodeOp lists by name with those in its status. Excluded nodes are
-/// already done, and included nodes are pending until the NodeOp starts them. If the NodeOp is
-/// complete, included nodes that it has not reported do not exist.
+/// Merges the nodes that the NodeOp lists in its spec with the nodes in its status. Excluded nodes
+/// are already done, and included nodes are pending until the NodeOp starts them. If the NodeOp is
+/// complete, an included node without an entry no longer exists, and is dropped.
 fn all_nodes(
     before: &NodeOpUpgradeStatus,
     node_op: &NodeOp,
@@ -245,13 +246,13 @@ fn append(entry: &mut NodeStatus, sentence: &str) {
     });
 }
 
-/// Counts the nodes that were done before this NodeOp.
+/// Adds the nodes that earlier NodeOps have finished to the counts.
 fn with_done_nodes(
     mut counts: NodeCounts,
     nodes: &BTreeMap<String, NodeStatus>,
     node_op: &NodeOp,
 ) -> NodeCounts {
-    // The NodeOp itself counts an excluded node on which a Pod has failed since.
+    // If an excluded node has failed since, the NodeOp has an entry for it and already counts it.
     for (_, entry) in
         done_nodes(nodes, node_op).filter(|(_, entry)| entry.phase != NodePhase::Failed)
     {
@@ -264,7 +265,7 @@ fn with_done_nodes(
 }
 
 /// Adds the upgrade's result to its history. A later result for the same image replaces the entry,
-/// except that an image that was installed remains so.
+/// except that `NothingToDo` never replaces `Installed`.
 fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Option<String>) {
     let recovery = status
         .recovery
@@ -343,7 +344,8 @@ pub(crate) fn failed(
     message: &str,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
-    // An upgrade that includes new nodes reports the same failure again and again.
+    // An upgrade that includes new nodes reports the same failure in every reconcile, so keep the
+    // time of the first report.
     let earlier = conditions::find(&status.conditions, types::FAILED)
         .filter(|earlier| earlier.status == "True");
     let time = earlier.map_or(Time(now), |earlier| earlier.last_transition_time.clone());
@@ -385,8 +387,8 @@ pub(crate) fn set(
             now,
         );
     }
-    // `status` may have started from the conditions of the NodeOp. Without this, each reconcile
-    // would see a new transition, and write the status again.
+    // `status` may have the conditions of the NodeOp, so restore the stored transition times.
+    // Otherwise, each reconcile would see a new transition, and write the status again.
     let stored = upgrade
         .status
         .as_ref()

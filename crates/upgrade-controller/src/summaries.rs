@@ -99,7 +99,7 @@ impl Summaries {
         self.matching(|summary, _| summary.includes_new_nodes)
     }
 
-    /// Returns the later upgrade that covers this one, unless its status says so already.
+    /// Returns the later upgrade that covers `upgrade`, unless its status says so already.
     pub(crate) fn covered_by(&self, upgrade: &NodeOpUpgrade) -> Option<String> {
         let by_uid = self.by_uid.lock();
         let all: Vec<_> = by_uid.values().map(|summary| &summary.results).collect();
@@ -114,7 +114,7 @@ impl Summaries {
     /// covered.
     pub(crate) async fn newly_covered(&self) -> Vec<ObjectRef<WatchedUpgrade>> {
         self.new_results.notified().await;
-        // Each upgrade is compared with all others, so the results of a while share one search.
+        // The search compares each upgrade with all others, so wait for more results to batch them.
         tokio::time::sleep(COVERAGE_DELAY).await;
         self.matching(|summary, all| summary.results.covered_by(all).is_some())
     }

@@ -48,8 +48,8 @@ impl StepResult {
         }
     }
 
-    /// Adds a version to the code. A version is free text, and is left out if it would make the
-    /// report unreadable.
+    /// Adds a version to the code. A version is free text, so it is left out if the report could no
+    /// longer be parsed.
     #[must_use]
     pub fn with_version(mut self, version: Option<&str>) -> Self {
         if let (Some(code), Some(version)) = (&self.report, version) {

@@ -42,8 +42,8 @@ impl NodeStatus {
         Self::failure_code_in(self.report.as_deref()?)
     }
 
-    /// Returns `true` if a failed node can succeed without an edit of the spec. It cannot if the
-    /// cause is the image.
+    /// Returns `true` if a failed node can succeed without an edit of the spec, which is not the
+    /// case if the image is the cause.
     pub fn is_retryable(&self) -> bool {
         let Some(code) = self.agent_failure() else {
             return self.reason != Some(NodeReason::WrongArchitecture);
@@ -73,8 +73,8 @@ impl NodeStatus {
     }
 }
 
-/// Returns the failure that explains a failed operation: the first one after a command has run,
-/// because it needs attention soonest, or else the first one.
+/// Returns the failure that best explains a failed operation. Prefers a node whose command has run,
+/// because it needs attention soonest. Nodes that an edit has interrupted come last.
 pub fn main_failure(nodes: &BTreeMap<String, NodeStatus>) -> Option<(&String, &NodeStatus)> {
     nodes
         .iter()
@@ -85,8 +85,8 @@ pub fn main_failure(nodes: &BTreeMap<String, NodeStatus>) -> Option<(&String, &N
         })
 }
 
-/// Returns the nodes in progress if all of them are held up, and otherwise none. Until a node has a
-/// slot, those in their preflight count instead.
+/// Returns the nodes in progress if all of them are held up, and otherwise an empty list. While no
+/// node has a slot, the nodes in their preflight count as in progress.
 pub fn held_up_nodes(nodes: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &NodeStatus)> {
     let has_slot = |node: &NodeStatus| node.step.is_some_and(NodeStep::has_slot);
     let has_started = nodes.values().any(has_slot);

@@ -84,7 +84,7 @@ pub struct InputMount {
 
 /// Maximum length of each list, which keeps the CEL rules within their cost limit.
 const MAX_ITEMS: u32 = 64;
-/// The controller adds a prefix to the name of a volume, which may then have 63 characters.
+/// Leaves room for the controller's prefix within the 63 characters of a volume name.
 const MAX_NAME_LENGTH: u32 = 58;
 
 /// CEL rule on the spec.

@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 use super::{NodeOp, NodeOpStatus};
 
 impl NodeOp {
-    /// Returns the NodeOp with those parts of its spec and status that can be read. They are enough
-    /// to protect and release its nodes, but not to continue the operation.
+    /// Returns the NodeOp with the parts of its spec and status that can be deserialized. They are
+    /// enough to protect and release its nodes, but not to continue the operation.
     pub fn readable_parts(object: DynamicObject) -> Self {
         let status = || read(&object, "/status");
         let nodes = || {

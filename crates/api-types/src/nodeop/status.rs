@@ -308,8 +308,8 @@ pub struct NodeWarning {
 }
 
 impl NodeWarning {
-    /// Returns `true` if its Event has the type Warning. In a cluster of one node, all Pods restart
-    /// in place at every reboot, so that is Normal.
+    /// Returns `true` if the Event for this warning has the type Warning. `PodsKept` is Normal,
+    /// because in a single-node cluster all Pods restart in place at every reboot.
     pub fn needs_attention(&self) -> bool {
         self.reason != NodeReason::PodsKept
     }
@@ -452,8 +452,8 @@ impl NodeStatus {
             && self.state.is_some_and(NodeState::is_changed)
     }
 
-    /// Returns `true` if the next NodeOp of an upgrade starts with this entry of the upgrade's
-    /// status, because it is a success that is still watched.
+    /// Returns `true` if the node has succeeded but is still watched. The next NodeOp of an upgrade
+    /// inherits such an entry, so that the watch continues.
     pub fn is_inherited(&self) -> bool {
         self.phase == NodePhase::Completed && self.watched_until.is_some()
     }
@@ -606,8 +606,8 @@ impl NodeStep {
         }
     }
 
-    /// Returns `true` if the node is past a check of its preconditions, in the action that
-    /// followed.
+    /// Returns `true` if the node is in one of the two steps that cannot be undone: the command or
+    /// the reboot. Each follows a check of the preconditions.
     pub fn is_irreversible(self) -> bool {
         match self {
             Self::Running | Self::Rebooting => true,

@@ -120,9 +120,9 @@ impl NodeOpUpgradeStatus {
         })
     }
 
-    /// Returns the image once a node has succeeded with its digest, so that a retry gives the other
-    /// nodes the same one. Otherwise a retry resolves the tag again, because a corrected image may
-    /// have been pushed.
+    /// Returns the resolved image once a node has succeeded with its digest, so that a retry gives
+    /// the other nodes the same digest. Until then, a retry resolves the tag again, because a
+    /// corrected image may have been pushed.
     pub fn image_for_retry(&self) -> Option<&ResolvedImage> {
         let has_succeeded = self.node_statuses.values().any(|entry| {
             match entry.reason {

@@ -120,8 +120,9 @@ pub const FORMATS: [&str; 6] = [
 /// The fields of [`UkiSpec`] that request a format.
 pub const UKI_FORMATS: [&str; 3] = ["iso", "container", "efi"];
 
-/// Returns the validation rule that rejects `image.ref` without an output format. `arch` alone
-/// passes: the official web UI sends it, and only shows errors that the controller reports.
+/// Returns the validation rule that rejects `image.ref` without an output format. A spec with only
+/// `arch` passes, because the official web UI sends such specs, and shows only the errors that the
+/// controller reports.
 pub(super) fn format_rule() -> String {
     let any = |parent: &str, fields: &[&str]| {
         fields

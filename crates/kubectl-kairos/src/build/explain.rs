@@ -11,7 +11,7 @@ use operator_runtime::client::{ApiError, ErrorKind};
 
 use crate::build::rbac::Permissions;
 
-/// A resource is forbidden or not installed, which says nothing about other resources.
+/// A resource is forbidden or not installed. Other resources may still be accessible.
 #[derive(Debug)]
 pub(crate) struct Inaccessible(String);
 

@@ -75,7 +75,7 @@ fn expression(part: &str) -> Option<Expression> {
         return Some(Expression::NotEqual(key(name)?, word(value)?));
     }
     if let Some((name, value)) = part.split_once('=') {
-        // Not Equal, because a selector would keep only the last one for a label.
+        // Use `In` instead of `Equal`, because a selector keeps only the last `Equal` for a label.
         return Some(Expression::In(key(name)?, [word(value)?].into()));
     }
     match part.strip_prefix('!') {

@@ -12,8 +12,8 @@ use kube::ResourceExt as _;
 /// Where Kairos publishes its images.
 pub(crate) const PUBLISHER: &str = "quay.io/kairos";
 
-/// Linux distribution whose release may change with an image, because it is made for Kairos. Others
-/// keep their release, such as 24.04 of Ubuntu.
+/// The Linux distribution that is made for Kairos, so an upgrade may change its release. Other
+/// distributions keep their release, such as 24.04 of Ubuntu.
 pub(crate) const HADRON: &str = "hadron";
 
 /// What a node runs, as its labels describe it.
@@ -105,8 +105,8 @@ impl System {
         self.kubernetes[1]
     }
 
-    /// Returns the tag of the newest image for this system with this minor version of Kubernetes,
-    /// unless the system is newer.
+    /// Returns the tag of the newest image for this system with this minor version of Kubernetes.
+    /// Ignores images that would downgrade the system.
     pub(crate) fn newest<'a>(&self, tags: &'a [String], minor: u64) -> Option<&'a str> {
         tags.iter()
             .filter_map(|tag| Some((self.release_in(tag)?, tag)))
@@ -129,8 +129,8 @@ impl System {
         })
     }
 
-    /// Returns what systems have in common if the same images fit them, such as
-    /// `hadron standard-amd64-generic k3s`.
+    /// Returns a key that is equal for all systems that the same images fit, such as `hadron
+    /// standard-amd64-generic k3s`.
     pub(crate) fn image_kind(&self) -> String {
         let Self {
             flavor,

@@ -27,7 +27,8 @@ use crate::state::operation::Operation;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// User agent of the plugin. The API server also uses it as field manager of created objects.
 const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
-/// Field manager of patches. Flux reverts fields whose manager starts with `kubectl`.
+/// Field manager of patches. It must not start with `kubectl`, because Flux reverts the fields of
+/// such managers.
 const PATCH_MANAGER: &str = "kairos-plugin";
 /// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
@@ -86,7 +87,8 @@ impl Connection {
         })
     }
 
-    /// Returns the same connection for another namespace, which suggested commands then name.
+    /// Returns a copy of the connection for another namespace. Suggested commands then include
+    /// `--namespace`.
     pub(crate) fn in_namespace(&self, namespace: &str) -> Self {
         let mut other = self.clone();
         if namespace != self.namespace {
@@ -202,7 +204,7 @@ impl Connection {
             result = work(&object) => result,
         };
         let deleted = self.delete_temporary::<K>(&object.name_any()).await;
-        // Only one error can be returned, and the user has to act on both.
+        // Only one error can be returned, so print the other: the user has to act on both.
         if let (Err(_), Err(error)) = (&result, &deleted) {
             note(&format!("warning: {error:#}"));
         }

@@ -14,8 +14,8 @@ use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
 
-/// Returns those of `kinds` that NAME or KIND/NAME may refer to, and the name. KIND may include its
-/// API group, as kubectl prints it.
+/// Parses NAME or KIND/NAME. Returns the kinds among `kinds` that it may refer to, and the name.
+/// KIND may include its API group, as kubectl prints it.
 fn parse<'a>(text: &'a str, kinds: &[ObjectKind]) -> anyhow::Result<(Vec<ObjectKind>, &'a str)> {
     let Some((prefix, name)) = text.split_once('/') else {
         return Ok((kinds.to_vec(), text));
@@ -100,8 +100,9 @@ pub(crate) async fn metadata(
         .metadata)
 }
 
-/// Returns why an unfinished object does not advance, if a controller is the reason. The status
-/// cannot say so, because only they write it. `late` is the controller whose response is overdue.
+/// Returns a message if an unfinished object needs a controller that is missing or not ready. The
+/// status cannot say so, because only the controllers write it. `late` is the controller whose
+/// response is overdue.
 pub(crate) async fn controller_problem(
     connection: &Connection,
     object: &Object,
@@ -141,10 +142,10 @@ async fn installation(connection: &Connection, controller: Controller) -> Instal
     }
 }
 
-/// Returns `true` if a node may have its own copy of an image, such as an imported one. Its kubelet
-/// lists the 50 largest images, and that of Kairos is large. True if the Node cannot be read.
+/// Returns `true` if a node may have a local copy of an image, or if the Node cannot be read. The
+/// kubelet lists only the 50 largest images, but a Kairos image is large enough to be among them.
 pub(crate) async fn may_have_image(connection: &Connection, node: &str, image: &str) -> bool {
-    // A list, because users of the plugin need no permission to get a node.
+    // List instead of get, so that users of the plugin need no permission to get a node.
     let named = ListParams::default().fields(&format!("metadata.name={node}"));
     let request = Request::new("/api/v1/nodes").list(&named);
     let list = untrusted::request::<ObjectList<Node>>(connection.client(), request);

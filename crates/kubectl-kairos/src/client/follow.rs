@@ -1,4 +1,4 @@
-//! Polls an operation or a build, riding out outages of the API server.
+//! Polls an operation or a build, and tolerates outages of the API server.
 
 use std::time::{Duration, Instant};
 
@@ -16,14 +16,14 @@ use crate::state::operation::{Kind, Operation};
 
 /// Interval between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long the API server may be unavailable. Upgrades restart it, and a cluster may have only
-/// one.
+/// How long the API server may be unavailable. Upgrades restart API servers, and a cluster may have
+/// only one.
 const MAX_OUTAGE: Duration = Duration::from_mins(30);
 
-/// Time after which a controller that has not responded is looked for.
+/// How long to wait for a controller's response before checking its Deployment.
 pub(crate) const CONTROLLER_DELAY: Duration = Duration::from_secs(3);
-/// Time without a change after which the controllers of a running object are looked for. Most of
-/// its steps take longer than [`CONTROLLER_DELAY`].
+/// How long a running object may stay unchanged before the Deployments of its controllers are
+/// checked. Most steps take longer than [`CONTROLLER_DELAY`].
 const CONTROLLER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of one read.
@@ -87,8 +87,8 @@ impl<'a> Poller<'a> {
         Ok(Poll::Found(object))
     }
 
-    /// Looks for the Deployments of the controllers while the object does not change. The wait goes
-    /// on, because a controller may be starting, or run outside the cluster.
+    /// Checks the Deployments of the controllers while the object does not change. A problem does
+    /// not end the wait, because a controller may be starting, or may run outside the cluster.
     async fn check_controllers(&mut self, object: &Object, now: Instant) {
         let awaited = Controller::awaited_by(object);
         let delay = if awaited.is_some() || self.controllers.is_none() {

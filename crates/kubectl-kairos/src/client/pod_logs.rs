@@ -39,7 +39,7 @@ pub(crate) struct Source {
     /// Precedes each line.
     prefix: String,
     pod: String,
-    /// Tells a builder Pod from its replacement, which has the same name.
+    /// Distinguishes a builder Pod from its replacement, which has the same name.
     pod_uid: Option<String>,
     container: String,
 }
@@ -52,7 +52,7 @@ pub(crate) enum Mode {
     Follow,
 }
 
-/// What became of a log.
+/// The result of printing a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Printed,
@@ -103,8 +103,8 @@ async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<P
         .await
 }
 
-/// Returns `true` if a container of the NodeOp has ended as it does if its command does not exist:
-/// the runtime cannot start it, or a shell exits with 127. False if the Pods cannot be listed.
+/// Returns `true` if the NodeOp's command seems not to exist: the runtime could not start a
+/// container, or a shell exited with 127. Returns `false` if the Pods cannot be listed.
 pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -> bool {
     pods_of(connection, node_op)
         .await
@@ -219,9 +219,9 @@ pub(crate) async fn print_log(
     Ok(Outcome::Unreadable)
 }
 
-/// Returns the node and Pod of each command that has started, the oldest first. A node has several
-/// if its command was retried. The status names the Job of each node, because an earlier operation
-/// of the same name may have left Pods.
+/// Returns the node and Pod of each command that has started, oldest first. A node has several Pods
+/// if its command was retried. Only the Jobs that the status names count, because an earlier
+/// operation of the same name may have left Pods.
 fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)> {
     let jobs: BTreeMap<&str, &str> = operation
         .status

@@ -146,7 +146,7 @@ impl Login {
             Self::Password { user, password } => {
                 RegistryAuth::Basic(user.clone(), password.clone())
             }
-            // Public repositories still work.
+            // Try without credentials, which works for public repositories.
             Self::Missing | Self::Unusable(_) => RegistryAuth::Anonymous,
         }
     }
@@ -175,7 +175,7 @@ impl Login {
             Err(Error::HelperFailure { stdout, .. }) if stdout.trim() == HELPER_HAS_NO_ENTRY => {
                 return Self::Missing;
             }
-            // oci-client cannot exchange one.
+            // oci-client cannot exchange an identity token for an access token.
             Ok(DockerCredential::IdentityToken(_)) => {
                 "identity tokens are not supported. Log in with a password or an access token"
                     .to_owned()

@@ -18,8 +18,8 @@ use crate::state::operation::Kind;
 /// The `generateName` of the upgrades that `--preview` creates.
 pub(crate) const PREVIEW_PREFIX: &str = "preview-";
 
-/// Returns the upgrades without the previews, newest first. A user who may not list those of the
-/// cluster gets those of the namespace.
+/// Returns the upgrades without the previews, newest first. Falls back to the namespace if the user
+/// may not list upgrades in the whole cluster.
 pub(crate) async fn list(
     connection: &Connection,
     scope: Scope,
@@ -36,7 +36,8 @@ pub(crate) async fn list(
     Ok(upgrades)
 }
 
-/// A preview that was left behind and then resumed is a real upgrade.
+/// Requires `spec.paused`, because a preview that was left behind and then resumed is a real
+/// upgrade.
 fn is_preview(upgrade: &DynamicObject) -> bool {
     upgrade.metadata.generate_name.as_deref() == Some(PREVIEW_PREFIX)
         && upgrade.data["spec"]["paused"] == true

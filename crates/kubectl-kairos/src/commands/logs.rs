@@ -47,8 +47,8 @@ pub(crate) struct LogsArguments {
     follow: bool,
 }
 
-/// Prints the logs. Exits with 1 if one cannot be read, for a failed build, and with `--follow` for
-/// a failed operation.
+/// Prints the logs. Exits with 1 if a log cannot be read, if the build has failed, or with
+/// `--follow` if the operation fails.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &LogsArguments,
@@ -102,8 +102,8 @@ pub(crate) async fn run(
     })
 }
 
-/// Sends each requested log once, with `--follow` until the object finishes. Returns its last
-/// state.
+/// Sends each requested log source to `sender` once. With `--follow`, continues until the object
+/// finishes. Returns the last state of the object.
 async fn discover(
     connection: &Connection,
     mut object: Object,
@@ -129,7 +129,7 @@ async fn discover(
             return Ok(object);
         }
         poller.ensure_progress(&object)?;
-        // No log says why a step does not start.
+        // A step that cannot start has no log, so print the status of the build instead.
         if let Object::Artifact(artifact) = &object
             && artifact.is_waiting()
         {

@@ -36,8 +36,8 @@ pub(crate) enum Action {
     Resume,
 }
 
-/// Fails if setting `spec.paused` would have no effect. On a finished upgrade it does have one,
-/// because an edit or a retry restarts the upgrade, and so it does if new nodes are included.
+/// Fails if setting `spec.paused` would have no effect. A finished upgrade can be paused, because
+/// an edit or a retry restarts it. So can a finished NodeOp that includes new nodes.
 fn check(operation: &Operation) -> anyhow::Result<()> {
     if let Some(upgrade) = operation.parent_upgrade() {
         bail!("{operation} belongs to an upgrade. Use nodeopupgrade/{upgrade} instead.");
@@ -51,7 +51,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Says what the action does to the operation as it was before.
+/// Describes the effect of the action. `operation` is the state before the patch.
 fn describe(operation: &Operation, action: Action) -> &'static str {
     match action {
         Action::Pause if operation.is_finished() => {
@@ -78,7 +78,7 @@ pub(crate) async fn run(
     let paused = match action {
         Action::Pause => json!(true),
         Action::Resume => {
-            // Nodes would start until the tool pauses the operation again.
+            // If Git has set the pause, nodes would start only until the GitOps tool restores it.
             if is_paused && gitops::has_set_paused(&metadata) {
                 let remedy = "Remove spec.paused from its manifest in Git.";
                 gitops::ensure_unmanaged(&operation, &metadata, remedy)?;

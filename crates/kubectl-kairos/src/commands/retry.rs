@@ -81,12 +81,13 @@ fn annotation(upgrade: &Operation) -> Value {
     json!({"metadata": {"annotations": {ANNOTATION_RETRY_NODES: value}}})
 }
 
-/// Returns a NodeOp for the nodes on which the previous one did not succeed: those that failed,
-/// whatever their labels are now, and those that it did not start.
+/// Returns a NodeOp for the nodes on which `previous` did not succeed: the nodes that failed,
+/// whatever their labels are now, and the nodes that never started.
 fn node_op(previous: &Operation) -> anyhow::Result<Value> {
     let mut spec: NodeOpSpec = serde_json::from_value(previous.spec.clone())?;
     spec.paused = false;
-    // Otherwise a new node would get the command from both.
+    // If the previous NodeOp still includes new nodes, the retry must not, or a new node would run
+    // the command twice.
     spec.rollout.include_new_nodes &= !previous.includes_new_nodes();
     if let Some(image) = previous.status.image_for_retry() {
         spec.image = Some(image.reference());
@@ -100,7 +101,7 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
     for (name, node) in &previous.status.node_statuses {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
-            // A Node that registers again under this name is a new one.
+            // Exclude by UID, so that a Node that registers again under this name counts as new.
             let key = match &node.node_uid {
                 Some(uid) if spec.rollout.include_new_nodes => uid,
                 _ => name,
@@ -126,7 +127,7 @@ pub(crate) async fn run(
     check(&operation)?;
     let name = match operation.kind {
         Kind::Upgrade => {
-            // If the tool restored the value from Git, that would be a second retry.
+            // A GitOps tool would restore the value from Git, which would start a second retry.
             let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
             let remedy =
                 format!("Give the annotation {ANNOTATION_RETRY_NODES} a new value in Git.");

@@ -153,8 +153,8 @@ pub(crate) async fn run(
     Ok(exit_code)
 }
 
-/// Returns how to roll back by hand the nodes that could not get the image. Other failures have
-/// other remedies, and these commands could make them worse.
+/// Returns instructions for a manual rollback of the nodes that could not pull the image. Other
+/// failures get no instructions, because these commands could make them worse.
 fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
     let (trusted, others): (Vec<&str>, Vec<&str>) = status
         .node_statuses
@@ -188,8 +188,9 @@ fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
     lines
 }
 
-/// Returns the image of the node agent that the nodes are most likely to have. Upgrades count only
-/// in the namespace of the rollback: whoever can create a NodeOp there is root on the nodes anyway.
+/// Returns the image of the node agent that the nodes are most likely to have. The image runs as
+/// root, so only upgrades in the namespace of the rollback are trusted: whoever can create a NodeOp
+/// there is root on the nodes anyway.
 async fn agent_image(
     connection: &Connection,
     nodes: &[&str],
@@ -221,8 +222,8 @@ fn with_secrets(node_ops: &[NodeOp], image: &str) -> AgentImage {
     }
 }
 
-/// Returns the agent image of the last upgrade that ran its command on these nodes. Fails if they
-/// differ in that, because a NodeOp has only one.
+/// Returns the agent image of the last upgrade that ran its command on these nodes. Fails if the
+/// nodes were upgraded with different agent images, because a NodeOp has only one.
 fn image_of_last_upgrade<'a>(
     node_ops: &'a [NodeOp],
     nodes: &[&str],

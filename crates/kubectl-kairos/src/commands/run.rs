@@ -113,7 +113,7 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         "backoffLimit": arguments.retries,
     });
     if arguments.reboot {
-        // Such a NodeOp takes one node at a time by default.
+        // A NodeOp that cordons or reboots has a concurrency of 1 by default.
         spec["cordon"] = json!(true);
         spec["drainOptions"] = upgrade_drain_options();
         spec["rebootOnSuccess"] = json!(true);
@@ -153,8 +153,8 @@ pub(crate) async fn run(
     connection.with_temporary::<NodeOp>(&manifest, work).await
 }
 
-/// Creates the NodeOp for the nodes that are safe to reboot, and watches it. It is kept, because it
-/// explains the cordon that a failure leaves, and can be retried.
+/// Creates the NodeOp for the nodes that are safe to reboot, and watches it. The NodeOp is not
+/// deleted afterwards, because it explains the cordon that a failure leaves, and can be retried.
 async fn run_with_reboot(
     flags: &ConnectionFlags,
     arguments: &RunArguments,
@@ -163,7 +163,8 @@ async fn run_with_reboot(
     let connection = Connection::open(flags, REBOOT_PERMISSIONS).await?;
     let mut nodes = connection.nodes().await?;
     nodes.retain(|node| selector::matches(&manifest["spec"]["nodeSelector"], node.labels()));
-    // The NodeOp would stay, and reboot a node that matches weeks later.
+    // Without a matching node, the NodeOp would keep waiting, and might reboot a node that matches
+    // weeks later.
     ensure!(!nodes.is_empty(), "no node matches. Check --selector.");
     let mut left_out = Vec::new();
     for node in &nodes {

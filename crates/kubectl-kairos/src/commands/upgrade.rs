@@ -67,8 +67,8 @@ const MAX_PREVIEW_TIME: Duration = Duration::from_mins(5);
 /// Time for the preflight to start on its nodes, and for its result to arrive.
 const MAX_PREFLIGHT_DELAY: Duration = Duration::from_mins(1);
 
-/// How long pulls may keep failing on nodes that have a copy of the image. The nodeop-controller
-/// turns to those copies after a minute.
+/// How long pulls may keep failing on nodes that have a local copy of the image. The
+/// nodeop-controller falls back to local copies after a minute.
 const MAX_PULL_FAILURE: Duration = Duration::from_secs(90);
 
 /// Arguments of `upgrade`.
@@ -135,8 +135,9 @@ impl UpgradeArguments {
     }
 }
 
-/// Parses the image argument. Any new value would start an attempt, which deletes the logs of the
-/// previous one, so this rejects what is more likely a subcommand or the name of an object.
+/// Parses the image argument, and rejects what is more likely a subcommand or the name of an
+/// object. Any new image starts an attempt, so a typo would delete the logs of the previous
+/// attempt.
 fn image_argument(text: &str) -> anyhow::Result<String> {
     let names_object = text.split_once('/').is_some_and(|(kind, _)| {
         let kind = kind
@@ -160,7 +161,7 @@ fn overridable_check(code: &str) -> serde_json::Result<OverridableCheck> {
     serde_json::from_value(json!(code))
 }
 
-/// Returns the fields of the spec that the arguments set. Null stands for one that they remove.
+/// Returns the fields of the spec that the arguments set. A null value removes the field.
 fn requested_fields(arguments: &UpgradeArguments) -> anyhow::Result<Value> {
     let mut fields = json!({
         "image": arguments.image,
@@ -261,7 +262,7 @@ pub(crate) async fn run(
     watch(&connection, KIND, name).await
 }
 
-/// In a dry run, prints the manifest. Returns `true` if it is a dry run.
+/// In a dry run, prints the manifest and returns `true`.
 fn print_dry_run(
     flags: &ConnectionFlags,
     arguments: &UpgradeArguments,
@@ -311,7 +312,7 @@ async fn choose_latest(
     let Some(upgrade) = existing else {
         return latest::for_nodes(connection, &arguments.latest, &requested["nodeSelector"]).await;
     };
-    // Also without a newer image, so that a schedule fails at its first run.
+    // Check this even if there is no newer image, so that a scheduled job fails at its first run.
     if !arguments.preview {
         ensure_unmanaged(connection, upgrade).await?;
     }
@@ -415,8 +416,8 @@ fn notes(connection: &Connection, upgrade: &Operation, spec: &Value) -> Vec<Stri
     notes
 }
 
-/// Waits until the status is about the current spec. Until then, it has the nodes of the previous
-/// attempt.
+/// Waits until the status describes the current spec. Until then, the status shows the nodes of the
+/// previous attempt.
 async fn await_attempt(connection: &Connection, name: &str) -> anyhow::Result<()> {
     let mut follower = Follower::new(connection, Kind::Upgrade, name, Verbosity::Silent);
     let mut shown = String::new();
@@ -473,7 +474,8 @@ async fn read_preview(connection: &Connection, upgrade: &DynamicObject) -> anyho
         if let Some(preview) = operation.status.preview {
             return Ok(preview);
         }
-        // The other upgrade may wait for days, and this one has no NodeOp until then.
+        // An upgrade that is queued behind another has no NodeOp, and so no preview. That may last
+        // for days, so fail at once.
         let is_queued = operation
             .status
             .conditions

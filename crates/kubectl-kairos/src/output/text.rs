@@ -82,7 +82,7 @@ impl Wrap {
     }
 }
 
-/// Splits text at spaces, except within a command, which could not be copied from two lines. A
+/// Splits text at spaces, but keeps a command whole, so that it can be copied from one line. A
 /// command is in backticks, or runs from the word `kubectl` to the end of its clause.
 fn words(text: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();

@@ -89,7 +89,7 @@ pub(crate) fn preflight(
     if first.is_empty() {
         return None;
     }
-    // Workers are checked after the control plane.
+    // Workers are checked after the control plane, so the timeouts add up.
     let nodes = u64::try_from(first.len()).unwrap_or(u64::MAX);
     let seconds = u64::from(check.active_deadline_seconds.unsigned_abs()).saturating_mul(nodes);
     let has_control_plane = |group: &PreviewGroup| group.name == PreviewGroup::CONTROL_PLANE;
@@ -135,7 +135,8 @@ enum Assumption {
     Drained,
 }
 
-/// Returns the script that runs a preflight, and reports a node on which it finds no blocker.
+/// Returns the script that runs a preflight. If the preflight passes without a message, the script
+/// writes one, so that the node is skipped and nothing else runs there.
 fn script(assumptions: &[Assumption]) -> String {
     let exports = assumptions.iter().map(|assumption| match assumption {
         Assumption::ControlPlaneUpgraded => {

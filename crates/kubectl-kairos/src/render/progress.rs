@@ -47,7 +47,8 @@ pub(crate) fn changes(
         let previous = before.and_then(|before| before.status.node_statuses.get(name));
         let current = describe(node);
         let is_shown = if only_problems {
-            // Even without retries, a node has this reason until its Job has failed.
+            // Even with a `backoffLimit` of 0, a node shows Retrying until its Job has failed. Hide
+            // that, because no retry follows.
             let is_failing =
                 node.reason == Some(NodeReason::Retrying) && after.spec["backoffLimit"] == 0;
             node.phase != NodePhase::Completed
@@ -86,7 +87,7 @@ pub(crate) fn changes(
         ));
     }
     let wait = after.wait_message();
-    // Before the first node starts, neither a node nor the output shows this.
+    // Until a node has started, no node entry or command output explains the wait, so show it.
     let is_shown = !only_problems || after.status.node_statuses.is_empty();
     if is_shown && before.and_then(Operation::wait_message) != wait {
         lines.extend(wait.map(str::to_owned));

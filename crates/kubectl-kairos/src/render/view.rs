@@ -100,7 +100,8 @@ pub(crate) struct Screen {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Footer<'a> {
     pub severity: Severity,
-    /// They share a line if they fit. Otherwise each starts its own, so a command stays together.
+    /// The parts share a line if they fit. Otherwise, each part starts a new line, so that a
+    /// command stays together.
     pub parts: &'a [String],
 }
 
@@ -311,7 +312,7 @@ fn header(
     } else {
         vec![[headline, times].concat().join(", ")]
     };
-    // Otherwise the message only repeats the totals and the rows.
+    // For these reasons, the message only repeats the totals and the rows, so it is omitted.
     let progressing = conditions::find(&operation.status.conditions, types::PROGRESSING);
     let is_routine = progressing.is_some_and(|found| {
         matches!(
@@ -319,7 +320,7 @@ fn header(
             Some(Reason::Running | Reason::DrainBlocked)
         )
     });
-    // The rows and the advice below them explain a failure.
+    // The message of a failure is omitted too, because the rows and the advice explain it.
     if !is_routine && operation.status.phase != Some(UpgradePhase::Failed) {
         lines.extend(viewport.paragraph(operation.message()));
     }

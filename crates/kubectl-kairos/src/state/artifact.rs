@@ -63,7 +63,6 @@ impl Artifact {
         message.unwrap_or_default()
     }
 
-    /// Returns `true` if the build has succeeded or failed.
     pub(crate) fn is_finished(&self) -> bool {
         self.has_failed() || self.phase() == Some(ArtifactPhase::Ready)
     }

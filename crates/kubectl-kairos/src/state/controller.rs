@@ -26,7 +26,7 @@ pub(crate) enum Installation {
 }
 
 impl Controller {
-    /// Returns the controller that has yet to respond to the object, if one has.
+    /// Returns the controller that has yet to respond to the object, if any.
     pub(crate) fn awaited_by(object: &Object) -> Option<Self> {
         if !object.is_reconciled() {
             return Some(match object.kind() {
@@ -41,7 +41,8 @@ impl Controller {
         (operation.phase() == Some(UpgradePhase::Initializing)).then_some(Self::NodeOp)
     }
 
-    /// Returns the controllers without which the object does not advance, its own first.
+    /// Returns the controllers that the object needs to advance, starting with the controller of
+    /// its own kind.
     pub(crate) fn needed_by(object: &Object) -> &'static [Self] {
         match object.kind() {
             _ if object.is_finished() => &[],

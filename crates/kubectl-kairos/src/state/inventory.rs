@@ -1,5 +1,5 @@
-//! What the Node objects add to the status of an operation, which has no entry for a node that has
-//! not started, and no versions. Pure.
+//! Adds what the status of an operation lacks, from the Node objects: the nodes that have not
+//! started, and the version of each node. Pure.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +44,9 @@ impl Inventory {
         self.nodes.len()
     }
 
-    /// Returns the selected nodes that have no status entry. The controller decides which nodes are
-    /// selected, so this returns none unless their number agrees with the status.
+    /// Returns the selected nodes that have no status entry. Only the controller knows for sure
+    /// which nodes are selected, so this returns an empty list unless the number of nodes agrees
+    /// with the status.
     pub(crate) fn not_started(&self, operation: &Operation) -> Vec<(&String, &Node)> {
         let mut selected: Vec<_> = self.nodes.iter().collect();
         selected.retain(|(name, node)| {
@@ -104,7 +105,7 @@ pub(crate) fn kairos_version(node: &Node) -> Option<&str> {
     node.labels().get("kairos.io/release").map(String::as_str)
 }
 
-/// Returns the system that the node runs, such as `passive`, unless that is its active one.
+/// Returns the system that the node runs, such as `passive`, or `None` for the active system.
 pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
     let state = node.labels().get(LABEL_BOOT_STATE)?;
     (state != "active").then_some(state)

@@ -108,7 +108,6 @@ impl Object {
         }
     }
 
-    /// Returns `true` if the object has succeeded or failed.
     pub(crate) fn is_finished(&self) -> bool {
         match self {
             Self::Operation(operation) => operation.is_finished(),

@@ -49,18 +49,14 @@ impl Kind {
 /// A NodeOp or a NodeOpUpgrade.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
-    /// Kind of the object.
     pub kind: Kind,
-    /// Metadata of the object.
     pub metadata: ObjectMeta,
-    /// Spec of the object.
     pub spec: Value,
     /// Status of the object. Without a phase, its controller has not reconciled it yet.
     pub status: NodeOpUpgradeStatus,
 }
 
 impl Operation {
-    /// Returns the name of the object.
     pub(crate) fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
     }
@@ -74,8 +70,9 @@ impl Operation {
         }
     }
 
-    /// Returns `true` if the status has a result or a blocker that predates an edit or a retry. The
-    /// status of an operation in progress stays valid, and so does the result of a NodeOp.
+    /// Returns `true` if the status shows a result or a blocker from before the latest edit or
+    /// retry. The status of an operation in progress stays valid, and so does the result of a
+    /// NodeOp, which no edit restarts.
     pub(crate) fn is_superseded(&self) -> bool {
         let observed = self.status.observed_generation;
         let is_edited = observed.is_some() && observed < self.metadata.generation;
@@ -135,8 +132,8 @@ impl Operation {
         self.metadata.labels.as_ref()?.get(LABEL_NODEOPUPGRADE)
     }
 
-    /// Returns the upgrade with the entries and counts of its recovery systems, if only those
-    /// remain to be written.
+    /// Returns a copy of the upgrade whose entries and counts describe the recovery systems.
+    /// Returns `None` unless all active systems are done and a recovery system is not.
     pub(crate) fn recovery_stage(&self) -> Option<Self> {
         let nodes = &self.status.recovery.as_ref()?.nodes;
         if self
@@ -178,8 +175,9 @@ impl Operation {
         Some(stage)
     }
 
-    /// Returns the next step after a failure. `retry` is the command that retries the operation. If
-    /// no node has failed, an edit waits, or the nodes are repaired, only the message says so.
+    /// Returns the next step after a failure. `retry` is the command that retries the operation.
+    /// Returns the status message instead if no node has failed, an edit is held back, or later
+    /// upgrades have repaired the nodes.
     pub(crate) fn advice(&self, retry: &str) -> Option<String> {
         if self.phase() != Some(UpgradePhase::Failed) {
             return None;
@@ -192,13 +190,12 @@ impl Operation {
         if self.counts().failed == 0 || is_edit_deferred || self.status.covered_by.is_some() {
             return Some(self.message().to_owned());
         }
-        // Otherwise the message of the node names the edit that can help.
+        // If a retry cannot help, give no advice: the node's message names the edit that can.
         let failure = main_failure(&self.status.node_statuses);
         let is_retryable = failure.is_none_or(|(_, node)| node.is_retryable());
         is_retryable.then(|| format!("Once the cause is fixed, run {retry}."))
     }
 
-    /// Returns `true` if the operation is finished.
     pub(crate) fn is_finished(&self) -> bool {
         let phase = self.phase();
         matches!(phase, Some(UpgradePhase::Completed | UpgradePhase::Failed))
@@ -296,8 +293,8 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Returns the state of a node in one word: its result, or else its step. A command that has failed
-/// and will be retried does not look like one that runs.
+/// Returns the state of a node in one word: its result, or else its step. A node whose command has
+/// failed and will be retried shows Retrying instead of Running.
 pub(crate) fn node_state(node: &NodeStatus) -> (Severity, &'static str) {
     let is_blocked = node.reason.is_some_and(NodeReason::needs_attention);
     match (node.phase, node.step) {
@@ -321,7 +318,8 @@ pub(crate) fn is_queued(node: &NodeStatus) -> bool {
     node.phase == NodePhase::Pending || node.step == Some(NodeStep::Waiting)
 }
 
-/// Returns the warnings of a node. One with the reason of the current wait is already its message.
+/// Returns the warnings of a node. Omits a warning with the node's current reason, because the
+/// node's message already says the same.
 pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
     node.warnings
         .iter()
@@ -329,8 +327,8 @@ pub(crate) fn node_warnings(node: &NodeStatus) -> impl Iterator<Item = &str> {
         .map(|warning| &*warning.message)
 }
 
-/// Returns the message of a node for a line that has [`node_state`] already. Many messages start
-/// with this word.
+/// Returns the message of a node without the word from [`node_state`], with which many messages
+/// start, so that a line does not show the word twice.
 pub(crate) fn node_message(node: &NodeStatus) -> &str {
     let message = node.message.as_deref().unwrap_or_default();
     let (_, word) = node_state(node);

@@ -1,8 +1,8 @@
 //! Measures how fast an operation advances, from the times of its nodes' results. Pure.
 //!
-//! The status has no record of past waits, such as a pause, a closed maintenance window or the time
-//! before a new node joined. It only says when the latest one was over, so earlier ones are
-//! recognized by their length.
+//! Waits, such as a pause, a closed maintenance window or the time before a new node joined, must
+//! not count. The status only says when the latest wait ended, so earlier waits are recognized as
+//! unusually long intervals between two results.
 
 use api_types::conditions::types;
 use api_types::nodeop::{NodePhase, NodeReason};

@@ -29,8 +29,10 @@ const MAX_NAME_LENGTH: usize = 253;
 const BACKOFF_LIMIT: i32 = 2;
 
 /// Returns the NodeOp of an upgrade. It has the upgrade's name, so it cannot be created twice.
-/// Nodes listed in the upgrade's status are excluded if they are done, and included otherwise. A
-/// node that is done but still watched is not listed, because the NodeOp starts with its entry.
+///
+/// Nodes in the upgrade's status go into `excludeNodes` if they are done, and into `includeNodes`
+/// otherwise. A node that is done but still watched goes into neither list, because the NodeOp
+/// inherits its status entry.
 pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     let status = upgrade.status.clone().unwrap_or_default();
     let mut exclude_nodes = Vec::new();
@@ -39,7 +41,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
         if entry.phase != NodePhase::Completed {
             include_nodes.push(node);
         } else if !entry.is_inherited() {
-            // A Node that registers again under this name is a new one.
+            // Exclude by UID, so that a Node that registers again under this name counts as new.
             exclude_nodes.push(match entry.node_uid {
                 Some(uid) if upgrade.spec.rollout.include_new_nodes => uid,
                 _ => node,
@@ -62,8 +64,8 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     }
 }
 
-/// Returns the name of the NodeOp that writes the recovery system after the active one. The hash
-/// keeps it apart from the NodeOp of an upgrade whose own name ends in `-recovery`.
+/// Returns the name of the NodeOp that writes the recovery system after the active system. The hash
+/// prevents a conflict with the NodeOp of an upgrade whose own name ends in `-recovery`.
 pub fn recovery_name(upgrade: &NodeOpUpgrade) -> String {
     let hash = short_hash(&[&upgrade.uid().unwrap_or_default()]);
     let name = format!("{}-recovery-{}", upgrade.name_any(), &hash[..5]);
@@ -88,7 +90,7 @@ pub fn recovery_node_op(
     }
 }
 
-/// Returns the spec of that NodeOp, without its nodes.
+/// Returns the spec of the recovery NodeOp, without its nodes.
 pub(crate) fn recovery_spec(
     upgrade: &NodeOpUpgrade,
     image: Option<String>,
@@ -103,7 +105,7 @@ pub(crate) fn recovery_spec(
     NodeOpSpec {
         node_selector: Some(no_node()),
         image,
-        // These belong to the upgrade of the active system.
+        // These settings apply only to the upgrade of the active system.
         rollout: Rollout {
             before_first_node: None,
             after_last_node: None,
@@ -171,8 +173,8 @@ fn spec(
     // Only an upgrade of the active system disrupts the node.
     let active = stage.writes_active();
     let options = options(upgrade, stage, accepted);
-    // kairos-agent splits patterns at commas, which objects created for the Go operator may
-    // contain, and treats `?` as any character.
+    // Objects created for the Go operator may have commas in their paths. kairos-agent splits
+    // patterns at commas, so replace each with `?`, which matches any character.
     let excluded: Vec<String> = upgrade
         .exclude_paths
         .iter()
@@ -227,7 +229,8 @@ fn options(
     stage: UpgradeStage,
     accepted: &AcceptedRequest,
 ) -> UpgradeOptions {
-    // The running version says nothing about the version of the recovery system.
+    // A recovery stage skips no node, because the running version says nothing about the version of
+    // the recovery system.
     let skip = if upgrade.force || !stage.writes_active() {
         SkipPolicy::Never
     } else if accepted.keeps_newer {
@@ -237,7 +240,8 @@ fn options(
     };
     // Only a digest that the user has named counts, not one that a retry has pinned.
     let names_digest = digest_in(&upgrade.image).is_some();
-    // If the nodes have booted their own copies, the registry may have another image for the tag.
+    // If the nodes booted local copies of the image, the tag in the registry may name another
+    // image. Matching release files then do not prove that a node runs the image.
     let follows_copies = stage == UpgradeStage::RecoveryAfterActive
         && accepted
             .pinned_image

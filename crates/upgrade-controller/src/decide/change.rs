@@ -1,5 +1,30 @@
-//! Classifies what the user has changed since the request from which the latest NodeOp was built.
-//! Pure.
+//! Decides what an edit of a NodeOpUpgrade does. Pure.
+//!
+//! Every field of an upgrade can be edited at any time, but a NodeOp that has started cannot change
+//! its image, its commands or its nodes. Some edits therefore need a new NodeOp. That has a cost:
+//! deleting the old NodeOp deletes its logs and resets its count of failures, and restarting a
+//! finished upgrade may install an old image again.
+//!
+//! `status.accepted` stores the spec and the retry annotation that the controller last accepted.
+//! [`Edit`] compares the current spec with the stored spec, and names the most far-reaching
+//! difference. [`Change::classify`] combines that difference with the state of the upgrade.
+//! `docs/behavior/nodeopupgrade.md` shows the outcome as a table.
+//!
+//! For example, an upgrade to v2 has finished node `a`, and is rebooting node `b`. If an
+//! administrator raises `concurrency`, the controller patches the NodeOp ([`Change::InPlace`]). If
+//! the administrator adds a pull Secret, the controller stops the NodeOp, waits for `b`, saves the
+//! results of both nodes, and creates a new NodeOp for the remaining nodes ([`Change::Replace`]).
+//! If `b` fails its verification in the meantime, `hold::for_failure` records that in
+//! `status.accepted.deferral`. The old NodeOp then stays, no further node starts, and the edit
+//! waits for a retry or a new image ([`Change::Held`]). Had the upgrade already completed, without
+//! `includeNewNodes`, no node would need the Secret, so the edit would wait as well
+//! ([`Change::Deferred`]).
+//!
+//! Three things must stay true. First, once a node has failed after its command had started, only a
+//! retry or a new image replaces the NodeOp (G10). Second, a finished upgrade that a later upgrade
+//! has superseded runs again only for a retry or a new image, because it would undo the later
+//! upgrade (G11). Third, an edit that waits is not lost: `status.accepted.spec` keeps the old spec,
+//! so the next attempt still sees the difference.
 
 use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_RETRY_NODES;
@@ -15,18 +40,19 @@ use crate::status::is_terminal;
 /// What the spec and the retry annotation ask of the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Nothing, or an edit that the latest NodeOp takes.
+    /// No edit, or an edit that needs no new NodeOp.
     InPlace,
-    /// An edit in spite of which the upgrade stays finished (G11). One commit may add a pull Secret
-    /// to the upgrades of all past versions.
+    /// An edit that does not restart a finished upgrade (G11). Otherwise, one commit that adds a
+    /// pull Secret to the upgrades of all past versions would run them all again.
     Deferred,
-    /// An edit that would delete the logs of a failed node, and so waits for a new attempt (G10).
+    /// An edit that waits for a retry or a new image, because replacing the NodeOp would delete the
+    /// logs of a failed node (G10).
     Held,
     /// An edit that continues the attempt with a new NodeOp.
     Replace,
     /// A new attempt with the same image.
     Retry,
-    /// A new attempt with another image, or the first one.
+    /// A new attempt with another image, or the first attempt.
     NewImage,
 }
 
@@ -46,7 +72,8 @@ impl Change {
                 Self::NewImage
             };
         };
-        // A restored upgrade no longer knows which nodes have failed or were rolled back.
+        // A restored upgrade no longer knows which nodes have failed or were rolled back, so it
+        // does not assume that any node is left to upgrade.
         let is_restored = status
             .conditions
             .iter()
@@ -54,8 +81,10 @@ impl Change {
         let has_nodes_left = !is_restored
             && (status.phase != Some(UpgradePhase::Completed)
                 || upgrade.spec.rollout.include_new_nodes);
-        // New options for the steps may let a node pass that has failed before its command. Such a
-        // restart is under way while there is no NodeOp.
+        // If the upgrade has failed, but no node failed after its command had started, new drain
+        // options or timeouts may let the nodes pass, so such an edit restarts the upgrade. An
+        // unfinished upgrade without a NodeOp may be in the middle of that restart, which has to
+        // continue.
         let repeats_steps = if has_finished {
             status.phase == Some(UpgradePhase::Failed)
                 && !status
@@ -81,7 +110,7 @@ impl Change {
 /// The most far-reaching difference between two specs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
-    /// None, or when and how many nodes are upgraded.
+    /// No difference, or only in fields that control when and how many nodes are upgraded.
     Pacing,
     /// The timeouts and options of the steps around the command.
     Steps,
@@ -108,7 +137,8 @@ impl Edit {
             .map_or(Self::Image, |before| Self::between(&before, &upgrade.spec))
     }
 
-    /// The destructuring is exhaustive, so that a new field cannot be overlooked.
+    /// Compares two specs. The destructuring is exhaustive, so that a new field cannot be
+    /// overlooked.
     fn between(before: &NodeOpUpgradeSpec, after: &NodeOpUpgradeSpec) -> Self {
         let NodeOpUpgradeSpec {
             image,
@@ -171,7 +201,8 @@ impl Edit {
         }
     }
 
-    /// Returns `true` if a node that is done has what the edited spec would install.
+    /// Returns `true` if the edit does not change what is installed, so that finished nodes need no
+    /// second upgrade.
     pub(super) fn keeps_installation(self) -> bool {
         match self {
             Self::Pacing | Self::Steps | Self::Command | Self::Selector => true,

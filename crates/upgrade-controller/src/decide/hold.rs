@@ -1,5 +1,8 @@
-//! Keeps a NodeOp in which a node has failed after its command had started, until a retry or a new
-//! image accepts that failure (G10). So the failure keeps counting, and its logs stay. Pure.
+//! Holds back edits after a node has failed in or after its command (G10). Pure.
+//!
+//! Replacing the NodeOp would reset its count of failures and delete the logs of the failed node.
+//! The NodeOp therefore stays until an administrator accepts the failure with a retry or a new
+//! image.
 
 use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodePhase, main_failure};
@@ -34,7 +37,8 @@ pub(super) fn for_failure(
         .filter(|(_, entry)| entry.has_failed_after_command());
     let (is_held, retry) = match Change::classify(upgrade) {
         Change::NewImage => return None,
-        // Nobody had seen such a failure at the retry, which is therefore used up.
+        // A node that was still in progress at the retry may have failed since. The administrator
+        // could not have seen that failure, so it needs another retry.
         Change::Retry => {
             let pending = pending_retry(upgrade, accepted)?;
             (
@@ -58,7 +62,7 @@ pub(super) fn for_failure(
     })
 }
 
-/// Lets the nodes in progress finish, starts no other one, and says that the edit waits.
+/// Lets the nodes in progress finish, starts no further node, and reports that the edit waits.
 pub(super) fn follow(
     observed: &Observed<'_>,
     node_op: Option<&NodeOp>,
@@ -121,14 +125,16 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
         node_op.filter(|node_op| is_running(node_op) || node_op.spec.rollout.include_new_nodes)?;
     let desired = build::node_op::node_op(observed.upgrade, observed.settings);
     let mut spec = updated_spec(observed.upgrade, node_op, desired.spec);
-    // `Action::stop` would leave the nodes in progress cordoned, for a NodeOp that does not come.
+    // Do not use `Action::stop` here. It leaves the nodes in progress cordoned for the next NodeOp,
+    // which does not exist until a retry.
     spec.stop_on_failure = true;
     spec.rollout.max_failures = None;
     spec.rollout.include_new_nodes = false;
     Action::edit(node_op, &spec)
 }
 
-/// Returns the reason with which the upgrade ends, and the failure that holds it.
+/// Returns the reason with which the upgrade fails, and a description of the failure that holds the
+/// edit back.
 fn failure(status: &NodeOpUpgradeStatus) -> (Reason, String) {
     let recovery_failure = status
         .recovery

@@ -1,4 +1,4 @@
-//! The input and the result of a decision, and what the decisions about both NodeOps share.
+//! The input and the result of a decision, and helpers for both NodeOps of an upgrade.
 
 use api_types::conditions::{self, Reason, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -26,8 +26,8 @@ pub(crate) struct Observed<'a> {
     pub(crate) node_op: Option<&'a NodeOp>,
     /// The NodeOp with the name for the recovery system. Only read if the upgrade may have one.
     pub(crate) recovery_op: Option<&'a NodeOp>,
-    /// The other upgrades to which this one yields. Only determined if this one requests new work
-    /// or includes new nodes.
+    /// The other upgrades that take precedence. They are only looked up if this upgrade requests
+    /// new work or includes new nodes.
     pub(crate) precedence: &'a Precedence,
     /// The API server's message, if it rejected this reconcile's request.
     pub(crate) rejection: Option<&'a str>,
@@ -47,7 +47,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Gives the NodeOp this spec. Returns `None` if it has it already.
+    /// Returns the patch that gives the NodeOp this spec, or `None` if the spec is unchanged.
     pub(super) fn edit(node_op: &NodeOp, spec: &NodeOpSpec) -> Option<Self> {
         let change = difference(&json!(node_op.spec), &json!(spec))?;
         let patch = json!({"metadata": {"uid": node_op.metadata.uid}, "spec": change});
@@ -144,7 +144,8 @@ pub(super) fn is_running(node_op: &NodeOp) -> bool {
     reported(node_op).is_some_and(|status| !conditions::has_finished(&status.conditions))
 }
 
-/// Plans a request or, if the API server has rejected it, reports the rejection in this status.
+/// Plans a request. If the API server has already rejected a request in this reconcile, reports the
+/// rejection in `status` instead.
 pub(super) fn act(
     observed: &Observed<'_>,
     status: NodeOpUpgradeStatus,

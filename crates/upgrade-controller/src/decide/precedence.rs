@@ -17,16 +17,16 @@ use super::request::{
 };
 use crate::status::is_terminal;
 
-/// What the other upgrades mean for one upgrade. They are added one at a time and only their names
-/// are kept, because each may take megabytes.
+/// The other upgrades that take precedence over an upgrade. Each upgrade may take megabytes, so
+/// they are added one at a time, and only their names are kept.
 #[derive(Debug, Default)]
 pub(crate) struct Precedence {
-    /// An upgrade that this one has to wait for: it has a different image for nodes that both may
-    /// select, and it has already started or is older.
+    /// An upgrade that has to finish first: it has a different image for nodes that both upgrades
+    /// may select, and it has already started or is older.
     pub(super) blocking: Option<OtherUpgrade>,
-    /// An upgrade to which this one has to leave new nodes: it has a different image for nodes that
-    /// both may select, and was requested later. It does not matter whether that upgrade has
-    /// finished, or this one would undo it on each node that it has not seen.
+    /// An upgrade that gets the new nodes instead: it has a different image for nodes that both
+    /// upgrades may select, and was requested later. It counts even after it has finished, because
+    /// the earlier upgrade would otherwise undo it on every node that has joined since.
     pub(super) superseding: Option<OtherUpgrade>,
 }
 
@@ -61,7 +61,7 @@ impl OtherUpgrade {
 }
 
 impl Precedence {
-    /// Returns `true` if no further upgrade can change a decision about this one.
+    /// Returns `true` if adding more upgrades cannot change the decision about `upgrade`.
     pub(crate) fn is_decided(&self, upgrade: &NodeOpUpgrade) -> bool {
         (self.superseding.is_some() || !yields_to_later_upgrades(upgrade))
             && (self.blocking.is_some() || !needs_new_node_op(upgrade))
@@ -84,9 +84,9 @@ impl Precedence {
         }
     }
 
-    /// Takes an upgrade into account that does not fit its type. Its NodeOp may be running, so it
-    /// blocks this one regardless of its age, unless its readable fields show that it is finished,
-    /// has the same image, or selects other nodes.
+    /// Takes an upgrade into account that cannot be deserialized. Its NodeOp may be running, so
+    /// `other` blocks `upgrade` regardless of age, unless its readable fields show that it is
+    /// finished, has the same image, or selects other nodes.
     pub(crate) fn add_unreadable(
         &mut self,
         upgrade: &NodeOpUpgrade,
@@ -132,7 +132,7 @@ fn blocks(upgrade: &NodeOpUpgrade, other: &NodeOpUpgrade) -> bool {
 }
 
 fn supersedes(upgrade: &NodeOpUpgrade, other: &NodeOpUpgrade, now: Timestamp) -> bool {
-    // One tag may have been resolved to two digests.
+    // Prefer digests, because one tag may have been resolved to two different images.
     let has_other_image = match digest(upgrade).zip(digest(other)) {
         Some((own, other)) => own != other,
         None => other.spec.image != upgrade.spec.image,
@@ -159,8 +159,9 @@ fn was_edited_since_start(upgrade: &DynamicObject) -> bool {
     })
 }
 
-/// Like [`is_terminal`], for an unreadable upgrade. The Go operator wrote only a phase, to which
-/// the report that the upgrade is unreadable adds the condition Progressing.
+/// Like [`is_terminal`], for an unreadable upgrade. Without a Complete or Failed condition, the
+/// phase decides, because the Go operator wrote only a phase. Progressing does not count, because
+/// this controller adds it to every unreadable upgrade.
 fn shows_terminal_status(upgrade: &DynamicObject) -> bool {
     let conditions = upgrade.data["status"]["conditions"].as_array();
     let is_end = |condition: &&Value| {
@@ -187,8 +188,8 @@ fn digest(upgrade: &NodeOpUpgrade) -> Option<&str> {
     resolved.or_else(|| digest_in(status.accepted.as_ref()?.pinned_image.as_ref()?))
 }
 
-/// Sorts older upgrades first. Objects from one manifest often have the same creation timestamp and
-/// a version in their name.
+/// Returns a key that sorts older upgrades first. The name breaks ties, because objects from one
+/// manifest often have the same creation timestamp, and a version in their name.
 fn age(upgrade: &impl Resource) -> (Option<Timestamp>, Option<&String>, Option<&String>) {
     let metadata = upgrade.meta();
     let created = metadata.creation_timestamp.as_ref().map(|time| time.0);

@@ -1,9 +1,10 @@
-//! Upgrades the recovery system through a second NodeOp, once the first one has upgraded and
-//! verified the active system of all nodes. So one bad image never replaces both systems.
+//! Upgrades the recovery system through a second NodeOp, once the first NodeOp has upgraded and
+//! verified the active system of all nodes. This order keeps a bad image from replacing both
+//! systems.
 //!
-//! `status.recovery.nodes` lists a node before a NodeOp includes it, and keeps its result after
-//! that NodeOp is gone. `status.recovery.nodeOpName` is cleared before the NodeOp is deleted, which
-//! tells that deletion from one by another client.
+//! `status.recovery.nodes` lists a node before a NodeOp includes it, and keeps its result after the
+//! NodeOp is gone. The controller clears `status.recovery.nodeOpName` before it deletes the NodeOp.
+//! If the NodeOp is missing while that field is set, another client has deleted it.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +23,8 @@ use super::request::updated_spec;
 use crate::build::node_op::{recovery_name, recovery_node_op, recovery_spec};
 use crate::status;
 
-/// Continues an upgrade of both systems. `status` and `then` are what follows from `active`, the
-/// first NodeOp, alone.
+/// Continues an upgrade of both systems. `active` is the first NodeOp. `status` and `then` are the
+/// result that the upgrade would have without a recovery stage.
 pub(super) fn follow(
     observed: &Observed<'_>,
     active: &NodeOp,
@@ -139,7 +140,8 @@ fn remaining_nodes(
 }
 
 /// Returns `true` if a node was verified or already ran the image. Status compaction drops the
-/// reason for a skip. The node agent then finds out, because it checks this again in any case.
+/// report that says why a node was skipped, so such a node counts too. That is safe, because the
+/// node agent checks the running image again.
 fn may_run_image(entry: &NodeStatus) -> bool {
     let is_other_skip = entry.reason == Some(NodeReason::Skipped)
         && entry.report.is_some()

@@ -1,4 +1,5 @@
-//! Records an accepted request, and what the next NodeOp takes over from the previous one. Pure.
+//! Builds `status.accepted`, and decides what the next NodeOp takes over from the previous NodeOp.
+//! Pure.
 
 use std::collections::BTreeMap;
 
@@ -26,14 +27,15 @@ pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
     }
 }
 
-/// Returns `true` if the upgrade has finished, and has got neither another image nor a retry since.
+/// Returns `true` if the upgrade has finished, and neither a new image nor a retry has been
+/// requested since.
 pub(super) fn has_finished_with_its_image(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.status.as_ref().is_some_and(is_terminal)
         && !matches!(Change::classify(upgrade), Change::Retry | Change::NewImage)
 }
 
-/// Returns what has to be recorded about a new retry while the NodeOp has nodes in progress. Nobody
-/// has seen their results, so the retry cannot accept them.
+/// Returns the nodes that are in progress when a new retry is first seen. Their results are not
+/// known yet, so the retry does not accept their failures.
 pub(super) fn new_pending_retry(upgrade: &NodeOpUpgrade, node_op: &NodeOp) -> Option<PendingRetry> {
     let accepted = accepted(upgrade).filter(|accepted| is_retry(upgrade, accepted))?;
     if pending_retry(upgrade, accepted).is_some() {
@@ -62,7 +64,8 @@ pub(super) fn pending_retry<'a>(
         .filter(|pending| Some(&pending.value) == value)
 }
 
-/// Returns `true` if it matters to the upgrade if a later one has superseded it.
+/// Returns `true` if the next decision depends on whether a later upgrade has superseded this
+/// upgrade.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || upgrade.status.as_ref().is_some_and(is_terminal)
@@ -80,7 +83,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
     let restarts = needs_new_node_op(upgrade);
     let change = Change::classify(upgrade);
     if change == Change::Deferred {
-        // The next restart has to see what has changed.
+        // Keep the old spec, so that the next restart still sees what has changed.
         return AcceptedRequest {
             generation,
             deferral: Some(Deferral::Finished),
@@ -126,8 +129,9 @@ fn requested_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
     }
 }
 
-/// Like [`requested_at`], for the order of upgrades. An edit of `force` does not move a finished
-/// upgrade past those that have superseded it.
+/// Like [`requested_at`], but for ordering upgrades. A finished upgrade keeps its time after an
+/// edit of `force`. Otherwise, the edit would move it ahead of the upgrades that have superseded
+/// it.
 pub(super) fn ordered_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time> {
     match accepted(upgrade) {
         Some(accepted) if has_finished_with_its_image(upgrade) => accepted.requested_at.clone(),
@@ -135,15 +139,16 @@ pub(super) fn ordered_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time
     }
 }
 
-/// With `force`, all nodes are written again, so they may as well get the tag's new image.
+/// Returns `true` if the tag should be resolved again. An edit of `force` counts too: with `force`,
+/// all nodes are upgraded again, so they may as well get the tag's current image.
 fn requests_new_image(previous: &AcceptedRequest, spec: &NodeOpUpgradeSpec) -> bool {
     previous
         .parsed_spec()
         .is_none_or(|before| before.image != spec.image || before.force != spec.force)
 }
 
-/// Returns `true` if the upgrade includes new nodes, or did so until an edit that its NodeOp may
-/// not have got yet.
+/// Returns `true` if the current or the accepted spec includes new nodes. The accepted spec counts
+/// because an edit may not have reached the NodeOp yet.
 pub(super) fn follows_new_nodes(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || accepted(upgrade)
@@ -174,9 +179,9 @@ pub(super) fn installed_image(upgrade: &NodeOpUpgrade) -> Option<String> {
     pinned.or_else(|| installed.map(ResolvedImage::reference))
 }
 
-/// Returns the known nodes that the next NodeOp takes over. It starts with the entries that are
-/// [inherited](NodeStatus::is_inherited), excludes the other nodes that are done, and includes the
-/// rest regardless of their current labels.
+/// Returns the status entries that the next NodeOp takes over. That NodeOp starts with the
+/// [inherited](NodeStatus::is_inherited) entries, excludes the other nodes that are done, and
+/// includes the rest regardless of their current labels.
 pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, NodeStatus> {
     let (Some(status), Some(accepted)) = (&upgrade.status, accepted(upgrade)) else {
         return BTreeMap::new();
@@ -187,13 +192,16 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
         .and_then(|before| before.node_selector)
         != spec.node_selector;
     let is_same_installation = Edit::since(accepted, upgrade).keeps_installation();
-    // With a new selector, the preflight determines which nodes are done, if it can tell.
+    // After an edit of the selector, the preflight decides again which nodes are done. That does
+    // not work with `force` or for the recovery system, where it skips no node for its version. In
+    // these cases, and after a retry, nodes stay done.
     let stays_done = !has_new_selector
         || is_retry(upgrade, accepted)
         || spec.force
         || !spec.first_stage().writes_active();
     let carried_over = |entry: &NodeStatus| match entry.phase {
-        // `allow` may permit the downgrade by now.
+        // Check a node that was skipped as newer again, because `allow` may now permit the
+        // downgrade.
         NodePhase::Completed
             if entry.report.as_deref().and_then(code_of) == Some(UpgradeCode::NewerVersion) =>
         {
@@ -226,9 +234,9 @@ pub(super) fn carried_over_recovery(upgrade: &NodeOpUpgrade) -> Option<RecoveryS
     })
 }
 
-/// Returns the spec of a NodeOp with all that it accepts of a new edit. Without an edit, changes to
-/// the NodeOp such as a manual pause are preserved. `includeNewNodes` is always applied, because it
-/// also depends on other upgrades.
+/// Returns the spec of `current` with the fields of a new edit that can be updated in place.
+/// Without an edit, direct changes to the NodeOp, such as a manual pause, are preserved.
+/// `includeNewNodes` is always applied, because it also depends on other upgrades.
 pub(super) fn updated_spec(
     upgrade: &NodeOpUpgrade,
     current: &NodeOp,
@@ -247,7 +255,8 @@ pub(super) fn updated_spec(
         verify.active_deadline_seconds = wanted.active_deadline_seconds;
         spec.drain_options = desired.drain_options;
     }
-    // The watchdogs of this NodeOp keep their delay, which the timeout has to outlast.
+    // This NodeOp keeps arming watchdogs with the old `fallbackAfterSeconds`. If that field was
+    // edited, the reboot timeout must not shrink, or it could expire before a node falls back.
     let has_same_watchdog = accepted
         .parsed_spec()
         .is_some_and(|before| before.fallback_after_seconds == upgrade.spec.fallback_after_seconds);

@@ -29,7 +29,8 @@ fn request(upgrade: &NodeOpUpgrade) -> String {
     short_hash(&[&values.to_string()])
 }
 
-/// Returns the patch that records the end of a finished upgrade, unless it has that record.
+/// Returns the patch that stores the result of a finished upgrade in its annotation, or `None` if
+/// the annotation is up to date.
 pub(crate) fn record_end(upgrade: &NodeOpUpgrade) -> Option<Value> {
     let status = upgrade.status.as_ref()?;
     if !is_finished(upgrade) || upgrade.metadata.deletion_timestamp.is_some() {
@@ -48,7 +49,8 @@ pub(crate) fn record_end(upgrade: &NodeOpUpgrade) -> Option<Value> {
     record.patch(upgrade)
 }
 
-/// Returns how the upgrade ended before it was restored, unless it has a status.
+/// Returns how the upgrade ended before it was restored. Returns `None` if it has a status, or no
+/// matching annotation.
 pub(super) fn earlier_end(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Finished> {
     if upgrade
         .status

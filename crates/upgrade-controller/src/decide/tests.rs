@@ -360,7 +360,7 @@ fn finished_upgrade_ignores_node_op_changes() {
     }
 }
 
-/// A later release compares with a spec that does not have its new fields.
+/// After an update of the operator, the accepted spec lacks the fields that the release has added.
 #[test]
 fn field_missing_from_accepted_spec_is_no_edit() {
     let mut fixture = Fixture::with_status("image: i", COMPLETED, "a: {phase: Completed}");

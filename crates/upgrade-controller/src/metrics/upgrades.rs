@@ -57,7 +57,7 @@ pub(crate) const GAUGES: &[&ObjectGauge] = &[
 pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
     let none = NodeOpUpgradeStatus::default();
     let status = upgrade.status.as_ref().unwrap_or(&none);
-    // The result of an earlier image must not pass for that of the image in the spec.
+    // After an edit, hide the previous result, so that the new image does not appear as completed.
     let is_outdated = status.phase == Some(UpgradePhase::Completed) && needs_new_node_op(upgrade);
     let status = if is_outdated { &none } else { status };
     let object = Labels::for_object(&upgrade.metadata);
@@ -73,7 +73,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
         .with("reason", ready.map(|condition| &condition.reason))
         .with("target", target_version(&upgrade.spec.image))
         .with("image", &upgrade.spec.image);
-    // A later upgrade counts its nodes.
+    // The nodes of a covered upgrade are counted by the later upgrade.
     if status.covered_by.is_some() {
         return [info.series(&INFO, 1)].into();
     }
@@ -92,7 +92,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
             .with("reason", entry.cause())
             .series(&NODE, since(entry))
     });
-    // A blocked upgrade has an alert of its own.
+    // Only a running upgrade can stall. A blocked upgrade has an alert of its own.
     let progress = match status.phase {
         _ if state != RolloutState::Running => None,
         Some(UpgradePhase::Initializing) => status.last_updated.clone(),
@@ -110,7 +110,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
         .collect()
 }
 
-/// Returns the series of an upgrade that does not fit its type, and therefore does not start.
+/// Returns the series of an upgrade that cannot be deserialized, and therefore does not start.
 pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
     let info = Labels::for_object(upgrade)
         .with("phase", UpgradePhase::Initializing)
@@ -119,7 +119,8 @@ pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
     [info.series(&INFO, 1)].into()
 }
 
-/// Returns the entries of the nodes, where the work on a recovery system is that of its node.
+/// Returns the entries of the notable nodes. If a node's recovery system is being written or has
+/// failed, that state replaces the node's entry.
 fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
     let recovery = status
         .recovery
@@ -136,7 +137,7 @@ fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
             };
             (name.clone(), entry)
         });
-    // An upgrade whose NodeOp was deleted keeps the entries that were in progress.
+    // If the NodeOp was deleted, the status still shows nodes in progress. Leave them out.
     let has_finished = has_finished(&status.conditions);
     notable_nodes(&status.node_statuses)
         .into_iter()
@@ -146,7 +147,8 @@ fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
         .collect()
 }
 
-/// Returns `true` if the window is closed, and nodes at most pull their image ahead of it.
+/// Returns `true` if the maintenance window is closed, and no node has a slot. Nodes may still be
+/// pulling the image.
 fn awaits_window(status: &NodeOpUpgradeStatus) -> bool {
     next_window(status.rollout.as_ref()).is_some()
         && !status

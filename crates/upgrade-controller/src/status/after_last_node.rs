@@ -1,13 +1,15 @@
-//! Keeps `status.rollout.afterLastNode` of an upgrade, which outlives its NodeOps. The
-//! nodeop-controller reads it there, and runs the Job when the upgrade has ended. Pure.
+//! Maintains `status.rollout.afterLastNode` of an upgrade, which has to outlive the upgrade's
+//! NodeOps. The nodeop-controller reads the field, and runs the post-rollout Job when the upgrade
+//! has finished. Pure.
 
 use api_types::nodeop::{NodeOp, NodePhase};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use api_types::rollout::{PostRolloutJobState, RolloutStatus};
 use operator_runtime::owners::is_controlled_by;
 
-/// Returns the upgrade's next status with the state of its Job: the one that its NodeOp reports, or
-/// else Pending if an earlier NodeOp, or that of the recovery system, has started a node.
+/// Returns the upgrade's next status with the state of its post-rollout Job. The state that the
+/// NodeOp reports takes precedence. Without it, the Job is Pending if an earlier NodeOp or the
+/// recovery NodeOp has started a node.
 pub(crate) fn with_after_last_node(
     upgrade: &NodeOpUpgrade,
     node_op: Option<&NodeOp>,
@@ -26,7 +28,8 @@ pub(crate) fn with_after_last_node(
     after
 }
 
-/// Returns `true` if the recovery system of a node has started, or has got a result unobserved.
+/// Returns `true` if a node has started its recovery stage between the two statuses. A new result
+/// counts too, because the controller may have missed the phase Running.
 fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> bool {
     after
         .recovery
@@ -39,7 +42,7 @@ fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatu
                 .and_then(|recovery| recovery.nodes.get(name));
             let has_started = match node.phase {
                 NodePhase::Pending | NodePhase::Preflight => false,
-                // One with a reason was skipped.
+                // A completed node with a reason was skipped.
                 NodePhase::Completed => node.reason.is_none(),
                 NodePhase::Running | NodePhase::Failed => true,
             };

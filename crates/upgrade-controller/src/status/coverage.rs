@@ -1,5 +1,10 @@
-//! Finds out whether later upgrades have made the result of a finished one obsolete, and keeps that
-//! in `status.coveredBy`, because their own results are gone with their next image. Pure.
+//! Finds out whether later upgrades have made the result of a finished upgrade obsolete. Pure.
+//!
+//! For example, an upgrade fails on node `b` and never starts node `c`. Once later upgrades have
+//! succeeded on both nodes, they cover the failed upgrade, which then needs no attention. A
+//! completed upgrade is covered once later upgrades have succeeded on all of its nodes. The answer
+//! is stored in `status.coveredBy`, because a later upgrade loses its own results when it gets its
+//! next image.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -18,7 +23,8 @@ enum System {
     Recovery,
 }
 
-/// One system of one node. A hash, because the results of all upgrades stay in memory.
+/// The active or the recovery system of one node. Stored as a hash, because the results of all
+/// upgrades stay in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Target(u64);
 
@@ -28,15 +34,15 @@ impl Target {
     }
 }
 
-/// What one upgrade has achieved, and what later ones have to.
+/// Where one upgrade has succeeded, and where later upgrades have to succeed to cover it.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Results {
     /// `NAMESPACE/NAME` of the upgrade.
     name: String,
-    /// Where it has succeeded or had nothing to do, and when.
+    /// The systems on which the upgrade has succeeded or had nothing to do, and when.
     successes: HashMap<Target, Time>,
-    /// Where other upgrades have to succeed to cover this one, and after which time. Empty if it is
-    /// unfinished or covered already, or if its nodes are not all known.
+    /// The systems on which other upgrades have to succeed, and after which time. Empty if this
+    /// upgrade is unfinished or already covered, or if its nodes are not all known.
     to_cover: Vec<(Target, Time)>,
 }
 
@@ -55,7 +61,8 @@ impl Results {
             .accepted
             .as_ref()
             .and_then(|accepted| accepted.requested_at.as_ref());
-        // Such a node was not verified, and its newer image may be the one that has failed.
+        // A node that was skipped as newer is no success: it was not verified, and its newer image
+        // may be the image that has failed.
         let newer: HashSet<Target> = status
             .node_statuses
             .iter()
@@ -64,7 +71,8 @@ impl Results {
             })
             .map(|(node, _)| Target::new(node, System::Active))
             .collect();
-        // Status compaction removes the times. A success then counts as early as it can have been.
+        // Status compaction removes the times of entries. A success then gets the earliest possible
+        // time, which is when the upgrade was requested.
         let successes = entries(status)
             .filter(|(target, phase, _)| *phase == NodePhase::Completed && !newer.contains(target))
             .filter_map(|(target, _, time)| Some((target, time.or(requested)?.clone())))
@@ -76,7 +84,8 @@ impl Results {
         }
     }
 
-    /// Returns the upgrade that has succeeded last, if those in `all` cover this one.
+    /// If the upgrades in `all` together cover this upgrade, returns the name of the upgrade whose
+    /// success completed the coverage.
     pub(crate) fn covered_by<'a>(&self, all: &[&'a Self]) -> Option<&'a str> {
         let mut last = None;
         for (target, since) in &self.to_cover {
@@ -104,7 +113,7 @@ fn to_cover(status: &NodeOpUpgradeStatus) -> Option<Vec<(Target, Time)>> {
         .collect()
 }
 
-/// Returns the phase of each system that the upgrade is about, and when it has got it.
+/// Returns each system that the upgrade targets, with its phase and the time of its last update.
 fn entries(
     status: &NodeOpUpgradeStatus,
 ) -> impl Iterator<Item = (Target, NodePhase, Option<&Time>)> {
@@ -152,8 +161,8 @@ fn without_entry(status: &NodeOpUpgradeStatus) -> impl Iterator<Item = &String> 
         .filter(|node| !status.node_statuses.contains_key(*node))
 }
 
-/// Returns the upgrade's next status with `coveredBy`, which lasts as long as its result. `found`
-/// is the upgrade that covers its stored status.
+/// Returns the upgrade's next status with `coveredBy`, which is kept until the upgrade restarts or
+/// has a new result. `found` is the upgrade that covers the stored status.
 pub(crate) fn with_coverage(
     upgrade: &NodeOpUpgrade,
     found: Option<String>,

@@ -137,8 +137,8 @@ fn upgrade_change(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> 
         (true, _) => ("UpgradeCompleted", false),
         (false, _) => match Reason::from_condition(now) {
             Some(Reason::Running) => ("UpgradeStarted", false),
-            // The first is transient. The others concern individual nodes and change often;
-            // the NodeOp has Events for them.
+            // Pending is transient. The other reasons concern individual nodes and change often,
+            // and the NodeOp has Events for them.
             Some(
                 Reason::Pending
                 | Reason::ControlPlaneBusy

@@ -90,7 +90,8 @@ pub(super) async fn download(
             break;
         }
         remove(&partial)?;
-        // What was resumed may belong to an earlier build, so that gets a second try.
+        // A resumed file may have started with data from an earlier build, so download it once more
+        // from the beginning.
         ensure!(
             is_resumed,
             "checksum mismatch. The file has changed since it was built."
@@ -119,7 +120,7 @@ async fn copy_file(
         }
         bar.set_position(offset);
         bar.reset_eta();
-        // The `tail` of busybox cannot skip 4 GiB or more.
+        // Use `dd`, because the `tail` of busybox cannot skip 4 GiB or more.
         let mut dd = exec();
         dd.args(["dd", "bs=1M", "iflag=skip_bytes"]);
         dd.args([format!("skip={offset}"), format!("if={source}")]);
@@ -203,7 +204,7 @@ async fn receive(
         } else {
             output.write_all(received).await?;
         }
-        // The length of the file is the offset from which to resume.
+        // Flush, because the length of the file is the offset from which to resume.
         output.flush().await?;
         bar.inc(length as u64);
     }

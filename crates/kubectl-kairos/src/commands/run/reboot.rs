@@ -5,7 +5,8 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::state::inventory::other_boot_state;
 
-/// Returns `true` if a command plainly reboots its node. This catches a habit, not every script.
+/// Returns `true` if a command obviously reboots its node. This catches common commands such as
+/// `systemctl reboot`, but not every script.
 pub(super) fn is_reboot(command: &[&str]) -> bool {
     let Some((path, args)) = command.split_first() else {
         return false;

@@ -16,18 +16,19 @@ use crate::state::operation::Operation;
 /// removes it.
 pub(super) fn edited_spec(before: &Value, requested: &Value) -> Value {
     let mut spec = before.as_object().cloned().unwrap_or_default();
-    // These turn off checks, and were meant for the previous image.
+    // `allow` and `force` turn off checks, and were meant for the previous image.
     if requested["image"] != before["image"] {
         spec.remove("allow");
         spec.entry("force")
             .and_modify(|force| *force = json!(false));
     }
-    // The two exclude each other.
+    // `stopOnFailure` and `maxFailures` exclude each other.
     if requested["stopOnFailure"] == true {
         spec.remove("maxFailures");
     }
     for (field, value) in requested.as_object().into_iter().flatten() {
-        // Another spelling of the same selector would restart the upgrade.
+        // Keep an equivalent value as it is, because another spelling of the same selector would
+        // restart the upgrade.
         if shown(field, value) == shown(field, &before[field]) {
             spec.insert(field.clone(), before[field].clone());
         } else {
@@ -84,7 +85,7 @@ fn selects(spec: &Value, node: &Node) -> bool {
     selector::matches(&spec["nodeSelector"], node.labels())
 }
 
-/// Fails if this spec would take an unfinished upgrade away from nodes that it has yet to upgrade.
+/// Fails if the new selector drops nodes that an unfinished upgrade has yet to upgrade.
 pub(super) fn ensure_nodes_stay(
     upgrade: &Operation,
     spec: &Value,

@@ -32,9 +32,9 @@ pub(super) fn artifact_name(argument: &str) -> Option<&str> {
     (is_name && KINDS.contains(&&*kind.to_lowercase())).then_some(name)
 }
 
-/// Waits until the build of the current spec and its exporters have succeeded, because one of them
-/// may sign the image. Returns the image with its digest. Logs to stderr, since stdout may get a
-/// manifest.
+/// Waits until the build of the current spec has succeeded, and returns the image with its digest.
+/// Also waits for the exporters, because an exporter may sign the image. Logs to stderr, because a
+/// dry run prints a manifest to stdout.
 pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow::Result<String> {
     let mut object = find::object(connection, name, &[ObjectKind::Artifact]).await?;
     let mut poller = Poller::new(connection, ObjectKind::Artifact, name);

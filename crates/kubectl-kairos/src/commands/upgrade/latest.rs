@@ -1,5 +1,5 @@
-//! `kubectl kairos upgrade --latest`: finds the next image. It may run unattended, so it fails
-//! whenever updates would stop until a person acts.
+//! `kubectl kairos upgrade --latest`: finds the next image. The command may run unattended, so it
+//! fails whenever further updates need an administrator.
 
 mod choose;
 #[cfg(test)]
@@ -53,7 +53,7 @@ pub(super) struct LatestFlags {
 }
 
 impl LatestFlags {
-    /// Returns the flags that say how to reach the registry, as words of a command.
+    /// Returns the flags that say how to reach the registry, as command-line arguments.
     pub(super) fn registry_args(&self) -> impl Iterator<Item = &str> {
         let ca_file = self.ca_file.as_ref().and_then(|path| path.to_str());
         [
@@ -123,7 +123,7 @@ pub(super) async fn for_upgrade(
     let current = selection.release_in(tag)?;
     let tags = registry.tags(name).await?;
     match selection.next_release(repository, &current, &tags, &upgrade.status.history)? {
-        // An admission policy may require the digest.
+        // Keep naming a digest, because an admission policy may require it.
         Choice::Set(next) if digest_in(image).is_some() => {
             let (_, tag) = choose::split_image(&next)?;
             Ok(Choice::Set(format!(

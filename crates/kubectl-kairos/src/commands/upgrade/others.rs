@@ -1,5 +1,5 @@
-//! Keeps `upgrade` from creating a second upgrade by accident. That one would have neither the
-//! pause nor the windows and health checks of the first.
+//! Keeps `upgrade` from creating a second upgrade by accident. The second upgrade would ignore the
+//! pause, the maintenance windows and the health checks of the first.
 
 use anyhow::ensure;
 use kube::ResourceExt as _;
@@ -51,7 +51,7 @@ async fn advice(
     let name = other.name_any();
     let namespace = other.namespace().unwrap_or_default();
     let connection = connection.in_namespace(&namespace);
-    // The user may have permission only to list it.
+    // If the user may list upgrades but not get them, fall back to the listed metadata.
     let metadata = find::metadata(&connection, Kind::Upgrade, &name).await;
     if let Some(tool) = gitops::tool(metadata.as_ref().unwrap_or(&other.metadata))
         && !arguments.preview

@@ -1,5 +1,5 @@
-//! Provokes each wait and failure that the upgrade-controller words itself, and keeps what an
-//! administrator then reads in a snapshot. `m` stands for the message of the NodeOp.
+//! A snapshot of the messages that the upgrade-controller writes for each wait and failure. `m`
+//! stands for the message of the NodeOp.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use super::*;
 const SPEC: &str = "image: i";
 const BOTH: &str = "image: 'i:2'\nupgradeRecovery: true";
 
-/// A situation, and a function that brings it about.
+/// The description of a situation, and a function that sets it up.
 type Situation = (&'static str, fn() -> Fixture);
 
 fn after(mut fixture: Fixture, change: impl FnOnce(&mut Fixture)) -> Fixture {

@@ -27,8 +27,9 @@ pub(crate) enum Choice {
     Keep(String),
 }
 
-/// Fails if the upgrade has failed, or if its status cannot tell. A new image would accept the
-/// failure, and delete its logs. `status` is the command that shows the upgrade.
+/// Fails if the upgrade has failed, because a new image would accept the failure and delete its
+/// logs. Also fails if the status is outdated or was lost in a restore. `status` is the command
+/// that shows the upgrade.
 pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Result<()> {
     ensure!(
         upgrade.phase().is_some()
@@ -56,8 +57,8 @@ pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Resul
     Ok(())
 }
 
-/// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights also
-/// run while it waits for a window.
+/// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights do not
+/// count, because they also run while the upgrade waits for a maintenance window.
 pub(super) fn is_in_progress(upgrade: &Operation) -> bool {
     let status = &upgrade.status;
     let recovery = status
@@ -78,8 +79,8 @@ pub(super) fn is_in_progress(upgrade: &Operation) -> bool {
     has_started && !upgrade.is_finished()
 }
 
-/// Returns `true` if a choice for the upgrade as it was read no longer holds. The status of a
-/// waiting upgrade also changes for other reasons, such as a new preview.
+/// Returns `true` if the upgrade was edited, has failed or is in progress, so that an image chosen
+/// for `read` must not be set. Other status changes, such as a refreshed preview, do not count.
 pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
     let mut metadata = current.metadata.clone();
     metadata
@@ -94,7 +95,7 @@ pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
 pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
     let (name, _) = image.split_once('@').unwrap_or((image, ""));
     name.rsplit_once(':')
-        // The colon of a port.
+        // A colon before a slash starts a port, not a tag.
         .filter(|(_, tag)| !tag.contains('/'))
         .with_context(|| {
             format!(
@@ -104,8 +105,8 @@ pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
         })
 }
 
-/// Chooses for a user's own image, whose `REPOSITORY:TAG` now has this digest. Fails if the tag has
-/// moved back while the upgrade is still going to install the withdrawn image.
+/// Chooses the next image for a custom image, whose `REPOSITORY:TAG` now has this digest. Fails if
+/// the tag has moved back while the upgrade is still going to install the withdrawn image.
 pub(super) fn next_digest(
     upgrade: &Operation,
     tagged: &str,
@@ -126,7 +127,8 @@ pub(super) fn next_digest(
     if !history.iter().any(|entry| digest_of(entry) == Some(digest)) {
         return Ok(Choice::Set(next));
     }
-    // The return to an earlier digest also waits with an image that the tag does not name.
+    // If the upgrade is returning to a digest from its history, its image differs from the tag on
+    // purpose, and was not withdrawn.
     let is_return = history.iter().any(|entry| digest_of(entry) == current);
     let is_waiting = upgrade.phase().is_some() && !upgrade.is_finished();
     ensure!(
@@ -147,9 +149,9 @@ fn tried_before(image: &str) -> Choice {
     ))
 }
 
-/// The selected Kairos nodes, which the same published images fit.
+/// The selected Kairos nodes. The same published images fit all of them.
 pub(super) struct Selection {
-    /// One of the systems. All read a tag in the same way.
+    /// The system of any one node. All of the systems parse a tag in the same way.
     system: System,
     by_node: BTreeMap<String, System>,
 }
@@ -246,7 +248,8 @@ impl Selection {
             return Ok(Choice::Set(image(next)));
         }
 
-        // There is nothing to set. That is a success only if waiting for the next release helps.
+        // No release can be set. Succeed only if a future release can fix that, and otherwise tell
+        // the administrator what to do.
         let newest_in_series = newer.last().copied();
         if let Some(release) = newest_in_series
             && let Some(node) = self.node_ahead_of(release)
@@ -284,7 +287,7 @@ impl Selection {
     }
 }
 
-/// Fails unless all nodes need the same.
+/// Fails unless all nodes need the same kind of image. Each item is a node and what it needs.
 fn ensure_alike<'a>(needs: impl Iterator<Item = (&'a String, String)>) -> anyhow::Result<()> {
     let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (node, need) in needs {
