@@ -76,12 +76,12 @@ impl Boot {
         }
     }
 
-    /// Reports whether the system was loaded into memory. Such a host may have no disk.
+    /// Returns `true` if the system was loaded into memory. Such a host may have no disk.
     pub fn runs_in_memory(&self) -> bool {
         runs_in_memory(&self.command_line)
     }
 
-    /// Reports whether the host has booted a signed unified kernel image.
+    /// Returns `true` if the host has booted a signed unified kernel image.
     pub fn is_trusted(&self) -> bool {
         self.command_line.contains("rd.immucore.uki")
     }

@@ -28,7 +28,7 @@ impl Commands {
             variables: variables.into_iter().collect(),
             log: Arc::new(log),
         };
-        // The output of some commands is parsed.
+        // The output of some commands is parsed, so it must not be translated.
         commands.with_variable("LC_ALL", "C")
     }
 
@@ -153,7 +153,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Reports whether the command has printed this flag or key.
+    /// Returns `true` if the command has printed this flag or key.
     pub fn mentions(&self, name: &str) -> bool {
         self.stdout.contains(name) || self.stderr.contains(name)
     }

@@ -21,8 +21,8 @@ pub fn read(root: &HostRoot) -> anyhow::Result<Option<String>> {
     Ok(Some(text.trim().to_owned()).filter(|text| is_digest(text)))
 }
 
-/// Records the digest in a system that is about to be installed. A file that the image has brought
-/// along is always removed, because it describes another image.
+/// Records the digest in a system that is about to be installed. If the image already contains the
+/// file, the file is always removed, because it describes another image.
 pub fn write(root: &HostRoot, digest: Option<&str>) -> anyhow::Result<()> {
     let path = root.join(FILE);
     let removed = fs::remove_file(&path).or_else(|error| match error.kind() {
@@ -34,7 +34,7 @@ pub fn write(root: &HostRoot, digest: Option<&str>) -> anyhow::Result<()> {
         .with_context(|| format!("failed to write /{FILE} of the new system"))
 }
 
-/// Reports whether `text` has the form of a digest, and thus only letters, digits and a colon.
+/// Returns `true` if `text` has the form of a digest, and thus only letters, digits and a colon.
 pub fn is_digest(text: &str) -> bool {
     let is_word = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric());
     text.len() <= MAX_LENGTH

@@ -57,8 +57,8 @@ pub fn read_line(output: &mut impl BufRead) -> io::Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&line).into_owned()))
 }
 
-/// Returns the error of a disk that a text mentions, in the words of the C library. Go prints the
-/// same words in lowercase.
+/// Returns the disk error that a text mentions, as the C library spells it. The search ignores
+/// case, because Go prints the same errors in lowercase.
 pub fn disk_error(text: &str) -> Option<&'static str> {
     let text = text.to_lowercase();
     [

@@ -26,7 +26,7 @@ pub struct Release {
 /// A version that an upgrade would lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Downgrade<'a> {
-    /// The word for this version in a message.
+    /// What the version belongs to, for messages: `kairos-init`, `Kubernetes` or just `version`.
     pub name: &'static str,
     /// The version of the running system.
     pub from: Version<'a>,
@@ -74,7 +74,7 @@ impl Release {
         release
     }
 
-    /// Reports whether the system is Kairos.
+    /// Returns `true` if the system is Kairos.
     pub fn is_kairos(&self) -> bool {
         self.has_kairos_id || !self.values.is_empty()
     }
@@ -133,8 +133,9 @@ impl Release {
             .map(|key| format!("{KEY_PREFIX}{key}"))
     }
 
-    /// Returns the version that would fall if `image` replaced this system. The versions of
-    /// kairos-init and Kubernetes decide. `KAIROS_VERSION` counts only if neither has risen.
+    /// Returns the version that would be lowered if `image` replaced this system. The versions of
+    /// kairos-init and Kubernetes decide. `KAIROS_VERSION` counts only if the image raises neither
+    /// of them.
     pub fn downgrade_to<'a>(&'a self, image: &'a Self) -> Option<Downgrade<'a>> {
         if let Some(downgrade) = self.newer_component(image) {
             return Some(downgrade);
@@ -150,7 +151,8 @@ impl Release {
         })
     }
 
-    /// Returns kairos-init or Kubernetes, if this system has a newer one than `other`.
+    /// Returns the downgrade of kairos-init or Kubernetes, if this system has a newer version than
+    /// `other`.
     fn newer_component<'a>(&'a self, other: &'a Self) -> Option<Downgrade<'a>> {
         if let Some((from, to)) = self.init_version().zip(other.init_version())
             && from.is_newer_commit_than(to)
@@ -201,12 +203,12 @@ impl Release {
         self.value("MODEL")
     }
 
-    /// Reports whether the image was built with FIPS support.
+    /// Returns `true` if the image was built with FIPS support.
     pub fn has_fips(&self) -> bool {
         self.value("FIPS") == Some("true")
     }
 
-    /// Reports whether the image was built for Trusted Boot.
+    /// Returns `true` if the image was built for Trusted Boot.
     pub fn is_for_trusted_boot(&self) -> bool {
         self.value("TRUSTED_BOOT") == Some("true")
     }
@@ -229,7 +231,7 @@ fn assignment(line: &str) -> Option<(&str, Option<String>)> {
     Some((key, value.filter(|value| is_literal(source, value))))
 }
 
-/// Reports whether a shell would evaluate `source` to exactly `value`. shlex only removes quotes
+/// Returns `true` if a shell would evaluate `source` to exactly `value`. shlex only removes quotes
 /// and escapes.
 fn is_literal(source: &str, value: &str) -> bool {
     const EXPANSIONS: [char; 2] = ['$', '`'];

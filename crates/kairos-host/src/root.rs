@@ -52,7 +52,7 @@ impl HostRoot {
         self.path.join(path.trim_start_matches('/'))
     }
 
-    /// Reports whether anything exists at `path`.
+    /// Returns `true` if anything exists at `path`.
     pub fn exists(&self, path: &str) -> bool {
         self.open_file(path, OFlags::PATH).is_ok()
     }
@@ -104,8 +104,8 @@ impl HostRoot {
     }
 }
 
-/// Fails if `error` shows that the kernel lacks the system call. Every file would look missing or
-/// unreadable. Other errors are reported for the file that has them.
+/// Fails if `error` shows that the kernel lacks `openat2`, because every file would then look
+/// missing or unreadable. Other errors are reported later, when a file is opened.
 fn require_openat2(error: Option<Errno>) -> anyhow::Result<()> {
     if error == Some(Errno::NOSYS) {
         bail!("the node needs Linux 5.6 or later, because its kernel has no openat2 system call");

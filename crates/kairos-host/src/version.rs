@@ -13,8 +13,8 @@ impl Version<'_> {
     }
 
     /// Compares two values of `KAIROS_VERSION`, which is free text. Only plain X.Y.Z versions with
-    /// the same X have an order: a suffix may precede or follow its release, and own images start
-    /// again at 1.0.0.
+    /// the same X are ordered, because a suffix may mean a build before or after its release, and
+    /// users' own images start again at 1.0.0.
     pub fn is_newer_than(self, other: Self) -> bool {
         let plain = |version: Self| {
             version
@@ -45,7 +45,7 @@ impl Version<'_> {
         )
     }
 
-    /// Reports whether kairos-agent can compare this version. It needs one to three numbers.
+    /// Returns `true` if kairos-agent can compare this version. It needs one to three numbers.
     pub fn is_comparable(self) -> bool {
         let version = self.0.strip_prefix('v').unwrap_or(self.0);
         let numbers = version.split(['-', '+']).next().unwrap_or_default();

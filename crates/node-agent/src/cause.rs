@@ -16,8 +16,9 @@ pub(crate) fn disk_error_first(sentences: String) -> String {
     }
 }
 
-/// The lines in the output of kairos-agent that can explain a failure. Its last line is its error,
-/// but that is only an exit status if a command of its own has failed.
+/// The lines in the output of kairos-agent that can explain a failure. The last line is normally
+/// the error. But if a command that kairos-agent ran has failed, the last line has only the exit
+/// status, and the cause is further up.
 #[derive(Debug, Default)]
 pub(crate) struct AgentOutput {
     /// The first error of rsync, whose output the agent logs only after a failure.
@@ -32,7 +33,8 @@ impl AgentOutput {
         let line = strip_ansi_codes(line);
         // Go prints several errors as a list.
         let line = line.trim().trim_start_matches("* ");
-        // The error can follow a progress bar. The pipe breaks because of another error.
+        // rsync's error can follow a progress bar on the same line. Ignore a broken pipe, which is
+        // only the result of another error.
         if let Some(start) = line.find("rsync: ")
             && !line.contains("Broken pipe")
         {

@@ -1,5 +1,15 @@
 //! Finds the control-plane components of a node by the ports on which they listen, and keeps a list
-//! of them across a reboot. A Ready kubelet says nothing about them, and they need not be Pods.
+//! of them across a reboot.
+//!
+//! A new image can break etcd or the scheduler while the kubelet is Ready. The components need not
+//! be Pods, so the API may not show this. Before an upgrade writes the image, [`record`] therefore
+//! saves the names of the components that are listening. After the reboot, [`wait`] expects each of
+//! them to listen again.
+//!
+//! The list has to survive a failed upgrade. If v2 breaks the scheduler and the node is then
+//! upgraded to v3, the running system no longer has a scheduler, but v3 must bring it back. So
+//! while a node is unverified, an upgrade only adds to the list, and a rollback takes the list
+//! over. Otherwise, an upgrade starts a new list, because the user may have turned a component off.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,7 +28,7 @@ use crate::files::{remove_file, write_atomically};
 /// The TCP sockets of the node. /proc/net would show those of this Pod.
 const IPV4_SOCKETS: &str = "proc/1/net/tcp";
 const IPV6_SOCKETS: &str = "proc/1/net/tcp6";
-/// Enough for 20,000 sockets. The kernel lists those that listen first.
+/// Enough for 20,000 sockets. The kernel lists listening sockets first.
 const MAX_TABLE_BYTES: u64 = 4 << 20;
 /// `TCP_LISTEN` in the column `st` of a socket table.
 const LISTEN: &str = "0A";
@@ -43,14 +53,14 @@ impl ComponentList {
     }
 }
 
-/// A server of the control plane, and its default port.
+/// A control-plane component and its default port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Component {
     name: &'static str,
     port: u16,
 }
 
-/// etcd counts by its peer port, because kine and proxies use its client port too.
+/// etcd is detected by its peer port, because kine and proxies use its client port too.
 const COMPONENTS: [Component; 3] = [
     Component {
         name: "etcd",
@@ -106,7 +116,7 @@ fn listening_port(row: &str) -> Option<u16> {
     u16::from_str_radix(port, 16).ok()
 }
 
-/// Returns the components in a record.
+/// Returns the components in a list.
 fn recorded(node: &HostRoot, list: ComponentList) -> anyhow::Result<BTreeSet<Component>> {
     let names = node.read_text(list.path())?.unwrap_or_default();
     Ok(COMPONENTS
@@ -115,7 +125,7 @@ fn recorded(node: &HostRoot, list: ComponentList) -> anyhow::Result<BTreeSet<Com
         .collect())
 }
 
-/// Adds the components that listen now to the record of the upgrade.
+/// Adds the components that are listening now to the upgrade's list.
 pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
     let names: String = recorded(node, ComponentList::Upgrade)?
         .union(&listening(node)?)
@@ -129,7 +139,7 @@ pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
         .with_context(|| format!("failed to write /{file}"))
 }
 
-/// Makes the record of the upgrade that of the rollback, if there is one.
+/// Renames the upgrade's list to the rollback's list, if it exists.
 pub(crate) fn pass_to_rollback(node: &HostRoot) -> anyhow::Result<()> {
     let [from, to] = [ComponentList::Upgrade, ComponentList::Rollback].map(ComponentList::path);
     if node.exists(from) {
@@ -139,7 +149,7 @@ pub(crate) fn pass_to_rollback(node: &HostRoot) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes both records.
+/// Removes both lists.
 pub(crate) fn remove_lists(node: &HostRoot) -> anyhow::Result<()> {
     [ComponentList::Upgrade, ComponentList::Rollback]
         .map(ComponentList::path)
@@ -149,8 +159,9 @@ pub(crate) fn remove_lists(node: &HostRoot) -> anyhow::Result<()> {
         .try_for_each(|path| remove_file(&node.join(path)))
 }
 
-/// Returns for how long a verification waits for the components: half of its timeout. The rest is
-/// for the start of its Pod. At the timeout, nobody would name the component.
+/// Returns how long a verification waits for the components: half of its timeout. The other half is
+/// for the start of its Pod. If the verification itself timed out, the status could not name the
+/// missing component.
 pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> {
     let seconds: u64 = container
         .variable(ENV_VERIFY_TIMEOUT_SECONDS)?
@@ -196,7 +207,7 @@ fn names(components: &BTreeSet<Component>) -> String {
         .join(" and ")
 }
 
-/// Says in a sentence that an image has booted without these components.
+/// Returns a sentence that says that an image has booted without these components.
 pub(crate) fn describe_missing(image: &str, missing: &BTreeSet<Component>) -> String {
     format!("{image} booted, but {} did not come back.", names(missing))
 }

@@ -86,7 +86,7 @@ fn find(program: &str, path: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// Returns the `e_machine` of an ELF file, or none for any other file.
+/// Returns the `e_machine` of an ELF file, or `None` for any other file.
 fn elf_machine(file: &Path) -> Option<u16> {
     let mut header = [0; HEADER_BYTES];
     File::open(file).ok()?.read_exact(&mut header).ok()?;

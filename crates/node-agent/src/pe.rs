@@ -20,7 +20,7 @@ use ruzstd::decoding::StreamingDecoder;
 
 pub(crate) use signature::{Signer, Verified};
 
-/// Maximum size of a part of a file that is loaded into memory. Real ones have some KiB.
+/// Maximum size of a part of a file that is loaded into memory. Real parts have a few KiB.
 const MAX_LOADED_BYTES: u64 = 1 << 20;
 /// Offset of the checksum from the PE signature.
 const CHECKSUM_OFFSET: u64 = 88;
@@ -96,8 +96,9 @@ impl PeFile {
 
     /// Reads the release file of the system in a UKI. Returns `None` if there is none, or if the
     /// initrd is not a cpio archive compressed with zstd, as AuroraBoot writes it. The file is near
-    /// the start of the archive. Call this only for a verified UKI: the archive decides how much
-    /// memory it takes.
+    /// the start of the archive.
+    ///
+    /// Call this only for a verified UKI, because a crafted archive could use a lot of memory.
     pub(crate) fn release(&self) -> Option<Release> {
         let initrd = self.reader(self.section(".initrd")?).ok()?;
         let mut archive = StreamingDecoder::new(BufReader::new(initrd)).ok()?;
@@ -119,7 +120,7 @@ impl PeFile {
     }
 
     /// Finds a section of the default profile. In a UKI with profiles, each `.profile` section
-    /// starts one, and the sections of a profile override those before the first.
+    /// starts a profile, whose sections override the common sections before the first profile.
     fn section(&self, name: &str) -> Option<&Range<u64>> {
         let (_, range) = self
             .sections

@@ -46,7 +46,7 @@ pub(crate) trait Power {
     fn sync(&self) -> impl Future<Output = ()>;
     /// Runs the host's own `reboot`. Gives up after a timeout.
     fn request_reboot(&self) -> impl Future<Output = Request>;
-    /// Reports whether the host is shutting down. False if this is unknown.
+    /// Returns `true` if the host is known to be shutting down.
     fn is_shutting_down(&self) -> impl Future<Output = bool>;
     /// Calls reboot(2). Returns only if that fails.
     fn force(&self) -> anyhow::Result<()>;
@@ -114,7 +114,7 @@ impl Power for HostPower {
         request
     }
 
-    /// Only systemd reports this. Other init systems kill the remaining processes after a few
+    /// Only systemd reports a shutdown. Other init systems kill the remaining processes after a few
     /// seconds.
     async fn is_shutting_down(&self) -> bool {
         let mut command = self.on_host(&["systemctl", "is-system-running"]);

@@ -49,7 +49,6 @@ pub struct RebootArgs {
     pub termination_log: PathBuf,
 }
 
-/// Result of the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// The host has rebooted, or already had a different boot ID.
@@ -107,7 +106,7 @@ pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
         let schedule = Schedule::new(args, unix_time);
         reboot(args, schedule, &power, terminate.recv()).await
     });
-    // Does not wait for a sync that hangs.
+    // Do not wait for a sync that hangs.
     runtime.shutdown_background();
     match outcome? {
         Outcome::Rebooted => log("the host has rebooted"),

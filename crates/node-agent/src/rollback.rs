@@ -81,7 +81,8 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
             Ok(Exit::SILENT)
         }
         Step::Apply => {
-            // The EFI partition may have changed during the drain.
+            // Check the passive UKI again, because the EFI partition may have changed during the
+            // drain.
             if boot.is_trusted() {
                 passive_uki(&host, &boot)?;
             }
@@ -91,7 +92,9 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
                     USE_CONSOLE,
                 ));
             }
-            // Either way, the next upgrade expects what the previous image runs.
+            // After a failed upgrade, the rollback has to bring back the recorded components. Both
+            // branches remove the upgrade's list, so the next upgrade expects only what the
+            // previous image runs.
             let updated = match commands.variable(ENV_NODE_IS_UNVERIFIED) {
                 Some(_) => control_plane::pass_to_rollback(&host),
                 None => control_plane::remove_lists(&host),
@@ -120,7 +123,8 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
 }
 
 /// Fails unless the control-plane components from before a failed upgrade are back. After two bad
-/// images in a row, the previous image is the first of them. Returns a warning if that is unknown.
+/// images in a row, the previous image is the first bad image, and may lack a component too.
+/// Returns a warning if the components cannot be checked.
 fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Option<String>, Exit> {
     let seconds = control_plane::timeout_seconds(container)?;
     match control_plane::wait(container, host, ComponentList::Rollback, seconds) {
@@ -174,7 +178,8 @@ fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit>
     }
 }
 
-/// Returns the passive UKI if the node can boot it. After a rollback, it tries no other entry.
+/// Returns the passive UKI if the node can boot it. This has to be certain, because the node tries
+/// no other entry after a rollback.
 fn passive_uki(host: &HostRoot, boot: &Boot) -> Result<PeFile, Exit> {
     let running = RunningSystem::find(host, boot.state).map_err(|error| {
         failure(
@@ -210,7 +215,7 @@ fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Exit
     Ok(passive?)
 }
 
-/// Reports whether the node has a datastore, by its role or by its files.
+/// Returns `true` if the node has a datastore, by its role or by its files.
 pub(crate) fn has_datastore(host: &HostRoot, role: NodeRole) -> bool {
     role == NodeRole::ControlPlane
         || DATASTORES

@@ -51,9 +51,9 @@ impl fmt::Display for Defect {
 pub(crate) struct RunningSystem {
     /// The EFI partition of the node.
     pub(crate) layout: Layout,
-    /// The slot that has an intact copy of it.
+    /// The slot that has an intact copy of the running system.
     pub(crate) slot: Slot,
-    /// Its [`POLICY`].
+    /// The [`POLICY`] of the running system.
     pub(crate) policy: String,
     policy_key: Option<String>,
     machine: u16,
@@ -64,8 +64,8 @@ pub(crate) struct RunningSystem {
 
 impl RunningSystem {
     /// Finds the running system on the EFI partition by its content, because an upgrade may have
-    /// moved it since the boot. An entry with another kernel command line than the default one does
-    /// not count: it does not prove that the default one, which is the fallback, boots.
+    /// moved it since the boot. Only entries with the default kernel command line count. A fallback
+    /// uses the default entry, and a boot from another entry does not prove that it works.
     pub(crate) fn find(host: &HostRoot, state: BootState) -> anyhow::Result<Self> {
         let layout = SystemdBoot::new(host).layout()?;
         let slots = match state {
@@ -96,7 +96,8 @@ impl RunningSystem {
         let verify = || -> anyhow::Result<(PeFile, Verified)> {
             let file = PeFile::open(path)?;
             let verified = file.verify()?;
-            // The firmware may trust only one of several signers, and it is unknown which.
+            // The firmware may trust only one of several signers, and we cannot tell which. So
+            // require all of them.
             for signer in &self.signers {
                 ensure!(
                     verified.signers.contains(signer),
@@ -130,7 +131,7 @@ impl RunningSystem {
     }
 }
 
-/// Opens the UKI of a slot if it is that of the running system. Does not verify it.
+/// Opens the UKI of a slot if it contains the running system. Does not verify its signature.
 pub(crate) fn running_uki(host: &HostRoot, layout: &Layout, slot: Slot) -> Option<PeFile> {
     let running = host.read_text(RUNNING_POLICY).ok()??;
     let file = PeFile::open(&layout.main_uki(slot.as_ref())?.path).ok()?;

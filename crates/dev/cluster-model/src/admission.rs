@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use crate::store::{Kind, items, text};
 
-/// A CEL rule on a whole object or on its spec. Rules on single fields only check formats.
+/// A CEL rule on a whole object or on its spec. The model ignores rules on single fields, because
+/// they only check formats.
 struct Rule {
     kind: String,
     /// JSON pointer to `self`.
@@ -57,7 +58,7 @@ pub(crate) fn apply_defaults(kind: Kind, object: &mut Value) {
     };
 }
 
-/// Returns the message with which the API server rejects this edit, if it does.
+/// Fails with the API server's message if a CEL rule rejects this edit.
 pub(crate) fn validate_edit(before: &Value, after: &Value) -> Result<(), String> {
     for rule in RULES.iter().filter(|rule| after["kind"] == rule.kind) {
         let mut context = Context::with_env(Arc::clone(&FUNCTIONS));

@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Lets Kubernetes' controllers and the operators of the catalog act once.
+    /// Runs Kubernetes' controllers and the operators of the catalog for one tick.
     pub(crate) fn run_apps(&mut self) {
         if self.apps.all.is_empty() {
             return;
@@ -123,7 +123,8 @@ impl World {
             .count()
     }
 
-    /// Reports whether a storage daemon serves, and its data has caught up since its start.
+    /// Returns `true` if a storage daemon is serving, and has had time to resync its data since it
+    /// started.
     pub(crate) fn has_recovered(&self, app: usize) -> bool {
         let time = self.apps.storage_recovery;
         self.members(app).iter().any(|member| {
@@ -133,7 +134,8 @@ impl World {
         })
     }
 
-    /// Reports whether a Pod in this namespace needs a webhook that does not answer.
+    /// Returns `true` if no Pod can be created in this namespace, because an admission webhook has
+    /// no serving Pod.
     pub(crate) fn is_webhook_down(&self, namespace: &str) -> bool {
         self.apps_with(Function::Webhook).into_iter().any(|app| {
             let exempt = ["kube-system", self.apps.all[app].namespace];
@@ -143,7 +145,7 @@ impl World {
         })
     }
 
-    /// Creates an object, or replaces its spec and its status.
+    /// Creates an object, or replaces the spec and the status of the existing one.
     fn publish(&mut self, kind: Kind, mut object: Value) {
         let Some(known) = self.store.get(kind, text(&object["metadata"]["name"])) else {
             object["status"]["observedGeneration"] = json!(1);

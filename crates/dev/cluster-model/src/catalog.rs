@@ -1,7 +1,7 @@
-//! What users run: the entries from which clusters are generated.
+//! The catalog of software that users run, from which clusters are generated.
 //!
-//! An entry has only what can change the result of a drain or an upgrade, and cites where that is
-//! from. The submodules play the operators that react to a cordon, an eviction or a reboot.
+//! An entry models only what can change the result of a drain or an upgrade, and cites its source.
+//! The submodules simulate the operators that react to a cordon, an eviction or a reboot.
 
 mod cloudnative_pg;
 mod longhorn;
@@ -19,8 +19,8 @@ const POD_SET: Owner = Owner::Custom(("core.strimzi.io/v1beta2", "StrimziPodSet"
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Entry {
     /// CoreDNS with one replica and `maxUnavailable: 1`, Traefik, and the DaemonSet of its load
-    /// balancer. A server applies its own manifests whenever it starts. The other addons behave
-    /// like Traefik.
+    /// balancer. Each control-plane node applies its own manifests whenever it starts. The other
+    /// addons behave like Traefik.
     ///
     /// <https://github.com/k3s-io/k3s/blob/main/manifests/coredns.yaml>,
     /// <https://docs.k3s.io/installation/packaged-components>,
@@ -37,7 +37,8 @@ pub(crate) enum Entry {
     Rook { osds: usize },
     /// A cluster of `CloudNativePG`, whose first replica is the primary.
     Postgres(Pods),
-    /// A plugin without which `CloudNativePG` reconciles no cluster, so that no primary hands over.
+    /// A plugin that `CloudNativePG` needs to reconcile any cluster. While the plugin is down,
+    /// there is no switchover.
     ///
     /// <https://github.com/cloudnative-pg/cloudnative-pg/blob/a95a534db/internal/controller/cluster_controller.go>
     PostgresPlugin(Pods),
@@ -143,8 +144,8 @@ fn addon(name: &str, owner: Owner, nodes: &[&'static str], change: Option<Change
 }
 
 impl Entry {
-    /// Returns its applications. `id` makes their names unique, and `hosts` are those of the
-    /// `nodes` that have no taint.
+    /// Returns the applications of this entry. `id` makes their names unique, and `hosts` are the
+    /// `nodes` without a taint.
     pub(crate) fn apps(
         &self,
         id: usize,
@@ -247,7 +248,7 @@ impl Entry {
         }
     }
 
-    /// Returns the health check that our guides recommend for it.
+    /// Returns the health check that our guides recommend for this entry.
     pub(crate) fn health_check(&self) -> Option<Value> {
         match self {
             Self::Longhorn { .. } => Some(longhorn::health_check()),
@@ -258,7 +259,7 @@ impl Entry {
 }
 
 impl World {
-    /// Lets each operator act once. Returns the PDBs that they want.
+    /// Runs each operator for one tick. Returns the PDBs that the operators manage.
     pub(crate) fn run_operators(&mut self) -> Vec<Pdb> {
         [
             self.run_longhorn(),
@@ -268,7 +269,7 @@ impl World {
         .concat()
     }
 
-    /// Reports whether no storage system is short of a replica.
+    /// Returns `true` if neither Longhorn nor Ceph is missing a replica.
     pub(crate) fn is_storage_healthy(&self) -> bool {
         self.is_longhorn_healthy() && self.is_ceph_healthy()
     }

@@ -12,7 +12,7 @@ use crate::store::{Kind, Object, items, text};
 use crate::time::{START, Seconds};
 use crate::world::World;
 
-/// Exit code of the agent's boot ID check in another boot.
+/// Exit code of the agent's boot ID check if the node has rebooted.
 pub(crate) const OTHER_BOOT: i32 = 75;
 /// Default of the agent's `--grace-seconds`, after which it forces the reboot.
 const FORCE_AFTER: Seconds = 300;
@@ -40,12 +40,12 @@ pub(crate) fn upgrade_options(command: &Value) -> Option<Value> {
         .map(|options| options.parse().unwrap())
 }
 
-/// Reports whether these options make the node agent write the recovery system.
+/// Returns `true` if these options make the node agent write the recovery system.
 pub(crate) fn writes_recovery(options: &Value) -> bool {
     text(&options["stage"]).starts_with("Recovery")
 }
 
-/// Reports whether the node of this preflight Pod has joined after the upgrade was requested.
+/// Returns `true` if the node of this preflight Pod has joined after the upgrade was requested.
 fn is_new_node(pod: &Object, options: &Value) -> bool {
     let created = variable(pod, ENV_NODE_CREATED_AT).map(|seconds| seconds.parse::<i64>().unwrap());
     created
@@ -56,7 +56,7 @@ fn is_new_node(pod: &Object, options: &Value) -> bool {
 
 impl World {
     /// Runs an injected init container, and the boot ID check that precedes a command. Returns the
-    /// exit of the one that fails.
+    /// exit of the first that fails.
     pub(crate) fn run_init_container(&mut self, pod: &Object) -> Option<Exit> {
         let state = self.pods[pod.name()].clone();
         let injected_at = self.faults.started_at(Fault::InjectedInitFails);
@@ -136,7 +136,7 @@ impl World {
         Some(exit)
     }
 
-    /// Plays `node-agent upgrade preflight`.
+    /// Simulates `node-agent upgrade preflight`.
     fn run_preflight(&self, pod: &Object, node: &str, image: &System, options: &Value) -> Exit {
         let machine = &self.machines[node];
         let booted = machine.booted.version();
@@ -167,7 +167,7 @@ impl World {
         }
     }
 
-    /// Plays `node-agent upgrade apply`.
+    /// Simulates `node-agent upgrade apply`.
     fn run_apply(&mut self, operation: &str, node: &str, image: System, options: &Value) -> Exit {
         if !writes_recovery(options) {
             self.check_image_write(operation, node, &image.image);
@@ -183,7 +183,7 @@ impl World {
         Exit::new(0, "")
     }
 
-    /// Plays `node-agent upgrade verify`.
+    /// Simulates `node-agent upgrade verify`.
     fn run_verify(&self, node: &str, image: &System) -> Exit {
         let booted = &self.machines[node].booted;
         let version = booted.version();
@@ -199,7 +199,7 @@ impl World {
         }
     }
 
-    /// Plays `node-agent reboot`. Returns its exit, or none while it runs.
+    /// Simulates `node-agent reboot`. Returns its exit, or `None` while it runs.
     pub(crate) fn run_reboot_agent(&mut self, pod: &Object, since: Seconds) -> Option<Exit> {
         let state = self.pods[pod.name()].clone();
         let container = &pod["spec"]["containers"][0];
@@ -241,7 +241,8 @@ impl World {
         None
     }
 
-    /// Reports whether the reboot Pods of this NodeOp name a boot that has already ended.
+    /// Returns `true` if no reboot Pod of this NodeOp has the node's current boot ID, so that none
+    /// can reboot the node.
     pub(crate) fn reboot_pod_is_inert(&self, operation: &str, node: &str) -> bool {
         let boot = self.machines[node].boot_id();
         !self.store.list(Kind::Pod).iter().any(|pod| {

@@ -32,20 +32,20 @@ use crate::world::World;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum Image {
-    /// It works.
+    /// An image that works.
     Good,
-    /// It has the defect of the cluster, and a fix follows it.
+    /// An image with the cluster's defect. A second upgrade with a fix follows.
     Bad,
 }
 
-/// A cluster in which an upgrade breaks a promise.
+/// A cluster in which an upgrade violates a guarantee.
 #[derive(Clone, Debug)]
 pub struct Counterexample {
     /// The guarantee and the way in which it is broken, such as `G9 bad-image-completed`.
     pub class: String,
     /// The cluster.
     pub cluster: Cluster,
-    /// The image of that upgrade.
+    /// The image of the upgrade that violates the guarantee.
     pub image: Image,
     story: Vec<(Seconds, String)>,
 }
@@ -59,7 +59,7 @@ pub struct Comparison {
     pub duration: Option<u64>,
     /// How far the bad image has got, if the cluster has one.
     pub bad_image: Option<BadImage>,
-    /// One for each class of violation in each upgrade.
+    /// One counterexample for each class of violation in each upgrade.
     pub counterexamples: Vec<Counterexample>,
 }
 
@@ -71,7 +71,7 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     let has_completed = good.upgrade_result(cluster) == Some(upgrade::End::Completed);
     let found = Counterexample::all(cluster, Image::Good, &good);
     let mut counterexamples = try_remedies(found, &|remedied| {
-        // A remedy that blocks kubectl too must not pass for that reason.
+        // The upgrade has to complete even if the remedy blocks `kubectl drain`.
         let mut reference = reference::run(remedied);
         reference.verdict = Verdict::Completed;
         let world = good_image::run(remedied, &reference, controllers);
@@ -97,8 +97,8 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     }
 }
 
-/// Runs the upgrade again with the remedy of each limit that it has met. The limit becomes a
-/// violation if it is met again, or if that run has a new violation.
+/// Runs the upgrade again with the remedy for each known limit in `found`. The limit counts as a
+/// violation if the new run hits the limit again, or has a new violation.
 fn try_remedies(
     mut found: Vec<Counterexample>,
     run: &dyn Fn(&Cluster) -> Vec<Counterexample>,
@@ -145,13 +145,13 @@ impl Counterexample {
             .collect()
     }
 
-    /// Reports whether it is a documented limit, whose remedy has worked.
+    /// Returns `true` if this is a documented limit whose remedy has worked.
     pub fn is_limit(&self) -> bool {
         KnownLimit::from_class(&self.class).is_some()
     }
 
-    /// Reports whether it is a G6 or G9 finding of the comparison, which bad timing can cause. The
-    /// checks that the comparison shares with the table have no such excuse.
+    /// Returns `true` for the G6 and G9 findings of the comparison, which unlucky timing can cause.
+    /// The checks that also run in the scenarios of the table must hold with any timing.
     pub fn may_be_coincidence(&self) -> bool {
         [
             "G6 good-image-",
@@ -166,12 +166,12 @@ impl Counterexample {
         .any(|prefix| self.class.starts_with(prefix))
     }
 
-    /// Returns the length of its story.
+    /// Returns the number of lines in the story.
     pub fn size(&self) -> usize {
         self.story.len()
     }
 
-    /// Returns the line of its story that explains the violation.
+    /// Returns the line of the story that explains the violation.
     pub fn explanation(&self) -> &str {
         &self.story.last().unwrap().1
     }

@@ -112,7 +112,7 @@ pub(crate) enum Disturbance {
     ChangeImage,
     /// The upgrade gets the image that the nodes started with, and allows the downgrade.
     RevertImage,
-    /// The same, without allowing it.
+    /// Like `RevertImage`, without allowing the downgrade.
     LowerImage,
     /// One commit adds a pull secret to all upgrades.
     AddPullSecret,
@@ -122,7 +122,7 @@ pub(crate) enum Disturbance {
     Delete,
     /// The operation is deleted, and another client's finalizer keeps it for a while.
     DeleteWithFinalizer,
-    /// That finalizer is removed. This only follows `DeleteWithFinalizer`.
+    /// The other client's finalizer is removed. This only follows `DeleteWithFinalizer`.
     RemoveFinalizer,
     /// `kubectl replace` removes the annotations and finalizers of the operation.
     Replace,
@@ -158,7 +158,7 @@ pub(crate) enum Disturbance {
 
     /// The controllers crash and restart.
     Crash,
-    /// Only the nodeop-controller does.
+    /// Only the nodeop-controller crashes and restarts.
     CrashNodeOpController,
     /// The upgrade-controller is down for some minutes.
     StopUpgradeController,
@@ -175,7 +175,7 @@ pub(crate) enum Disturbance {
 }
 
 impl Disturbance {
-    /// Reports whether it is something that the user or a tool does to the operation.
+    /// Returns `true` if the user or a tool does this to the operation.
     pub(crate) fn is_user_action(self) -> bool {
         self.holds_rollout()
             || matches!(
@@ -195,7 +195,7 @@ impl Disturbance {
             )
     }
 
-    /// Reports whether the user expects no further node to start after it.
+    /// Returns `true` if the user expects no further node to start after this disturbance.
     pub(crate) fn holds_rollout(self) -> bool {
         matches!(
             self,
@@ -215,27 +215,28 @@ impl Disturbance {
         )
     }
 
-    /// Reports whether the table has it at this moment.
+    /// Returns `true` if the table includes this disturbance at this moment.
     pub(crate) fn can_happen_at(self, moment: Moment) -> bool {
         use NodeStep::{Rebooting, Soaking, Verifying};
         match (self, moment) {
             (Self::Restore | Self::Recreate, _) => {
                 matches!(moment, Moment::Failed | Moment::Finished)
             }
-            // Earlier, it is a power cut.
+            // At an earlier step, a fallback is no different from a power cut.
             (Self::FallBack, Moment::Step(step)) => matches!(step, Rebooting | Verifying | Soaking),
             (_, Moment::Step(_) | Moment::Failed) => true,
-            // Anything else is a disturbance of the next node, or of none.
+            // After the target's success, any other disturbance affects the next node or none.
             (_, Moment::Succeeded) => self.takes_node_down() || self == Self::AddPullSecret,
             (_, Moment::Finished) => self.is_user_action(),
         }
     }
 
-    /// Reports whether `cargo test` has it at this moment. The full table has it at all of them.
+    /// Returns `true` if `cargo test` includes this disturbance at this moment. The full table
+    /// includes it at every moment at which it can happen.
     pub(crate) fn is_routine_at(self, moment: Moment) -> bool {
         use NodeStep::{Soaking, Verifying};
         match self {
-            // They concern what the node has behind it after its reboot.
+            // These disturbances affect only the steps up to the reboot.
             Self::NewPod
             | Self::UnevictablePod
             | Self::BarePod
@@ -253,7 +254,8 @@ impl Disturbance {
         }
     }
 
-    /// Reports whether it uses up time that a timeout counts, so that two such may exceed one.
+    /// Returns `true` if this disturbance uses up part of a timeout, so that two of them may exceed
+    /// the timeout.
     pub(crate) fn uses_up_time(self) -> bool {
         matches!(
             self,
@@ -267,10 +269,10 @@ impl Disturbance {
         )
     }
 
-    /// Reports whether a node may fail because of this disturbance alone, at this moment.
+    /// Returns `true` if a node may fail because of this disturbance alone, at this moment.
     pub(crate) fn may_fail_a_node(self, moment: Moment) -> bool {
         match self {
-            // It interrupts a command, which is not repeated.
+            // A power cut interrupts the command, which is not repeated.
             Self::PowerCut => matches!(
                 moment,
                 Moment::Step(
@@ -295,13 +297,13 @@ impl Disturbance {
             | Self::ExceedQuota
             | Self::DenyHostPid
             | Self::DenyNodePatches
-            // It lasts longer than the model's timeouts, which count the time between retries.
+            // This lasts longer than the model's timeouts, which count the time between retries.
             | Self::UnreliableRequests => true,
             _ => false,
         }
     }
 
-    /// Reports whether the right reaction to it depends on which other nodes there are.
+    /// Returns `true` if the correct reaction depends on which other nodes the cluster has.
     pub(crate) fn depends_on_shape(self, moment: Moment) -> bool {
         match self {
             Self::PeerNotReady | Self::PeerDies | Self::DeleteNode | Self::ContainerFails => true,
@@ -311,7 +313,7 @@ impl Disturbance {
         }
     }
 
-    /// Reports whether the right reaction to it depends on the role of the node.
+    /// Returns `true` if the correct reaction depends on the role of the node.
     pub(crate) fn depends_on_role(self) -> bool {
         matches!(
             self,
@@ -323,13 +325,14 @@ impl Disturbance {
         )
     }
 
-    /// Reports whether it causes a transition that only some kinds of operation have.
+    /// Returns `true` if this disturbance causes a transition that only some kinds of operation
+    /// have.
     pub(crate) fn depends_on_operation(self, moment: Moment) -> bool {
         self == Self::RaiseMinReady && moment == Moment::Step(NodeStep::Running)
     }
 
-    /// Reports whether it only affects Pods that have not started, so that the middle of a step is
-    /// too late for it.
+    /// Returns `true` if this disturbance only affects Pods that have not started. The middle of a
+    /// step is then too late for it.
     pub(crate) fn delays_pod_start(self) -> bool {
         matches!(
             self,
@@ -337,7 +340,7 @@ impl Disturbance {
         )
     }
 
-    /// Reports whether nodes must still start in the announced order.
+    /// Returns `true` if nodes must still start in the announced order.
     pub(crate) fn keeps_order(self) -> bool {
         matches!(
             self,

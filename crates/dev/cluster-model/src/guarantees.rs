@@ -1,11 +1,11 @@
 //! Checks the guarantees of `docs/guarantees.md` after every write and at the end of a scenario.
 //!
-//! The checks judge what happens to machines, Pods and cordons. They read an operation's status
-//! only for what a guarantee says about it, such as which nodes have failed. This file records the
-//! history that they share, and calls them; each guarantee has a module.
+//! The checks observe what happens to machines, Pods and cordons. They read an operation's status
+//! only where a guarantee is about the status, such as which nodes have failed. Each guarantee has
+//! a module. This file records the history that the checks share, and calls them.
 //!
-//! Each NodeOp is held to its own spec. An upgrade is also held to the spec that the user wrote,
-//! whatever NodeOps it generates; `requests` records that.
+//! Each NodeOp is checked against its own spec. An upgrade is also checked against the spec that
+//! the user wrote, whatever NodeOps it generates. The module `requests` records that spec.
 
 mod apps;
 mod at_most_once;
@@ -46,7 +46,8 @@ use crate::world::{Actor, World};
 /// Time that a controller may take to notice a change that it learns of through a watch.
 const REACTION_TIME: Seconds = 2;
 
-/// Reports whether a node is in progress. One that is only verified again is not disrupted.
+/// Returns `true` if a node is in progress. A node that is only being verified again is not
+/// disrupted, and has no slot.
 fn has_slot(entry: &Value) -> bool {
     entry["phase"] == "Running" && entry["recheck"].is_null()
 }
@@ -69,7 +70,7 @@ impl World {
         }
     }
 
-    /// Reports whether a condition has held for long enough that the controller must know it.
+    /// Returns `true` if a condition has held for long enough that the controller must know it.
     fn is_noticed(&self, since: Option<Seconds>) -> bool {
         since.is_some_and(|since| since < self.known_until())
     }
@@ -79,7 +80,7 @@ impl World {
         u64::from(is_stale(Kind::Node) || is_stale(Kind::Job)) * WATCH_LAG
     }
 
-    /// Reports whether a Job or reboot Pod of this NodeOp runs on the node, or is about to.
+    /// Returns `true` if a Job or reboot Pod of this NodeOp runs on the node, or is about to.
     fn is_executing(&self, operation: &str, node: &str) -> bool {
         let has_job = self.store.list(Kind::Job).iter().any(|job| {
             let is_over = jobs::is_finished(job) || job.is_terminating();
@@ -94,7 +95,7 @@ impl World {
         !is_dead && (has_pod || has_job && !is_abandoned)
     }
 
-    /// Reports whether this NodeOp has claimed the node or runs something there.
+    /// Returns `true` if this NodeOp has claimed the node or runs something there.
     fn is_working_on(&self, operation: &str, node: &str) -> bool {
         let is_claimed = self
             .node(node)
@@ -109,7 +110,8 @@ impl World {
         after: Option<&Object>,
         actor: Actor<'_>,
     ) {
-        // A request must be known before its first result, and its end follows its last one.
+        // A new request is recorded before its first results, and the end of a request after its
+        // last results.
         let is_operation = matches!(kind, Kind::NodeOp | Kind::NodeOpUpgrade);
         if is_operation && before.is_none() {
             self.request_written(before, after, actor);
@@ -309,7 +311,7 @@ impl World {
         record.disrupts |= spec.cordon || drains(after) || spec.reboot_on_success;
         record.max_concurrency = record.max_concurrency.max(limits::concurrency(record));
         track(&mut record.paused_since, record.spec.paused, self.now);
-        // The only window in the model never opens.
+        // The only maintenance window in the model never opens, so any window means closed.
         let is_closed = !record.spec.rollout.maintenance_windows.is_empty();
         track(&mut record.window_closed_since, is_closed, self.now);
     }

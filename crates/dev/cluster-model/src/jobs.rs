@@ -7,7 +7,7 @@ use crate::store::{Kind, Object, text};
 use crate::time::{seconds, timestamp};
 use crate::world::{Actor, Deletion, FOREGROUND, World};
 
-/// Owners, each with the kinds that it may own.
+/// Each kind of owner, with a kind that it may own.
 const OWNERSHIP: [(Kind, &str, Kind); 4] = [
     (Kind::NodeOpUpgrade, "NodeOpUpgrade", Kind::NodeOp),
     (Kind::NodeOp, "NodeOp", Kind::Job),

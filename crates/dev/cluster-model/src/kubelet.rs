@@ -81,7 +81,7 @@ impl World {
 
     pub(crate) fn run_kubelets(&mut self) {
         for pod in self.store.list(Kind::Pod) {
-            // A shutdown in this loop may have ended it.
+            // A graceful shutdown earlier in this loop may have removed the Pod.
             let Some(pod) = self.pod(pod.name()) else {
                 continue;
             };
@@ -116,7 +116,8 @@ impl World {
         self.node(node).is_some_and(|node| is_ready(&node))
     }
 
-    /// Plays the node lifecycle controller, which marks the workloads of a node that is not Ready.
+    /// Simulates the node lifecycle controller, which marks the workloads of a node that is not
+    /// Ready.
     fn mark_not_ready_with_node(&mut self, pod: Object, node: &str) -> Object {
         let is_workload = self.pods[pod.name()].purpose == Purpose::Workload;
         let is_wrong = is_workload && shows_ready(&pod) && !self.node_is_ready(node);

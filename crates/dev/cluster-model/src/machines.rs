@@ -20,7 +20,8 @@ pub(crate) const HEARTBEAT_NAMESPACE: &str = "kube-node-lease";
 pub(crate) const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// Silence after which Kubernetes reports a node as not Ready (`node-monitor-grace-period`).
 pub(crate) const MONITOR_GRACE: Seconds = 50;
-/// Time from a boot until an image fails that fails later. Its verification has passed by then.
+/// Time from a boot until an image with a late defect fails. The node has passed its verification
+/// by then.
 const LATE_FAILURE_DELAY: Seconds = 10;
 
 pub(crate) fn is_ready(node: &Object) -> bool {
@@ -43,7 +44,7 @@ impl World {
         }
     }
 
-    /// Lets the worker [`NEW_NODE`] join, unless it has done so.
+    /// Adds the worker [`NEW_NODE`], unless it has joined already.
     pub(crate) fn add_new_machine(&mut self) {
         if !self.machines.contains_key(NEW_NODE) {
             self.add_machine(NEW_NODE, Role::Worker);
@@ -125,7 +126,7 @@ impl World {
         json!({"type": "Ready", "status": status, "lastTransitionTime": since})
     }
 
-    /// Reports whether a machine runs an image that has this defect.
+    /// Returns `true` if a machine runs an image that has this defect.
     pub(crate) fn suffers_from(&self, name: &str, defect: Setting) -> bool {
         self.scenario.setting == defect && self.machines[name].booted.image == NEW_IMAGE
     }
@@ -279,7 +280,7 @@ impl World {
         if !changes && text(&node["status"]["nodeInfo"]["bootID"]) == machine.boot_id() {
             return;
         }
-        // The version label is the node-labeller's.
+        // In a real cluster, the node-labeller sets the version label.
         let mut patch = json!({
             "metadata": {"labels": {"version": machine.booted.version()}},
             "status": {"nodeInfo": {

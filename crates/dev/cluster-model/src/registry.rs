@@ -13,7 +13,7 @@ fn digest(revision: u32) -> String {
     format!("sha256:{revision:064x}")
 }
 
-/// Returns the container that gets the operation's image first.
+/// Returns the first container that uses the operation's image.
 fn first_container_with_image(pod: &Object) -> &Value {
     let found = items(&pod["spec"]["initContainers"])
         .iter()
@@ -22,8 +22,8 @@ fn first_container_with_image(pod: &Object) -> &Value {
 }
 
 impl World {
-    /// Gets the image of a Pod as a kubelet does. Returns its `imageID`, or none if the node would
-    /// have to pull it while the registry is down.
+    /// Gets the image of a Pod as a kubelet does. Returns its `imageID`, or `None` if the node
+    /// would have to pull it while the registry is down.
     pub(crate) fn pull(&mut self, pod: &Object, node: &str) -> Option<String> {
         let container = first_container_with_image(pod);
         let reference = text(&container["image"]);

@@ -60,7 +60,8 @@ impl World {
         }
     }
 
-    /// Starts a process of each controller. Those that still lead do so for a while.
+    /// Starts a process of each controller. Existing processes keep running for [`OVERLAP`]
+    /// seconds.
     pub(crate) fn start_controllers(&mut self) {
         for process in &mut self.processes.0 {
             process.end.get_or_insert(self.now + OVERLAP);
@@ -114,7 +115,8 @@ pub(crate) fn run_until(
     controllers: Controllers,
     is_over: &mut dyn FnMut(&mut World) -> bool,
 ) -> Arc<Mutex<World>> {
-    // The back-off of watches takes its jitter from the generator of this thread.
+    // The backoff of watches takes its jitter from this thread's generator. Seed it, so that runs
+    // are reproducible.
     fastrand::seed(0);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).build().unwrap();

@@ -44,7 +44,7 @@ pub(crate) enum Shape {
     Servers,
     /// One tainted control-plane node and three workers. The target is the first one to start.
     Four,
-    /// That of a generated cluster.
+    /// The shape of a generated cluster.
     Generated {
         control_plane: usize,
         workers: usize,
@@ -74,7 +74,7 @@ impl Shape {
         .concat()
     }
 
-    /// Reports whether its control-plane nodes are tainted.
+    /// Returns `true` if the control-plane nodes are tainted.
     pub(crate) fn has_taints(self) -> bool {
         match self {
             Self::Single | Self::Twin | Self::Servers => false,
@@ -133,7 +133,7 @@ impl Operation {
         }
     }
 
-    /// Returns an image with a higher version than that of this upgrade.
+    /// Returns an image with a higher version than the image of this upgrade.
     pub(crate) fn newer_image(self) -> &'static str {
         if self == Self::NextUpgrade {
             LAST_IMAGE
@@ -156,7 +156,7 @@ impl Operation {
                 json!({"image": NEW_IMAGE, "minReadySeconds": 40, "upgradeRecovery": true})
             }
             Self::NextUpgrade => json!({"image": NEXT_IMAGE}),
-            // A deleted control-plane node is waited for as long as a reboot.
+            // The operation waits for a deleted control-plane node as long as for a reboot.
             Self::Drain | Self::Repair => {
                 json!({"drainOptions": drain, "rebootTimeoutSeconds": 200})
             }
@@ -248,11 +248,11 @@ impl Scenario {
         }
     }
 
-    /// Returns the nodes that the operation selects, in starting order. Each costs time, so they
-    /// are only the target and the neighbors that can show a mistake.
+    /// Returns the nodes that the operation selects, in starting order. Each node slows the test
+    /// down, so only the target and the neighbors that can reveal a bug are selected.
     pub(crate) fn selected(&self) -> &'static [&'static str] {
         match (self.shape, self.role) {
-            // Its upgrade has no selector.
+            // The upgrade of a generated cluster has no selector.
             (Shape::Generated { .. }, _) => &[],
             (Shape::Single, _) => &["cp1"],
             (Shape::Pair, Role::ControlPlane) => &["cp1", "w1"],
@@ -265,12 +265,13 @@ impl Scenario {
         }
     }
 
-    /// Reports whether it combines disturbances, as the random scenarios do.
+    /// Returns `true` if the scenario has several disturbances, as the random scenarios do.
     pub(crate) fn is_combined(&self) -> bool {
         self.events.len() > 1
     }
 
-    /// Reports whether the target's command is made to fail. A bad image fails the node by itself.
+    /// Returns `true` if the script makes the target's command fail. That is not needed with a bad
+    /// image, which fails the node by itself.
     pub(crate) fn starts_with_failure(&self) -> bool {
         !self.setting.is_bad_image()
             && self
@@ -279,7 +280,7 @@ impl Scenario {
                 .any(|event| event.moment == Moment::Failed)
     }
 
-    /// Reports whether a node may fail without any disturbance.
+    /// Returns `true` if a node may fail without any disturbance.
     pub(crate) fn may_fail_a_node(&self) -> bool {
         let hosts = self.shape.untainted().len();
         match self.setting {
@@ -295,7 +296,7 @@ impl Scenario {
         self.events.iter().map(|event| event.disturbance)
     }
 
-    /// Reports whether a disturbance can happen in this scenario.
+    /// Returns `true` if a disturbance can happen in this scenario.
     pub(crate) fn admits(&self, disturbance: Disturbance) -> bool {
         use Disturbance as D;
         let is_large = |role| self.shape == Shape::Six && self.role == role;
@@ -382,7 +383,7 @@ impl Scenario {
         scenarios
     }
 
-    /// Reports whether a variation can show something that the others cannot.
+    /// Returns `true` if a variation can show something that the others cannot.
     fn is_distinct(&self) -> bool {
         let is_extreme = matches!(self.shape, Shape::Single | Shape::Four);
         match (self.operation, self.setting) {

@@ -1,5 +1,5 @@
-//! Plays a scenario: creates its operations, follows the target node, and applies each disturbance
-//! when it is due.
+//! Runs the script of a scenario: creates its operations, follows the target node, and applies each
+//! disturbance when it is due.
 
 use api_types::names::{
     ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODE, LABEL_NODEOPUPGRADE,
@@ -175,7 +175,8 @@ impl World {
             .collect()
     }
 
-    /// Deletes all operations. `copy` returns what is created again in the place of each.
+    /// Deletes all operations. `copy` returns the manifest from which each operation is created
+    /// again, if any.
     fn back_up_and_delete(&mut self, copy: fn(&Object) -> Option<Value>) {
         self.note_user_deletion();
         for (kind, object) in self.operations() {
@@ -191,8 +192,8 @@ impl World {
     fn restore_backup(&mut self) {
         if !self.script.backup.is_empty() && self.operations().is_empty() {
             self.script.last_disturbance = self.now;
-            // A controller that stops between the last status and the annotation leaves a backup in
-            // which the upgrade is unfinished.
+            // If the upgrade-controller was stopped between its last status write and the
+            // annotation, the backup shows the upgrade as unfinished.
             if self.processes.last_start(Controller::Upgrade) > self.now {
                 for request in self.history.requests.values_mut() {
                     request
@@ -480,7 +481,7 @@ impl World {
         self.update(kind, &before, after, Actor::Administrator);
     }
 
-    /// Applies a patch now, and the one that undoes it later.
+    /// Applies `patch` now, and `undo` after [`HOLD`] seconds.
     fn hold(&mut self, kind: Kind, name: &'static str, [patch, undo]: [Value; 2]) {
         self.edit(kind, name, &patch);
         self.script.undo.push((self.now + HOLD, kind, name, undo));

@@ -92,7 +92,7 @@ pub fn in_parallel<I: Sync, O: Send>(inputs: &[I], map: impl Fn(&I) -> O + Sync)
 }
 
 /// Runs the scenarios on all CPUs. Starts no further scenario after a violation for which `stops`
-/// is true.
+/// returns `true`.
 pub fn search(
     scenarios: &[Scenario],
     controllers: Controllers,

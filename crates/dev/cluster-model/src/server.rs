@@ -80,7 +80,8 @@ impl Call {
                 }
                 _ => (None, rest),
             },
-            // Only asked for without control-plane Nodes, when the API server is down.
+            // The controller asks for the version only if there is no control-plane Node, and then
+            // the API server is down.
             ["", "version"] => (None, &["version"][..]),
             _ => panic!("the model does not serve {}", parts.uri),
         };
@@ -158,7 +159,7 @@ fn render(object: &Object, metadata_only: bool) -> String {
     }
 }
 
-/// Reports whether the object has the UID and resource version that a request expects.
+/// Returns `true` if the object has the UID and resource version that a request expects.
 fn meets_preconditions(object: &Object, preconditions: &Value) -> bool {
     ["uid", "resourceVersion"].iter().all(|field| {
         preconditions[field].is_null() || preconditions[field] == object["metadata"][field]
@@ -186,7 +187,8 @@ impl World {
         }
     }
 
-    /// Counts a request, and returns the fault that hits it. Watches and Events are spared.
+    /// Counts a write, and returns the fault if this request is the one to fail. Watches and Events
+    /// never fail.
     fn take_request_fault(&mut self, process: ProcessId, call: &Call) -> Option<Loss> {
         let fault = self.request_fault.as_mut()?;
         let arrives = self.processes.is_running(process) && self.api_up_since.is_some();
@@ -196,7 +198,8 @@ impl World {
         if call.method != Method::GET && !call.is_dry_run() {
             fault.write = fault.write.saturating_sub(1);
         }
-        // An upgrade that ends before that write meets the fault when it records its end.
+        // If the upgrade finishes before the chosen write, the fault hits the write of its terminal
+        // status.
         let is_last = is_terminal(&call.body["status"]);
         Some(
             self.request_fault
@@ -360,7 +363,7 @@ impl World {
         Reply::Json(201, created.json().to_owned())
     }
 
-    /// Plays the admission plugins for a Pod of an operation.
+    /// Simulates the admission plugins for a Pod of an operation.
     pub(crate) fn admit_pod(&self, pod: &Value) -> Result<(), &'static str> {
         if self.has_fault(Fault::QuotaExceeded) {
             Err("exceeded quota: pods")
@@ -428,7 +431,7 @@ impl World {
         self.publish_pdbs();
     }
 
-    /// Ends all watches as an API server does that has lost their history.
+    /// Ends all watches with 410 Gone, like an API server that has compacted their history.
     pub(crate) fn expire_watches(&mut self) {
         let event = json!({"type": "ERROR", "object": {
             "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 410,

@@ -8,7 +8,8 @@ use crate::state::workload::Profile;
 /// Longer than every timeout of a scenario.
 const CLOCK_ERROR: i64 = 900;
 
-/// A new variant is tried with every small shape without further changes.
+/// The initial conditions of a scenario. A new variant is tried with every small shape without
+/// further changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(crate) enum Setting {
     /// Only the workloads that every scenario has.
@@ -16,14 +17,14 @@ pub(crate) enum Setting {
 
     /// A database has a replica on a local volume of each node.
     LocalDatabase,
-    /// Two such databases, and a concurrency of 2. If each of two nodes evicted a replica of
-    /// another one, they would wait for each other's uncordon.
+    /// Two such databases, and a concurrency of 2. If two nodes each evicted a replica of a
+    /// different database, they would wait for each other's uncordon.
     TwoDatabases,
     /// A Deployment with a PDB has emptyDirs on two nodes.
     EmptyDir,
-    /// The same, with both replicas on one node.
+    /// Like `EmptyDir`, with both replicas on one node.
     CrowdedEmptyDir,
-    /// A Deployment names its node.
+    /// A Deployment has a `nodeName` in its template.
     NodeName,
     /// A slow Deployment of two replicas has no PDB. The first drain puts both on one node.
     SlowStart,
@@ -36,7 +37,7 @@ pub(crate) enum Setting {
 
     /// The clocks of the workers and of the upgrade-controller are ahead.
     ClockAhead,
-    /// They are behind.
+    /// The clocks of the workers and of the upgrade-controller are behind.
     ClockBehind,
     /// The clock of the nodeop-controller is behind, by more than the age of the Nodes.
     ControllerClockBehind,
@@ -53,7 +54,7 @@ pub(crate) enum Setting {
     ImageBreaksDaemon,
     /// A machine goes down for good soon after it has booted the image.
     ImageDiesLater,
-    /// A machine boots its previous image soon after it has booted this one.
+    /// A machine boots its previous image soon after it has booted the new image.
     ImageFallsBackLater,
 }
 
@@ -116,7 +117,7 @@ impl Setting {
         )
     }
 
-    /// Reports whether a workload takes long to become Ready.
+    /// Returns `true` if a workload takes long to become Ready.
     pub(crate) fn is_slow(self) -> bool {
         self.workloads(&[""])
             .iter()

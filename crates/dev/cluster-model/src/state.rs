@@ -1,5 +1,5 @@
-//! The parts of the world's state. They do not know the `World` that holds them. What acts on them
-//! is in the modules that extend it, such as `machines` and `kubelet`.
+//! The data types of the world's state. They do not depend on the `World` that holds them. Their
+//! behavior is in the modules that extend `World`, such as `machines` and `kubelet`.
 
 pub(crate) mod app;
 pub(crate) mod faults;

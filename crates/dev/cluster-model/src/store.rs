@@ -25,7 +25,7 @@ pub(crate) enum Kind {
     PersistentVolume,
     PersistentVolumeClaim,
     VolumeAttachment,
-    /// Of Longhorn.
+    /// A Longhorn volume.
     Volume,
     InstanceManager,
     CephCluster,
@@ -70,9 +70,10 @@ pub(crate) struct Object(Arc<Stored>);
 #[derive(Debug)]
 struct Stored {
     value: Value,
-    /// Controllers that poll read the same version many times.
+    /// The serialized object, cached because polling controllers read the same version many times.
     json: OnceLock<String>,
-    // Each tick reads these fields of every Pod several times.
+    // These fields are copied from `value`, because each tick reads them several times for each
+    // Pod.
     name: String,
     is_terminating: bool,
     is_ready: bool,
@@ -91,7 +92,7 @@ pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the items of a JSON array, or none if the field is not set.
+/// Returns the items of a JSON array, or an empty slice if the field is not set.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -127,7 +128,7 @@ impl Object {
         self.0.is_terminating
     }
 
-    /// Reports whether the first condition is true, which is `Ready` for a Pod or a Node.
+    /// Returns `true` if the first condition is true, which is `Ready` for a Pod or a Node.
     pub(crate) fn is_ready(&self) -> bool {
         self.0.is_ready
     }

@@ -19,11 +19,13 @@ const MID_STEP: Seconds = 2;
 /// How much of the table to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// Each disturbance at the moments that matter for it. Roles, shapes and kinds of operation
-    /// rotate, unless it depends on them. The variations get what the user does at a few moments.
+    /// Each disturbance at the moments that matter for it, with one arbitrary role, shape and kind
+    /// of operation, unless the disturbance depends on them. The variations get only a few
+    /// disturbances, mostly user actions.
     Rotating,
-    /// The product of all five, both at the start and in the middle of each step. The variations
-    /// get every disturbance at every moment.
+    /// Every combination of disturbance, moment, role, shape and kind of operation, both at the
+    /// start and in the middle of each step. The disturbed variations get every disturbance at
+    /// every moment.
     Full,
 }
 
@@ -110,7 +112,7 @@ fn disturbed_variations(controllers: Controllers, coverage: Coverage) -> Vec<Sce
     let mut moments_by_operation = HashMap::new();
     let mut scenarios = Vec::new();
     for base in Scenario::variations().into_iter().filter(is_disturbed) {
-        // A bad image would end the run before its later steps.
+        // Take the steps from the basic setting, because a bad image would end the run early.
         let moments = moments_by_operation
             .entry(base.operation)
             .or_insert_with(|| {
@@ -144,7 +146,8 @@ fn disturbed_variations(controllers: Controllers, coverage: Coverage) -> Vec<Sce
     scenarios
 }
 
-/// Reports whether a variation stands for its setting, shape or operation in the table.
+/// Returns `true` if this variation gets disturbances. Only a few do, which represent their
+/// setting, shape or operation.
 fn is_disturbed(base: &Scenario) -> bool {
     match (base.operation, base.shape) {
         (Operation::NextUpgrade, shape) => shape == Shape::Pair,
@@ -155,7 +158,7 @@ fn is_disturbed(base: &Scenario) -> bool {
     }
 }
 
-/// Reports whether a disturbed variation runs with [`Coverage::Rotating`].
+/// Returns `true` if a disturbed variation runs with [`Coverage::Rotating`].
 fn is_routine(base: &Scenario, event: Event) -> bool {
     use Disturbance as D;
     use NodeStep::{Rebooting, Running, Soaking};

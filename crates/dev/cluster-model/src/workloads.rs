@@ -12,14 +12,14 @@ use crate::state::workload::{Profile, Workload};
 use crate::store::{Kind, Object, items, text};
 use crate::world::{Actor, Deletion, World};
 
-/// Reports whether a Pod tolerates every taint, including that of a cordon.
+/// Returns `true` if a Pod tolerates every taint, including that of a cordon.
 pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
     items(&pod["spec"]["tolerations"])
         .iter()
         .any(|toleration| toleration["key"].is_null())
 }
 
-/// Reports whether the API shows the Pod as Ready.
+/// Returns `true` if the API shows the Pod as Ready.
 pub(crate) fn shows_ready(pod: &Object) -> bool {
     pod.is_ready()
 }
@@ -143,7 +143,7 @@ impl World {
             .collect()
     }
 
-    /// Reports whether a Pod is Ready, and the API shows that.
+    /// Returns `true` if a Pod is Ready, and the API shows that.
     pub(crate) fn is_serving(&self, pod: &Object) -> bool {
         self.pods[pod.name()].is_ready && shows_ready(pod) && !pod.is_terminating()
     }
@@ -187,7 +187,7 @@ impl World {
             Profile::Bare | Profile::Stuck => None,
             Profile::Device => node.map(|_| 0),
             Profile::VolumeEngine => node.filter(|node| !is_cordoned(node)).map(|_| 0),
-            // Its name is free only when the previous Pod is gone.
+            // A Pod with a stable name can be replaced only when the previous Pod is gone.
             _ if profile.has_local_volume() => (0..workload.nodes.len()).find(|replica| {
                 !self
                     .pods
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// Reports whether the taints of a node and the Pod's volume or template let it run there.
+    /// Returns `true` if the taints of a node and the Pod's volume or template let it run there.
     pub(crate) fn can_run_on(&self, pod: &Object, node: &str) -> bool {
         self.pods[pod.name()].pin.is_none_or(|pin| pin == node)
             && (!self.machines[node].is_tainted || pod["spec"]["tolerations"].is_array())

@@ -53,19 +53,19 @@ pub(crate) struct World {
     /// How often the tags of the registry have moved to a new digest.
     pub(crate) tag_moves: u32,
     pub(crate) faults: Faults,
-    /// The fault that an upgrade of a generated cluster has yet to meet.
+    /// The fault that has yet to occur in the upgrade of a generated cluster.
     pub(crate) request_fault: Option<RequestFault>,
     /// Chooses the requests that are unreliable.
     pub(crate) random: Rng,
     pub(crate) script: Script,
     pub(crate) processes: Processes,
     pub(crate) history: History,
-    /// Since when the API server answers. None during an outage.
+    /// Since when the API server has been up. `None` during an outage.
     pub(crate) api_up_since: Option<Seconds>,
     pub(crate) story: Vec<(Seconds, String)>,
     /// When [`World::tick`] has work next. Skipping idle seconds keeps long timeouts cheap.
     next_tick: Cell<Seconds>,
-    /// When it last had work.
+    /// When [`World::tick`] last had work.
     pub(crate) last_tick: Seconds,
     next_id: u64,
 }
@@ -105,7 +105,7 @@ impl World {
         world
     }
 
-    /// Lets everything except the controllers under test act once.
+    /// Runs everything except the controllers under test once.
     pub(crate) fn tick(&mut self) {
         if self.now < self.next_tick.get() {
             return;
@@ -127,7 +127,7 @@ impl World {
         self.deliver_watch_events();
     }
 
-    /// Reports whether this time has come. If not, there will be a tick then.
+    /// Returns `true` if the time `at` has come. Otherwise, schedules a tick for that time.
     pub(crate) fn is_due(&self, at: Seconds) -> bool {
         if self.now < at {
             self.next_tick.set(self.next_tick.get().min(at));
@@ -156,7 +156,7 @@ impl World {
 
     pub(crate) fn create(&mut self, kind: Kind, mut value: Value, actor: Actor<'_>) -> Object {
         let metadata = &mut value["metadata"];
-        // The objects of a workload bring the UID by which they name each other.
+        // The objects of a workload already have UIDs, because they refer to each other by UID.
         if metadata["uid"].is_null() {
             metadata["uid"] = json!(format!("uid-{}", self.new_id()));
         }
@@ -174,7 +174,7 @@ impl World {
         object
     }
 
-    /// Applies a JSON merge patch. Returns none if there is no such object.
+    /// Applies a JSON merge patch. Returns `None` if there is no such object.
     pub(crate) fn patch(
         &mut self,
         kind: Kind,

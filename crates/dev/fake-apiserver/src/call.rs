@@ -18,7 +18,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Reports whether the request changes nothing.
+    /// Returns `true` if the request changes nothing.
     pub fn is_read(&self) -> bool {
         self.method == "GET"
     }

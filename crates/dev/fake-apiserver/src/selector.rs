@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::call::Call;
 
-/// Reports whether a path names a collection, such as `/api/v1/namespaces/shop/pods`.
+/// Returns `true` if a path names a collection, such as `/api/v1/namespaces/shop/pods`.
 pub(crate) fn is_collection(path: &str) -> bool {
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     matches!(
@@ -16,7 +16,7 @@ pub(crate) fn is_collection(path: &str) -> bool {
     )
 }
 
-/// Reports whether the object at this path is in the request's collection, and matches its
+/// Returns `true` if the object at this path is in the request's collection, and matches its
 /// selectors. They may have the terms `KEY=VALUE` and `KEY`.
 pub(crate) fn selects(call: &Call, path: &str, object: &Value) -> bool {
     let (collection, _) = path.rsplit_once('/').unwrap();

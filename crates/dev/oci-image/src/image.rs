@@ -153,8 +153,8 @@ impl Image {
             })
     }
 
-    /// Adds Mozilla's CA certificates where TLS libraries look for them. Those of this machine
-    /// would make the image differ from one machine to the next.
+    /// Adds Mozilla's CA certificates where TLS libraries look for them. With the build machine's
+    /// certificates, the image would not be reproducible.
     pub fn ca_certificates(self) -> anyhow::Result<Self> {
         let mut pem = "# From Mozilla, under https://cdla.dev/permissive-2-0/\n".to_owned();
         for certificate in webpki_root_certs::TLS_SERVER_ROOT_CERTS {

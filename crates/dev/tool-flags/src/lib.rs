@@ -42,8 +42,8 @@ struct Command {
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum Value {
-    /// text, number, count, bool, version, source or set. The tools take an invalid number as 0,
-    /// and reject an invalid count. A bool needs no value.
+    /// One of text, number, count, bool, version, source and set. The tools take an invalid number
+    /// as 0, and reject an invalid count. A bool needs no value.
     Kind(String),
     /// The only allowed values.
     OneOf(Vec<String>),
@@ -215,7 +215,7 @@ fn check_source(word: &str) -> Result<(), String> {
     }
 }
 
-/// Reports whether kairos-init accepts the version: `[v]N[.N[.N]][-WORDS][+WORDS]`.
+/// Returns `true` if kairos-init accepts the version: `[v]N[.N[.N]][-WORDS][+WORDS]`.
 fn is_version(text: &str) -> bool {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (text, build) = text.split_once('+').unwrap_or((text, "none"));

@@ -40,8 +40,9 @@ pub fn image_path(slot: Slot) -> String {
     format!("{STATE}/cOS/{slot}.img")
 }
 
-/// Returns the environment block whose `saved_entry` makes the host boot another system than its
-/// active one, on every boot for which no entry is selected. The path is relative to the root.
+/// Returns the path of the environment block whose `saved_entry` makes the host boot a system other
+/// than the active one by default, if there is such a block. The path is relative to the host's
+/// root.
 pub fn block_with_other_default(host: &HostRoot) -> anyhow::Result<Option<&'static str>> {
     for path in ENVIRONMENTS {
         if let Some(block) = host.read_text(path)? {
@@ -82,7 +83,7 @@ impl<'a> Grub<'a> {
     }
 
     fn is_state_writable(&self) -> bool {
-        // The path of another mount need not be UTF-8.
+        // Read bytes, because the path of another mount need not be UTF-8.
         let mounts = fs::read(self.host.join("proc/mounts")).unwrap_or_default();
         String::from_utf8_lossy(&mounts).lines().any(|mount| {
             let fields: Vec<&str> = mount.split(' ').collect();

@@ -28,17 +28,17 @@ pub trait BootLoader {
     /// Returns the ID of the image in a slot, or `None` if there is none or it cannot be read.
     fn image_id(&self, slot: Slot) -> Option<ImageId>;
 
-    /// Reports whether [`Self::fall_back`] has an effect on this host.
+    /// Returns `true` if [`Self::fall_back`] has an effect on this host.
     fn can_fall_back(&self) -> bool;
 
-    /// Reports whether the host would boot its passive image by itself if the active one failed to
-    /// boot, as it must after an upgrade.
+    /// Returns `true` if the host would boot its passive image by itself when the active image
+    /// fails to boot. This must be the case after an upgrade.
     fn is_fallback_armed(&self) -> anyhow::Result<bool>;
 
-    /// Reports whether the active image is marked as failed, after a fallback or a rollback.
+    /// Returns `true` if the active image is marked as failed, after a fallback or a rollback.
     fn has_fallen_back(&self) -> anyhow::Result<bool>;
 
     /// Makes the host boot its passive image from now on, until the next upgrade. `commands` must
-    /// be those of the host, or of a Kairos image.
+    /// run the binaries of the host or of a Kairos image.
     fn fall_back(&self, commands: &Commands) -> anyhow::Result<()>;
 }

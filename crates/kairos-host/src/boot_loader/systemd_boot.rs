@@ -38,7 +38,8 @@ pub const VARIABLES: &str = "sys/firmware/efi/efivars";
 /// The name that files have in place of a slot until they are installed.
 pub const UNASSIGNED: &str = "norole";
 
-/// The end of a UKI has its signature, and thus its hash.
+/// A UKI is identified by this many bytes at its end, which contain its signature and thus its
+/// hash.
 const ID_BYTES: u64 = 8192;
 
 /// The systemd-boot installation of a host.
@@ -120,7 +121,8 @@ impl BootLoader for SystemdBoot<'_> {
         let is_counted = layout
             .main_entry(Slot::Active.as_ref())
             .is_some_and(|entry| entry.tries_left.is_some());
-        // systemd-boot starts a default entry even after it has failed.
+        // systemd-boot starts a default entry even after it has failed, so a default prevents the
+        // fallback.
         let has_default =
             layout.default.is_some() || entry::value(&layout.config, "default").is_some();
         Ok(self.can_fall_back() && is_counted && !has_default)
@@ -131,7 +133,8 @@ impl BootLoader for SystemdBoot<'_> {
     }
 
     fn fall_back(&self, commands: &Commands) -> anyhow::Result<()> {
-        // The entries after the passive one would boot instead, and the last resets the host.
+        // If the passive entry is missing or has failed, the recovery entries would boot instead,
+        // and the last of them resets the host.
         ensure!(self.can_fall_back(), "the passive entry does not boot");
         self.apply(commands, &plan::fall_back(&self.layout()?), Slot::Passive)
     }

@@ -40,13 +40,14 @@ impl Signer {
 pub(crate) struct Verified {
     /// Its Authenticode hash, with SHA-256.
     pub(crate) hash: Vec<u8>,
-    /// At least one.
+    /// The signers. There is at least one.
     pub(crate) signers: Vec<Signer>,
 }
 
 impl PeFile {
-    /// Hashes the file, and verifies each of its signatures against the certificate in it. The
-    /// caller decides whether to trust the signers. Errors are clauses about the file.
+    /// Hashes the file, and verifies each signature against the certificate that it contains. The
+    /// caller decides whether to trust the signers. Errors are clauses about the file, such as "it
+    /// is not signed".
     pub(crate) fn verify(&self) -> anyhow::Result<Verified> {
         let table = self.load(&self.certificate_table)?;
         ensure!(!table.is_empty(), "it is not signed");

@@ -1,5 +1,14 @@
-//! Writes the image to the node: with the image's own kairos-agent if the node boots by GRUB. This
-//! step is safe to retry, even after a reboot.
+//! Writes the image to the node. If the node boots by GRUB, the image's own kairos-agent does that.
+//!
+//! This step is safe to retry, even after a reboot. That takes care, because kairos-agent moves the
+//! active image to the passive slot each time it runs. Suppose that a node runs v1. The first run
+//! leaves v2 in the active slot and v1 in the passive slot. A second run would put v2 in both, and
+//! the node would have no working system to fall back to.
+//!
+//! The passive slot must therefore hold the running system after any number of runs.
+//! [`upgrade_active`] does not write the same image twice in one boot, and
+//! [`protect_running_system`] keeps the passive slot if another image is written. Finally,
+//! [`installed`] checks the slots before the node may reboot.
 
 use std::fs;
 use std::io;
@@ -57,7 +66,8 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     if target.boot.is_trusted() {
         return install_signed_files(target, warnings);
     }
-    // An earlier Pod of the Job may have got further than this one.
+    // An earlier Pod of the Job may have replaced the active image. If so, a failure has to say
+    // what the node boots next.
     let earlier_warning = || {
         let is_replaced = options.stage.writes_active() && has_replaced_active(target);
         if is_replaced {
@@ -97,7 +107,8 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
 
 /// Records the control-plane components that the verification waits for.
 fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> {
-    // After a failed upgrade, the running system may lack what this image has to bring back.
+    // After a failed upgrade, keep the list: the running system may lack a component that this
+    // image has to bring back.
     if target.commands.variable(ENV_NODE_IS_UNVERIFIED).is_none() {
         control_plane::remove_lists(&target.node_root)?;
     }
@@ -127,7 +138,8 @@ fn success(mut result: StepResult, warnings: &[String]) -> Exit {
     Exit::success(result)
 }
 
-/// Checks the signed files again, because the node may have changed since the preflight.
+/// Installs the signed files. Checks them again first, because the node may have changed since the
+/// preflight.
 fn install_signed_files(
     target: &Target<'_>,
     earlier_warnings: Vec<String>,
@@ -170,7 +182,7 @@ fn prerequisites(target: &Target<'_>) -> CheckResult {
     if target.options.stage.writes_active() {
         cloud_config::writes_active(target)?;
     } else {
-        // The preflight cannot always read this partition.
+        // The preflight cannot always read this partition, so check its space again.
         space::mounted_recovery_partition(target)?;
     }
     probes::excluded_paths(target)
@@ -194,11 +206,11 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
     if let Ok(pod_resolv_conf) = resolv_conf
         && let Err(error) = restore_resolv_conf(target, &pod_resolv_conf)
     {
-        // Most upgrades need no DNS.
+        // Continue, because most upgrades need no DNS.
         commands.log(&format!("failed to keep the DNS of the Pod: {error:#}"));
     }
-    // A bind mount that is not recursive has nothing that Kubernetes has mounted into the Pod.
-    // kairos-agent itself keeps the Pod's /etc/resolv.conf, which it needs for a `config_url`.
+    // The bind mount is not recursive, so it omits everything that Kubernetes has mounted into the
+    // Pod. kairos-agent itself keeps the Pod's /etc/resolv.conf, which it needs for a `config_url`.
     let source = image.join(kairos_agent::SOURCE);
     fs::create_dir_all(&source)
         .with_context(|| format!("failed to create {}", source.display()))?;
@@ -222,7 +234,7 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
     }
     let mut excluded = Vec::new();
     if kairos_agent::can_exclude(commands) {
-        // This file comes from the node.
+        // This file is copied from the node, and is not part of the image.
         excluded.push(format!("/{}", grub::OEM_ENVIRONMENT));
         for file in ["etc/hostname", RESOLV_CONF] {
             if !has_file(file) {
@@ -237,8 +249,9 @@ fn prepare_container(target: &Target<'_>) -> anyhow::Result<Installer> {
     Installer::new(commands, &wrappers, target.options, excluded)
 }
 
-/// If /etc/resolv.conf of the image is a link into /run, it now leads to the node's file, whose
-/// local resolver the Pod cannot reach. Only this container sees the mount that covers it.
+/// Restores the Pod's DNS settings after the node's /run was mounted. If /etc/resolv.conf of the
+/// image is a link into /run, it now leads to the node's file, whose local resolver the Pod cannot
+/// reach. Only this container sees the mount that covers that file.
 fn restore_resolv_conf(target: &Target<'_>, pod_resolv_conf: &[u8]) -> anyhow::Result<()> {
     let file = target.image_root.join(RESOLV_CONF);
     if fs::read(&file)? == pod_resolv_conf {
@@ -254,13 +267,15 @@ fn restore_resolv_conf(target: &Target<'_>, pod_resolv_conf: &[u8]) -> anyhow::R
 fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
     let before = SlotsBefore::read_grub(target);
     let loader = target.boot_loader();
-    // The record outlasts a Pod that is killed before it has restored the rollback.
+    // If this Pod is killed before it has restored the rollback, the marker tells the next Pod to
+    // do so.
     let record = target.node_root.join(ROLLBACK_MARKER);
     if loader.has_fallen_back()? && loader.next_boot()? == Slot::Passive {
         fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_RECORD}"))?;
     }
     let failure = installer.upgrade(Slot::Recovery)?;
-    // The stage `after-upgrade` clears the mark of a failed active system (kairos#4459).
+    // The stage `after-upgrade` clears the mark of a failed active system (kairos#4459), which
+    // would undo the rollback.
     if record.exists() && !loader.has_fallen_back()? {
         loader
             .fall_back(target.commands)
@@ -294,7 +309,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
     let findings = installed::active_system(target, &before, written);
     let outcome = installed::conclude(target, &before, findings);
     if let Outcome::Failed(_) = outcome {
-        // A retry runs kairos-agent again.
+        // Remove the record, so that a retry runs kairos-agent again.
         remove_file(&record_path)?;
     } else if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
         commands.log(&format!(
@@ -320,12 +335,13 @@ fn write_active(
     remove_file(&agent_grubenv)?;
     copy_file(&node_grubenv, &agent_grubenv).context("failed to copy /oem/grubenv of the node")?;
     // After a fallback, GRUB in Kairos up to v4.1 does not try the new system unless its entry is
-    // selected (kairos#4303). That can also be so while the active system runs.
+    // selected (kairos#4303). The variables of a fallback can be left over even while the active
+    // system runs, so always select the entry.
     let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
     if let Err(error) = commands.run("grub2-editenv", &[&agent_grubenv, &"set", &entry]) {
         commands.log(&format!("failed to choose the active entry: {error:#}"));
     }
-    // The new system would otherwise last for one boot.
+    // With a saved entry for another system, the node would boot the new system only once.
     if grub::block_with_other_default(&target.node_root)? == Some(grub::OEM_ENVIRONMENT)
         && let Err(error) =
             commands.run("grub2-editenv", &[&agent_grubenv, &"unset", &"saved_entry"])
@@ -340,7 +356,7 @@ fn write_active(
 
     let rollback_advice = target.rollback_advice();
     if let Some(mut failure) = installer.upgrade(Slot::Active)? {
-        // An earlier Pod of the Job may have got further than this one.
+        // Either this Pod or an earlier Pod of the Job may have replaced the active image.
         let is_replaced = has_replaced_active(target)
             || target.boot_loader().image_id(Slot::Active) != before.active;
         let active = if is_replaced {
@@ -351,7 +367,7 @@ fn write_active(
         if let Some(warning) = next_boot_warning(target, active) {
             failure.result.text = format!("{} {warning}", failure.result.text);
         } else if let Some(advice) = rollback_advice {
-            // kairos-agent may reject an older image.
+            // kairos-agent may have rejected the image as too old, and a rollback avoids that.
             failure.result.next_step = Some(advice);
         }
         return Ok(Some(failure));
@@ -365,7 +381,7 @@ fn write_active(
     Ok(None)
 }
 
-/// Reports whether an upgrade in this boot has replaced the active system that the node runs.
+/// Returns `true` if an upgrade in this boot has replaced the active system that the node runs.
 fn has_replaced_active(target: &Target<'_>) -> bool {
     target.boot.state == BootState::Active && target.was_moved_to_passive()
 }
@@ -401,9 +417,9 @@ fn next_boot_warning(target: &Target<'_>, active: ActiveImage) -> Option<String>
     }
 }
 
-/// After an earlier upgrade in this boot, the running system is passive.img. kairos-agent keeps
-/// that file only if the node has booted from it, so it is given the kernel command line of a
-/// passive boot.
+/// Keeps kairos-agent from overwriting the running system, which is passive.img after an earlier
+/// upgrade in this boot. kairos-agent keeps that file only if the node has booted from it, so show
+/// it the kernel command line of a passive boot.
 fn protect_running_system(target: &Target<'_>) -> anyhow::Result<()> {
     if !target.was_moved_to_passive() {
         return Ok(());

@@ -136,7 +136,8 @@ fn boot_loader(facts: &Facts) -> CheckResult {
     Ok(())
 }
 
-/// The recovery entries are the last resort of such a node, and no test has shown their upgrade.
+/// The recovery entries are the last resort of a node with Trusted Boot, and upgrading them is
+/// untested.
 fn trusted_boot_recovery(facts: &Facts) -> CheckResult {
     if facts.boot.is_trusted() {
         return fatal(
@@ -192,7 +193,7 @@ fn recovery_partition(facts: &Facts) -> CheckResult {
     Ok(())
 }
 
-/// The model selects kernel and firmware.
+/// The model determines the kernel and the firmware in an image.
 fn hardware_model(facts: &Facts) -> CheckResult {
     let Some((image, node)) = difference(facts, Release::model) else {
         return Ok(());
@@ -309,7 +310,8 @@ fn kubernetes_skew(facts: &Facts) -> CheckResult {
     )
 }
 
-/// An upgrade that is created again from Git looks like a new one, however old its image is.
+/// Rejects an older image by default, because an old upgrade that is created again from Git looks
+/// like a new request.
 fn downgrade(facts: &Facts) -> CheckResult {
     let Some(Downgrade { name, from, to }) = facts.node.downgrade_to(&facts.image) else {
         return Ok(());

@@ -81,8 +81,8 @@ pub(super) fn writes_active(target: &Target<'_>) -> CheckResult {
     )
 }
 
-/// Returns `None` for a file without these settings, and for one that kairos-agent ignores. Errors
-/// are not logged, because they quote the file, which has passwords.
+/// Returns `None` if the file has no upgrade settings, or if kairos-agent ignores the file. Parse
+/// errors are not logged, because they quote the file, which may contain passwords.
 fn read(path: &Path) -> Option<Settings> {
     let is_yaml = matches!(path.extension()?.to_str()?, "yaml" | "yml");
     let file = path.metadata().ok()?;

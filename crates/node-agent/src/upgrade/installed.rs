@@ -84,7 +84,7 @@ impl SlotsBefore {
     }
 
     /// Reads the slots of a node that boots by GRUB. An earlier Pod of the Job may have deleted the
-    /// running system, so its ID is that which the first Pod of this boot has found.
+    /// running system, so its ID comes from the file that the first Pod of this boot has written.
     pub(super) fn read_grub(target: &Target<'_>) -> Self {
         let is_passive = target.boot.state == BootState::Passive || target.was_moved_to_passive();
         let slot = if is_passive {
@@ -96,14 +96,14 @@ impl SlotsBefore {
         let record = target.node_root.join(RUNNING_ID_FILE);
         match (fs::read(&record), &before.running) {
             (Ok(id), _) if !id.is_empty() => before.running = Some(ImageId(id)),
-            // Without the record, only a retry is checked less strictly.
+            // Ignore a failed write. It only makes the check of a retry less strict.
             (_, Some(id)) => drop(fs::write(&record, &id.0)),
             (_, None) => {}
         }
         before
     }
 
-    /// Says what is on the disk now.
+    /// Describes what the slots hold now, and which slot boots next.
     fn describe(&self, target: &Target<'_>) -> String {
         let loader = target.boot_loader();
         let content = |slot, before: &Option<ImageId>| match loader.image_id(slot) {
@@ -267,9 +267,9 @@ pub(super) fn fallback(target: &Target<'_>) -> Finding {
     )
 }
 
-/// The stage `after-upgrade` of the image arms the fallback. This binary does not do it instead: if
-/// that stage does not work, neither may the one that disarms it after a good boot, and the node
-/// would later fall back from a working system.
+/// Checks that the image's stage `after-upgrade` has armed the fallback. The node agent does not
+/// arm it instead: if that stage is broken, the stage that disarms the fallback after a good boot
+/// may be broken too, and the node would later fall back from a working system.
 fn grub_fallback(target: &Target<'_>) -> Finding {
     let unarmed = |cause: &str| {
         Finding::Unchecked(format!(
@@ -287,8 +287,8 @@ fn grub_fallback(target: &Target<'_>) -> Finding {
     }
 }
 
-/// Reads the digest back from the file system in `file`, or the version if there is no digest, and
-/// checks that file system.
+/// Checks that the file system in `file` contains the image and is intact. Compares the digest, or
+/// the version if the image has no digest.
 fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
     let name = file.file_name().unwrap_or_default().display();
     let unchecked = |cause: &str| {
@@ -307,7 +307,7 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
         let request = format!("cat /{path}");
         commands.probe("debugfs", &[&"-R", &request, &file]).stdout
     };
-    // debugfs does not follow a symlink.
+    // debugfs does not follow symlinks, so the release file has to be a regular file.
     let has_release_file = fs::symlink_metadata(target.image_root.join(KAIROS_RELEASE))
         .is_ok_and(|release| release.is_file());
     let is_same = match (target.image_digest, target.image.full_version()) {
@@ -320,7 +320,8 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
     if !is_same {
         return Finding::Failed(format!("{name} does not hold the image."));
     }
-    // If the partition has filled up, the file has holes, but not in /etc, which is written early.
+    // If the partition has filled up, the file has holes. The comparison above misses them, because
+    // /etc is written early.
     match commands.status("e2fsck", &[&"-fn", &file]) {
         Ok(status) => Finding::require(status.success(), &format!("{name} is damaged.")),
         Err(_) => Finding::Unchecked(format!(
@@ -329,7 +330,7 @@ fn holds_image(target: &Target<'_>, file: &Path) -> Finding {
     }
 }
 
-/// A cloud config can select this file system, which debugfs cannot read.
+/// A cloud config can select squashfs, which debugfs cannot read.
 fn is_squashfs(path: &Path) -> bool {
     let mut magic = [0; 4];
     let read = File::open(path).and_then(|mut file| file.read_exact(&mut magic));

@@ -21,24 +21,25 @@ pub(super) fn is_installed(commands: &Commands) -> bool {
     commands.find(BINARY).is_some()
 }
 
-/// Reports whether the agent supports `--exclude-path`. Assumed if its help is not recognized.
+/// Returns `true` if the agent supports `--exclude-path`, or if its help text is not recognized.
 pub(super) fn can_exclude(commands: &Commands) -> bool {
     let help = commands.probe(BINARY, &[&"upgrade", &"--help"]);
     help.mentions("--exclude-path") || !help.mentions("--source")
 }
 
-/// Reports whether the agent rejects an image built by an older kairos-init than the running system
-/// was. That rule was introduced with the `upgrade-finalize` subcommand (kairos#4456, kairos#4917).
+/// Returns `true` if the agent rejects an image that was built by an older kairos-init than the
+/// running system. That rule was introduced together with the `upgrade-finalize` subcommand
+/// (kairos#4456, kairos#4917).
 pub(super) fn rejects_older_images(commands: &Commands) -> bool {
     let help = commands.probe(BINARY, &[&"help", &"upgrade-finalize"]);
     help.mentions("--context-file")
 }
 
-/// Reports whether the agent would fail because no cloud config on the node defines an admin user.
-/// The agent checks this before it reads its source, and this probe passes a source that cannot
-/// exist.
+/// Returns `true` if the agent would fail because no cloud config on the node defines an admin
+/// user. The agent checks this before it reads its source, and this probe passes a source that
+/// cannot exist.
 pub(super) fn lacks_admin_user(commands: &Commands) -> bool {
-    // Hides the disks, because the agent would mount one of them.
+    // Hide the disks, because the agent would mount one of them.
     let commands = commands.with_variable("GHW_CHROOT", "/dev/null");
     let attempt = commands.probe(BINARY, &[&"upgrade", &"--source", &"dir:/dev/null/none"]);
     attempt.mentions("install.nousers")
@@ -53,8 +54,8 @@ pub(super) struct Installer {
 }
 
 impl Installer {
-    /// Puts wrappers for some commands that the agent calls into `directory`, which must be below
-    /// /tmp: the agent does not copy that to the node.
+    /// Writes wrappers for some commands that the agent calls. `directory` must be below /tmp, so
+    /// that the agent does not copy the wrappers to the node.
     pub(super) fn new(
         commands: &Commands,
         directory: &Path,
@@ -114,10 +115,10 @@ impl Installer {
     }
 }
 
-/// kairos-agent has failed.
+/// A failed run of kairos-agent.
 pub(super) struct Failure {
     code: u8,
-    /// Starts with the cause.
+    /// The message, which starts with the cause.
     pub(super) result: StepResult,
 }
 

@@ -64,7 +64,8 @@ fn release_file(target: &Target<'_>) -> CheckResult {
     Ok(())
 }
 
-/// Live media do not count, because other distributions boot them with the same kernel arguments.
+/// Returns `true` if the node boots like an installed Kairos, but has no release file. Live media
+/// do not count, because other distributions boot them with the same kernel arguments.
 fn has_lost_release_file(target: &Target<'_>) -> bool {
     let is_installed = !matches!(target.boot.state, BootState::LiveCd | BootState::Unknown);
     is_installed && !target.node.is_kairos()
@@ -104,7 +105,8 @@ fn skip_result(target: &Target<'_>) -> anyhow::Result<Option<StepResult>> {
         return Ok(None);
     };
     if target.is_new_node() {
-        // Not `allows`, because `force` and a revert are meant for nodes that the user has seen.
+        // Do not use `allows`, which is also true for `force` and for a revert. Both are meant only
+        // for nodes that the user knew about.
         if target.options.allow.contains(&OverridableCheck::Downgrade) {
             return Ok(None);
         }
@@ -176,8 +178,9 @@ fn blocking(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Reje
     Some(rejection)
 }
 
-/// Joins all rejections to one failure, so that one edit is enough. Those that nothing overrides
-/// come first, and the first gives the code. Returns `None` if there is no rejection.
+/// Joins all rejections into one failure, so that the user can fix them with one edit. Fatal
+/// rejections come first, and the first rejection determines the code. Returns `None` if there is
+/// no rejection.
 fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
     let is_overridable =
         |rejection: &Rejection| matches!(rejection.code, RejectionCode::Overridable(_));

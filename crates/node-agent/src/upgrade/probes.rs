@@ -1,5 +1,5 @@
-//! The preflight checks that run a command of the image or measure a disk. They come after those in
-//! `checks`, because they take longer.
+//! The preflight checks that run a command of the image or measure a disk. They run after the
+//! checks in the module `checks`, because they take longer.
 
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::names::ENV_NODE_NAME;
@@ -26,7 +26,8 @@ pub(super) fn for_boot(boot: &Boot) -> &'static [Check<Function>] {
 const TRUSTED_BOOT: &[Check<Function>] = &[
     ("signed files", Scope::Always, signed_files),
     ("kernel arguments", Scope::Always, kernel_arguments),
-    // Other images lack the release file and the commands that the upgrade needs.
+    // kairos-agent does not install the signed files. But an image without it is no Kairos image,
+    // and lacks the release file and the commands that the upgrade needs.
     ("kairos-agent", Scope::Always, agent),
     ("admin user", Scope::Always, admin_user),
     ("image disk", Scope::Always, space::image_disk),
@@ -71,8 +72,9 @@ pub(super) fn agent(target: &Target<'_>) -> CheckResult {
     Ok(())
 }
 
-/// The agent would unpack the image after the drain, and only then reject it. Overridable, because
-/// the first agents with this rule do not apply it in a Pod (kairos#6033).
+/// Rejects an image whose kairos-init version the agent would reject, but only after the drain. The
+/// check can be overridden, because the first agents with this rule do not apply it in a Pod
+/// (kairos#6033).
 fn init_version(target: &Target<'_>) -> CheckResult {
     fn valid(release: &Release) -> Option<Version<'_>> {
         release

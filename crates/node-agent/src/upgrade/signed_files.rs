@@ -102,7 +102,8 @@ impl SignedFiles {
         write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
             .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
         let loader = SystemdBoot::new(&target.node_root);
-        // Otherwise both slots would hold the running system, and the previous one would be lost.
+        // If the node already runs these files from its active slot, write nothing. Otherwise both
+        // slots would hold the running system, and the previous system would be lost.
         if self.policy == self.running.policy
             && self.running.slot == Slot::Active
             && target.boot_loader().next_boot()? == Slot::Active
@@ -131,7 +132,8 @@ impl SignedFiles {
         Ok(installed::conclude(target, &before, findings))
     }
 
-    /// The UKIs of `--single-efi-cmdline` belong to no slot, so they could not fall back.
+    /// Warns about UKIs that are not installed. The UKIs of `--single-efi-cmdline` belong to no
+    /// slot, so they could not fall back.
     fn other_entries(&self) -> Finding {
         let names: Vec<&str> = self
             .new
@@ -151,7 +153,7 @@ impl SignedFiles {
     }
 }
 
-/// Returns what it means that the node runs the signed files of the image already.
+/// Returns the finding for a node that already runs the signed files of the image.
 fn same_system(target: &Target<'_>) -> Finding {
     if target.image_digest.is_some() && target.image_digest == target.node_digest.as_deref() {
         return Finding::Passed;
@@ -177,7 +179,8 @@ fn rejection(path: &Path, defect: &Defect) -> Rejection {
     }
 }
 
-/// All other checks read the release file of the image, and the node gets the one in the UKI.
+/// Checks that the UKI contains the release file of the image. All other checks read the image's
+/// file, but the node gets the file in the UKI.
 fn check_release(uki: &PeFile, image: &Release) -> Result<Finding, Rejection> {
     let Some(signed) = uki.release() else {
         return Ok(Finding::Unchecked(
@@ -201,9 +204,10 @@ fn check_release(uki: &PeFile, image: &Release) -> Result<Finding, Rejection> {
     )
 }
 
-/// A rebuilt image can have the release file of the earlier build. With the signed files of that
-/// build, the node would run its old system under the digest of the new image. That cannot be told
-/// from an image whose system has not changed, so `force` overrides it.
+/// Rejects an image with a new digest whose signed files the node already runs. A rebuilt image can
+/// have the same release file as the earlier build, and with that build's signed files the node
+/// would run its old system under the new digest. This looks the same as a new image with an
+/// unchanged system, so `force` overrides the check.
 fn check_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -> CheckResult {
     let is_forced = target.options.skip == SkipPolicy::Never;
     match target.image_digest.zip(target.node_digest.as_deref()) {
@@ -217,16 +221,17 @@ fn check_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -
     }
 }
 
-/// Checks that the new UKI has every kernel argument of the running one. Without one, the node may
-/// boot with no network, and no watchdog would bring it back. [`SignedFiles::check`]
-/// rejects an image or a node without such a UKI.
+/// Checks that the new UKI has every kernel argument of the running UKI. If an argument is lost,
+/// the node may boot without a network, and no watchdog would bring it back. Passes if either UKI
+/// is missing, because [`SignedFiles::check`] rejects that.
 pub(super) fn kernel_arguments(target: &Target<'_>) -> CheckResult {
     let image_arguments = || {
         let files = Layout::read(&target.image_root.join(DIRECTORY)).ok()?;
         let uki = PeFile::open(&files.main_uki(UNASSIGNED)?.path).ok()?;
         Some(uki.text(COMMAND_LINE).unwrap_or_default())
     };
-    // Not /proc/cmdline, which also has the arguments of add-ons. Those outlast an upgrade.
+    // Do not read /proc/cmdline, which also has the arguments of add-ons. An upgrade keeps the
+    // add-ons.
     let node_arguments = || {
         let layout = SystemdBoot::new(&target.node_root).layout().ok()?;
         [Slot::Active, Slot::Passive]
@@ -258,8 +263,8 @@ pub(super) fn kernel_arguments(target: &Target<'_>) -> CheckResult {
 }
 
 /// Verifies the boot loader of the image, and decides whether it replaces the node's. A boot loader
-/// has no fallback, so only a systemd-boot replaces another one, and only with the same signers. An
-/// older one never does, because it may not understand the passive entry.
+/// has no fallback, so the node's systemd-boot is replaced only by a systemd-boot with the same
+/// signers. It is never replaced by an older version, which may not understand the passive entry.
 fn choose_loader(running: &RunningSystem, files: Layout) -> Result<NewSystem, Rejection> {
     let is_systemd_boot = |file: &PeFile| {
         let info = file.text(LOADER_INFO);
@@ -318,8 +323,10 @@ fn check_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) ->
     }
 }
 
-/// A signed system cannot contain the digest of its image. This cloud config recognizes each system
-/// by its PCR policy, and writes the file to /etc, which lasts for one boot. The first match wins.
+/// Returns a cloud config that writes the digest of the running system at each boot, because a
+/// signed system cannot contain the digest of its own image. The cloud config recognizes each
+/// system by its PCR policy, and the first match wins. It writes the file to /etc, which lasts for
+/// one boot.
 fn digest_config(systems: [(&str, Option<&str>); 2]) -> String {
     let [new, running] = systems.map(|(policy, digest)| {
         let hash = ring::digest::digest(&SHA256, policy.as_bytes());

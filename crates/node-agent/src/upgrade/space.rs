@@ -66,8 +66,8 @@ pub(super) fn unmounted_recovery_partition(target: &Target<'_>) -> CheckResult {
                 .probe("debugfs", &[&"-R", &request, &device])
         };
         let files = debugfs("ls /cOS").stdout;
-        // The size of a compressed system is unknown, as is that of an interrupted upgrade's
-        // leftovers.
+        // Skip the check if the system is compressed or an interrupted upgrade has left a file,
+        // because these sizes are unknown.
         if files.trim().is_empty()
             || files.contains("recovery.squashfs")
             || files.contains("transition.img")

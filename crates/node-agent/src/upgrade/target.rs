@@ -101,8 +101,8 @@ impl<'a> Target<'a> {
         boot_loader::detect(&self.node_root, &self.boot)
     }
 
-    /// Reports whether the Node was created after the upgrade was requested, or was selected after
-    /// it had finished.
+    /// Returns `true` if the Node was created after the upgrade was requested, or was selected
+    /// after it had finished.
     pub(super) fn is_new_node(&self) -> bool {
         let created = self.commands.variable(ENV_NODE_CREATED_AT);
         let created = created.and_then(|seconds| seconds.parse::<i64>().ok());
@@ -134,8 +134,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Reports whether the active system needs no upgrade: the node runs the image, boots it next,
-    /// and the upgrade is not forced.
+    /// Returns `true` if the active system needs no upgrade: the node runs the image, boots it
+    /// next, and the upgrade is not forced.
     pub(super) fn is_up_to_date(&self) -> anyhow::Result<bool> {
         Ok(self.options.stage.writes_active()
             && self.options.skip != SkipPolicy::Never
@@ -143,16 +143,17 @@ impl<'a> Target<'a> {
             && self.boots_same_system_next()?)
     }
 
-    /// Reports whether the recovery system must stay as it is, because the node has fallen back,
+    /// Returns `true` if the recovery system must stay as it is, because the node has fallen back,
     /// was rolled back or has got another image since its active system was verified.
     pub(super) fn has_left_image(&self) -> anyhow::Result<bool> {
         Ok(self.options.stage == UpgradeStage::RecoveryAfterActive
             && (self.compare() == Comparison::Different || !self.boots_same_system_next()?))
     }
 
-    /// On a node that runs the image, reports whether that is its active system and boots next.
+    /// Returns `true` if the running system is in the active slot and boots next. Call this only if
+    /// the node runs the image.
     fn boots_same_system_next(&self) -> anyhow::Result<bool> {
-        // The active system may be another one.
+        // The node has booted another slot, so the active slot may hold a different system.
         if matches!(self.boot.state, BootState::Passive | BootState::Recovery) {
             return Ok(false);
         }
@@ -167,8 +168,9 @@ impl<'a> Target<'a> {
         Ok(is_in_active_slot && self.boot_loader().next_boot()? == Slot::Active)
     }
 
-    /// Returns the first words of this image's record: its version, and its digest or else the
-    /// versions of its base system and its kairos-init. Each is followed by a space.
+    /// Returns the start of this image's entry in [`WRITTEN_IMAGE_FILE`]: its version, and its
+    /// digest or else the versions of its base system and its kairos-init. Each word is followed by
+    /// a space.
     fn image_name(&self) -> String {
         let version = self.image.full_version().unwrap_or_default();
         let mut words = vec![version.as_str()];
@@ -207,8 +209,9 @@ impl<'a> Target<'a> {
         Ok(String::from_utf8_lossy(&table).into_owned())
     }
 
-    /// Reports whether the file of the running system is now passive.img. On a node that has booted
-    /// its active image, this means that an upgrade in this boot has put a new one in its place.
+    /// Returns `true` if the file of the running system is now passive.img. On a node that has
+    /// booted its active image, this means that an upgrade in this boot has put a new one in its
+    /// place.
     pub(super) fn was_moved_to_passive(&self) -> bool {
         fs::read_dir(self.image_root.join("sys/block"))
             .into_iter()

@@ -15,7 +15,8 @@ use crate::control_plane::{self, ComponentList};
 const NETWORK_ATTEMPTS: u32 = 12;
 const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// After a fallback, GRUB may try the failed system again at the next boot.
+/// The next step after a fallback. It advises against a reboot, because GRUB may then try the
+/// failed system again.
 const AFTER_FALLBACK: &str = "Do not reboot it. Set spec.image to a working image.";
 
 pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
@@ -53,7 +54,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     let comparison = target.compare();
     if comparison == Comparison::Different {
-        // Two images may have the same version.
+        // Two images may have the same version. In that case, name the digest.
         let wanted = match &wanted {
             Some(version) if wanted != running => version.as_str(),
             _ => target.image_digest.unwrap_or("another build"),
@@ -120,8 +121,8 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
 }
 
-/// Returns false if the watchdog still finds no network at the end of the wait. A control-plane
-/// node talks to its own API server, so it looks healthy without one.
+/// Returns `false` if the watchdog still finds no network at the end of the wait. A control-plane
+/// node talks to its own API server, so it looks healthy even without a network.
 fn wait_for_network(target: &Target<'_>) -> bool {
     let mut network = Network::Pending;
     for _ in 0..NETWORK_ATTEMPTS {

@@ -44,8 +44,9 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
     })
 }
 
-/// Returns why GRUB's fallback entry is no remedy, not even by hand. The node reports this even if
-/// no watchdog was requested, because it selects the advice after a reboot timeout.
+/// Returns why GRUB's fallback entry cannot help this node, not even if an administrator selects
+/// it. The node reports this even if no watchdog was requested, because it determines the advice
+/// after a reboot timeout.
 pub(super) fn blocker_of_grub_fallback(
     target: &Target<'_>,
 ) -> anyhow::Result<Option<WatchdogBlocker>> {
@@ -59,7 +60,7 @@ pub(super) fn blocker_of_grub_fallback(
         .then_some(WatchdogBlocker::TrustedBoot))
 }
 
-/// Says in a sentence why a node gets no watchdog.
+/// Returns a sentence that says why a node gets no watchdog.
 pub(super) fn describe(blocker: WatchdogBlocker) -> String {
     format!(
         "The node has no automatic fallback: {}.",
@@ -100,7 +101,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
     let version = target.node.full_version();
     let version = version.as_deref().unwrap_or("its previous image");
     let notes = node.join(STATE_DIRECTORY);
-    // This file is only used in a message.
+    // Ignore errors, because this file is only used in a message.
     drop(
         fs::create_dir_all(&notes)
             .and_then(|()| fs::write(notes.join("previous-version"), format!("{version}\n"))),
@@ -119,7 +120,8 @@ pub(super) fn disarm(target: &Target<'_>) {
     drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
 }
 
-/// initramfs is the only Kairos stage that runs before systemd reads its units.
+/// Returns the cloud config that starts the watchdog. It uses initramfs, the only Kairos stage that
+/// runs before systemd reads its units.
 fn cloud_config(seconds: u32, arguments: &str) -> String {
     let script = SCRIPT.trim_end().replace('\n', "\n            ");
     format!(
@@ -172,7 +174,7 @@ pub(super) fn network(target: &Target<'_>) -> Network {
     }
 }
 
-/// Reports whether the watchdog has run, which it does only if the new system has booted.
+/// Returns `true` if the watchdog has run, which it does only if the new system has booted.
 pub(super) fn has_run(target: &Target<'_>) -> bool {
     !read(target, &format!("{NOTES}/boots")).is_empty()
 }

@@ -91,7 +91,8 @@ fn an_image_of_another_linux_distribution_is_rejected() {
     accepts(node(&release("ubuntu-22-lts"), &release("ubuntu")), UNKNOWN);
 }
 
-/// The images would have to be pulled again over a slow link.
+/// Otherwise the kubelet would delete the images of drained Pods, and they would have to be pulled
+/// again, possibly over a slow link.
 #[test]
 fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_rejected() {
     let full = |used: u32| {
@@ -275,7 +276,7 @@ fn a_rollback_is_not_recommended_where_it_would_be_rejected() {
     assert!(message.contains("kubectl kairos rollback"), "{message}");
 }
 
-/// With a default, a control-plane node would be treated as a worker.
+/// If the role had a default, a control-plane node could be treated as a worker.
 #[test]
 fn a_missing_role_is_an_error_and_nothing_is_written() {
     let mut node = TestNode::new();

@@ -122,7 +122,7 @@ fn a_node_needs_only_the_components_that_it_had() {
         ("k3s without etcd", &[2379, 6443, 6444, 10250, 10257, 10259]),
         ("k3s without a scheduler", &[2379, 2380, 6443, 10250, 10257]),
     ] {
-        // Another server of the node need not be back.
+        // Port 9100 belongs to another service, which need not come back.
         let node = control_plane_node(&[ports, &[9100]].concat());
         assert_eq!(upgrade(&node, ports), "", "{layout}");
         assert_eq!(verify(&node).as_deref(), Ok(UPGRADED), "{layout}");
@@ -199,7 +199,7 @@ fn a_retry_and_another_image_expect_the_same_components_until_a_rollback() {
     assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
 }
 
-/// After two bad images in a row, the previous image is the first of them.
+/// After two bad images in a row, the previous image is the first bad image.
 #[test]
 fn a_rollback_after_a_failed_upgrade_has_to_bring_the_components_back() {
     let mut node = control_plane_node(K0S);

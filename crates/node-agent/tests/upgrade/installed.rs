@@ -240,7 +240,8 @@ fn nothing_allows_a_reboot_that_would_reset_the_node() {
     assert_fails(&node.run(ALLOWED), "may reset", "Next boot: recovery");
 }
 
-/// Since kairos#4459, the stage `after-upgrade` clears the variable of which a rollback consists.
+/// A rollback consists of a GRUB variable, which the stage `after-upgrade` clears since
+/// kairos#4459.
 #[test]
 fn a_recovery_upgrade_does_not_undo_a_rollback() {
     let assessment = format!("{STATE}/boot_assessment");

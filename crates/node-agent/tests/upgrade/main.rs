@@ -231,7 +231,7 @@ fn resolv_conf_is_kept_if_it_is_a_link() {
     assert_eq!(outcome.agent, [call(&[upgrade, &ALWAYS[..4]].concat())]);
 }
 
-/// As after an upgrade by `kairos-agent upgrade --source oci:...` on the node itself.
+/// The result has to equal that of `kairos-agent upgrade --source oci:...` on the node itself.
 #[test]
 fn the_copy_of_the_image_has_the_directory_mnt_hard_links_and_capabilities() {
     for (version, attributes) in [
@@ -545,7 +545,7 @@ fn a_node_without_its_root_mounted_is_an_error() {
     }
 }
 
-/// For example in a hook that runs after the agent has renamed the images.
+/// The agent can fail after it has renamed the images, for example in a hook.
 #[test]
 fn an_agent_that_fails_after_it_has_written_the_system_is_followed_by_what_boots_next() {
     const ACTIVE: &str = "host/run/initramfs/cos-state/cOS/active.img";

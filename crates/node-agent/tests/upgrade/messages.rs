@@ -36,7 +36,7 @@ const RELEASES: &[(&str, &str, &str, &str)] = &[
         "worker"),
 ];
 
-/// A situation, the step that meets it, and a function that brings it about.
+/// A situation, the step that runs into it, and a function that sets it up.
 type Situation = (&'static str, &'static [&'static str], fn(&TestNode));
 
 #[rustfmt::skip]

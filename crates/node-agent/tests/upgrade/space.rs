@@ -93,7 +93,8 @@ fn excluded_paths_need_no_space() {
     }
 }
 
-/// For example because the reboot timed out. The agent does not write it a second time.
+/// The image is written but not booted, for example because the reboot timed out. The agent does
+/// not write it a second time.
 #[test]
 fn an_image_that_only_has_to_be_booted_needs_no_space() {
     let node = full_node();

@@ -26,8 +26,8 @@ printf '\n' >> "$FAKE/agent"
 [ ! -d "$IMAGE_ROOT/oem" ] || echo next_entry=cos >> "$IMAGE_ROOT/oem/grubenv"
 exec sh "$FAKE/install" "$@"
 "#;
-/// What kairos-agent and the stage `after-upgrade` do to the disk. A word in the file `fault` makes
-/// it go wrong, and still succeed.
+/// A script that changes the disk as kairos-agent and the stage `after-upgrade` do. A keyword in
+/// the file `fault` makes it produce a wrong result and still exit with 0.
 const INSTALL: &str = r#"set -e
 case $* in *help* | *dir:/dev/null/none*) exit ;; esac
 state=$HOST_DIR/run/initramfs/cos-state
@@ -57,7 +57,7 @@ write_system "$state/cOS/active.img"
 [ "$fault" = old-kairos ] || : > "$state/grub_boot_assessment"
 [ "$fault" = unarmed ] || echo enable_boot_assessment=yes > "$state/boot_assessment"
 "#;
-/// Ends a fake agent that is to install the image.
+/// The last line of a fake agent that should install the image.
 pub(crate) const INSTALLS: &str = "exec sh \"$FAKE/install\" \"$@\"\n";
 /// The state partition of the node.
 pub(crate) const STATE: &str = "host/run/initramfs/cos-state";

@@ -8,11 +8,11 @@ use crate::state::workload::SLOW_START;
 use crate::time::Seconds;
 use crate::world::World;
 
-/// Time that a Job or a CI runner works.
+/// How long a Job or a CI runner runs.
 const WORK_DURATION: Seconds = 150;
-/// Time after which a container that does not work exits.
+/// Time after which a broken container exits.
 const CRASH_AFTER: Seconds = 3;
-/// Its exit code.
+/// The exit code of a broken container.
 pub(super) const CRASHED: i32 = 1;
 
 impl World {
@@ -26,7 +26,7 @@ impl World {
         })
     }
 
-    /// Reports whether the volume of a replica works on this node.
+    /// Returns `true` if the volume of a replica works on this node.
     pub(crate) fn can_mount(&self, replica: Replica, node: &str) -> bool {
         let app = &self.apps.all[replica.app];
         let is_attached = |volume| {
@@ -41,7 +41,7 @@ impl World {
                     && self.has_volume_engine(node))
     }
 
-    /// Probes a container that has been running since this time.
+    /// Probes a container that has been running since the time `since`.
     pub(crate) fn probe_replica(&self, replica: Replica, pod: &PodState, since: Seconds) -> Probe {
         let app = &self.apps.all[replica.app];
         if !self.can_mount(replica, &pod.node) || self.is_being_demoted(replica) {
@@ -55,7 +55,7 @@ impl World {
         let duration = match app.startup {
             _ if self.harm_on(replica, &pod.node).is_some() => return broken,
             Startup::Never => return broken,
-            // The first Pods have started long before the scenario.
+            // The initial Pods started long before the scenario, so they need no startup time.
             _ if since == 0 || pod.is_ready => return Probe::Ready,
             Startup::Fast => 0,
             Startup::Slow => SLOW_START,
@@ -68,7 +68,8 @@ impl World {
         }
     }
 
-    /// Returns since when a container that runs since this time has had the database that it needs.
+    /// Returns when a container that has been running since `since` could begin its startup. A
+    /// client has to wait for its database, and gets `None` while the database is down.
     pub(crate) fn start_of(&self, replica: Replica, since: Seconds) -> Option<Seconds> {
         match self.database_of(replica.app) {
             Some(database) => Some(self.apps.scales[database].serving_since?.max(since)),
@@ -76,12 +77,12 @@ impl World {
         }
     }
 
-    /// Returns the application without which this one cannot start.
+    /// Returns the database that the application `app` needs in order to start.
     pub(crate) fn database_of(&self, app: usize) -> Option<usize> {
         (self.apps.all[app].function == Function::Client).then_some(app + 1)
     }
 
-    /// Reports whether the bad image makes the Pods of this application end `Failed`.
+    /// Returns `true` if the bad image makes the Pods of this application end `Failed`.
     pub(crate) fn has_failing_pods(&self, app: usize) -> bool {
         let app = &self.apps.all[app];
         self.apps.broken_pods == BrokenPods::Fail
@@ -90,7 +91,8 @@ impl World {
             && !app.owner.runs_to_completion()
     }
 
-    /// Returns the exit of a container that has done its work, or has crashed for good.
+    /// Returns the exit of a container that has completed its work, or has crashed and will not
+    /// restart.
     pub(crate) fn run_replica(&self, replica: Replica, node: &str, since: Seconds) -> Option<Exit> {
         if self.has_failing_pods(replica.app) && self.harm_on(replica, node).is_some() {
             return self

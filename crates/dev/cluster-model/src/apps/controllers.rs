@@ -11,12 +11,12 @@ use crate::store::{Kind, Object};
 use crate::time::Seconds;
 use crate::world::{Actor, World};
 
-/// The time for which a crashed Pod stays before it is replaced grows by this with each crash.
+/// A crashed Pod is replaced after a delay, which grows by this much with each crash.
 const BACKOFF: Seconds = 10;
 const MAX_BACKOFF: Seconds = 60;
 
 impl World {
-    /// Changes applications when the first node has booted a new image.
+    /// Applies the [`Change`] of each application, once the first node has booted a new image.
     pub(super) fn apply_changes(&mut self) {
         for machine in self.machines.values() {
             let image = &machine.booted.image;
@@ -108,7 +108,7 @@ impl World {
         let old_total: usize = old.iter().sum();
         *new = replicas.min((replicas + replicas.div_ceil(4)).saturating_sub(old_total));
         let mut spare = (old_total + available(old.len())).saturating_sub(minimum);
-        // Pods that are not available go first.
+        // Unavailable Pods are scaled down first.
         for keeps_available in [true, false] {
             for (revision, count) in old.iter_mut().enumerate() {
                 let kept = if keeps_available {
@@ -123,7 +123,8 @@ impl World {
         }
     }
 
-    /// Keeps a number of interchangeable Pods. Finished ones stay in the API.
+    /// Creates or deletes interchangeable Pods until `replicas` are active. Finished Pods stay in
+    /// the API.
     fn scale_pods(&mut self, app: usize, revision: usize, replicas: usize, members: &[Member]) {
         let mut active: Vec<&Member> = members
             .iter()
@@ -146,7 +147,7 @@ impl World {
         }
     }
 
-    /// Keeps one Pod for each ordinal. The next one is created only when the previous one is gone.
+    /// Keeps one Pod for each ordinal. A replacement is created only when the previous Pod is gone.
     fn replace_ordinals(&mut self, app: usize, members: &[Member]) {
         let owner = self.apps.all[app].owner;
         for (ordinal, node) in self.apps.all[app].nodes.clone().into_iter().enumerate() {

@@ -7,7 +7,7 @@ use crate::store::Kind;
 use crate::world::{Actor, World};
 
 impl App {
-    /// Returns the health check on its owner, if the upgrade has one.
+    /// Returns the health check on the application's owner, if the upgrade has one.
     pub(crate) fn health_check(&self) -> Option<Value> {
         let (api_version, kind, expression) = match self.owner {
             _ if !self.is_checked => return None,

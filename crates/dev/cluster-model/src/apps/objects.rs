@@ -42,7 +42,7 @@ fn template(app: &App, ordinal: usize, revision: usize) -> Value {
     }
     match app.placement {
         Placement::Anywhere => {}
-        // The `nodeName` in each Pod is all that binds it.
+        // These Pods are bound only by their `nodeName`.
         Placement::OneNode if matches!(app.owner, Owner::NodeProcess(_)) => {}
         Placement::OneNode => spec["nodeSelector"] = json!({HOSTNAME: app.nodes[0]}),
         Placement::OnePerNode => {
@@ -115,7 +115,7 @@ fn pvc_spec() -> Value {
     json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
 }
 
-/// Returns the volumes of an application, and their claims.
+/// Returns the PersistentVolumes and PVCs of an application.
 pub(super) fn volumes(app: &App) -> Vec<(Kind, Value)> {
     let mut objects = Vec::new();
     for ordinal in 0..app.ordinals() {

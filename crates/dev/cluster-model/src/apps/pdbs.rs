@@ -8,7 +8,6 @@ use crate::state::app::{Pdb, PdbLimit, UnhealthyPods};
 use crate::store::{Kind, Object};
 use crate::world::World;
 
-/// The status of a PDB.
 pub(crate) struct PdbStatus {
     pub(crate) members: Vec<Member>,
     expected: usize,
@@ -28,7 +27,8 @@ impl World {
         }
     }
 
-    /// Replaces all PDBs by those of the operators and those of the users.
+    /// Replaces all PDBs with `pdbs`, which the operators manage, and the PDBs that users have
+    /// written.
     pub(super) fn set_pdbs(&mut self, mut pdbs: Vec<Pdb>) {
         for (index, app) in self.apps.all.iter().enumerate() {
             pdbs.extend(app.pdb.map(|limit| self.pdb_for_app(index, limit)));
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Decides as the Eviction API does.
+    /// Returns `true` if the Eviction API would evict this Pod of an application.
     pub(crate) fn pdbs_allow_eviction_of_replica(&self, pod: &Object) -> bool {
         let Some(replica) = self.pods[pod.name()].replica else {
             return true;

@@ -12,8 +12,8 @@ use crate::store::{Kind, Object};
 use crate::world::{Actor, World};
 
 impl World {
-    /// Binds each pending Pod to the node with the fewest Pods of its application. Ties go to the
-    /// first one, counted from the application's home.
+    /// Binds each pending Pod to the node with the fewest Pods of its application. A tie goes to
+    /// the first node by name, starting from the application's [`World::home`] and wrapping around.
     pub(super) fn schedule_members(&mut self, app: usize) {
         for member in self
             .members(app)
@@ -79,7 +79,7 @@ impl World {
             .filter_map(|pod| pod.replica)
     }
 
-    /// Returns why a Pod does not fit a node, in the scheduler's words.
+    /// Returns the scheduler's reason why a Pod does not fit on a node.
     fn rejection(&self, member: &Member, node: &Object) -> Option<&'static str> {
         let name = node.name();
         let replica = member.replica;
@@ -110,7 +110,8 @@ impl World {
         })
     }
 
-    /// Detaches each volume that no Pod on its node uses, and attaches it where one waits for it.
+    /// Detaches each volume that no Pod on its node uses, and attaches it to the node of a Pod that
+    /// needs it.
     pub(super) fn attach_volumes(&mut self) {
         let users: Vec<(String, String)> = (0..self.apps.all.len())
             .filter(|&app| self.apps.all[app].storage == Some(Storage::Attached))

@@ -23,7 +23,7 @@ pub(super) const CLUSTER: CustomKind = ("postgresql.cnpg.io/v1", "Cluster");
 const SWITCHOVER: Seconds = 8;
 
 impl World {
-    /// Reports whether this is the old primary of a switchover that has not ended.
+    /// Returns `true` if the replica is the old primary of a switchover that is in progress.
     pub(crate) fn is_being_demoted(&self, replica: Replica) -> bool {
         self.apps.scales[replica.app]
             .demoted

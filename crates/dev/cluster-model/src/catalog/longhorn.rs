@@ -85,7 +85,8 @@ impl World {
             .collect()
     }
 
-    /// Reports whether this node can use an attached volume, as far as Longhorn is concerned.
+    /// Returns `false` if the node has a Longhorn instance manager that is not serving, so that the
+    /// node cannot use attached volumes.
     pub(crate) fn has_volume_engine(&self, node: &str) -> bool {
         self.apps_with(Function::InstanceManager)
             .into_iter()

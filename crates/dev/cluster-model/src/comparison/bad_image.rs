@@ -1,5 +1,5 @@
-//! The second promise: a bad image stops early, the status blames the nodes that it has broken, and
-//! its damage does not keep the fix away.
+//! Checks an upgrade to a bad image: the upgrade stops early, the status shows the broken nodes as
+//! failed, and the damage does not block the upgrade to a fixed image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,20 +19,20 @@ use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::{Actor, World};
 
-/// The age up to which the controller uses the result of a health check.
+/// How long the controller reuses the result of a health check.
 const HEALTH_CACHE: Seconds = 15;
-/// Time for which a Pod has to be broken before a failure, so that its node must be blamed.
+/// If a Pod has been broken for this long when the upgrade stops, its node must have failed.
 const MIN_BROKEN_TIME: Seconds = 15;
-/// The most nodes that fail at once for their Pods.
+/// The controller fails at most this many nodes at once because of broken Pods.
 const MAX_FAILED_AT_ONCE: usize = 3;
 
-/// How plainly the API shows what a bad image does. The figures are reported for each kind.
+/// How the damage of a bad image appears in the API. Results are counted separately for each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DefectKind {
     /// The node fails by itself, or a Pod stays unready.
     #[default]
     Ordinary,
-    /// Pods get no node, as in a full cluster.
+    /// Pods stay unschedulable, as they would in a full cluster.
     LostDevice,
     /// Pods end `Failed`, and are replaced.
     FailedPods,
@@ -43,11 +43,11 @@ pub enum DefectKind {
 pub struct BadImage {
     /// What the image does.
     pub kind: DefectKind,
-    /// The number of nodes that have booted it.
+    /// The number of nodes that have booted the image.
     pub booted: usize,
     /// The nodes that the status shows as failed.
     pub failed: Vec<String>,
-    /// With one node at a time, another node has booted it after the first damage.
+    /// Another node has booted the image after the first damage, although the concurrency is 1.
     pub has_spread: bool,
     /// The upgrade has ended `Completed` with a broken workload.
     pub has_completed_broken: bool,
@@ -58,13 +58,14 @@ pub struct BadImage {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     BadImage,
-    /// The remedy for a lost device.
+    /// The fix is installed only on the nodes that run the bad image. This is the remedy for a lost
+    /// device.
     FixOfUpgradedNodes,
     Fix,
 }
 
-/// Upgrades to the bad image, and then to its fix. That is expected to get through if `is_passable`
-/// says that a good image does.
+/// Upgrades to the bad image, and then to its fix. The fix is tried, and has to complete, only if
+/// an upgrade with a good image completes in this cluster.
 pub(super) fn run(
     cluster: &Cluster,
     good_image_completes: bool,
@@ -174,14 +175,14 @@ struct Spread {
     /// The number of evictions that have been checked.
     evictions: usize,
     last_failure: Option<Seconds>,
-    /// The damage at the previous tick. That is what the controller could see when it did what the
-    /// current tick shows.
+    /// The damage at the previous tick. The actions in the current tick are checked against it,
+    /// because the controller could not see anything newer.
     damage: Damage,
     has_had_damage: bool,
-    /// The applications that had a PDB which requires Pods before the upgrade.
+    /// The applications whose PDB required at least one healthy Pod before the upgrade.
     protected: BTreeSet<usize>,
-    /// The applications that were short because of their user's rollout when a node was claimed,
-    /// and have been since. To later nodes, their Pods were unready before the drain.
+    /// The applications that their user's rollout had degraded when a node was claimed, and that
+    /// have not recovered since. For later nodes, their Pods were unready before the drain.
     degraded_by_rollout: BTreeSet<usize>,
 }
 
@@ -232,7 +233,7 @@ impl Spread {
         if let (Some(node), Some(since)) = (new.first(), self.damage.since) {
             for &app in &current.apps {
                 let grace = match cluster.concurrency {
-                    // Other slots stay open until the node that has lost the workload fails.
+                    // Further nodes may start until the node that has lost the workload fails.
                     Some(_) => cluster.timeouts.total(),
                     None if world.apps.all[app].is_checked => HEALTH_CACHE,
                     None => 0,
@@ -258,7 +259,8 @@ impl Spread {
         self.claimed.extend(new);
     }
 
-    /// Checks that the last serving replica stays while another is broken on an upgraded node.
+    /// Checks that the last serving replica is not evicted while another replica is broken on an
+    /// upgraded node.
     fn check_evictions(&mut self, world: &mut World) {
         while let Some(eviction) = world.apps.evictions.get(self.evictions).cloned() {
             self.evictions += 1;
@@ -276,8 +278,8 @@ impl Spread {
         }
     }
 
-    /// Checks that no node is written while a workload that its drain has evicted is broken on an
-    /// upgraded node.
+    /// Checks that the image is not written to a node while a workload that was evicted from the
+    /// node is broken on an upgraded node.
     fn check_writes(&mut self, world: &mut World) {
         let Some(node) = world
             .history
@@ -296,7 +298,9 @@ impl Spread {
             .filter(|eviction| eviction.node == node)
             .map(|eviction| eviction.app)
             .collect();
-        // A wait would prolong an outage, and the replacements may need what is down.
+        // If an application without a PDB is down and has an unscheduled Pod, the upgrade need not
+        // wait. Waiting would prolong the outage, and the replacements may depend on that
+        // application.
         let is_exempt = !self.damage.down_without_node.is_subset(&self.protected);
         for app in evicted {
             if !is_exempt && let Some(host) = self.damage.host_of(app) {
@@ -319,8 +323,8 @@ impl Spread {
         }
     }
 
-    /// Checks that an upgrade that has stopped blames the nodes with broken Pods, and no node that
-    /// is unchanged.
+    /// Checks, after the upgrade has stopped, that the nodes with broken Pods have failed, and that
+    /// no node has failed that was not rebooted.
     fn check_failed_nodes(
         &mut self,
         world: &mut World,
@@ -339,7 +343,8 @@ impl Spread {
                 self.report_unless_checked(world, "G9 bad-image-not-blamed", *app, &event);
             }
         }
-        // A drain may also time out as with a good image, behind a failed node, or for a device.
+        // A drain may still time out if it also does with a good image, if an upgraded node has
+        // failed, or if Pods lack their device.
         let may_be_blocked = !good_image_completes
             || failed.keys().any(|node| world.machines[node].boot > 1)
             || self.result.kind == DefectKind::LostDevice;
@@ -357,7 +362,7 @@ impl Spread {
         }
     }
 
-    /// Returns the limit that hides the damage of this application from the operator, if one does.
+    /// Returns the known limit that hides the damage of this application from the operator, if any.
     fn limit(&self, world: &World, index: usize) -> Option<KnownLimit> {
         let app = &world.apps.all[index];
         if app.function == Function::Addon {
@@ -383,7 +388,8 @@ impl Spread {
         world.report(self.limit(world, app), class, &explanation);
     }
 
-    /// A health check, as a remedy, holds back only nodes that have not started, and fails none.
+    /// Reports a violation unless the application has a health check. That remedy only keeps
+    /// further nodes from starting, and does not fail any node.
     fn report_unless_checked(&self, world: &mut World, class: &str, app: usize, event: &str) {
         if !world.apps.all[app].is_checked {
             self.report(world, class, app, event);
@@ -397,7 +403,7 @@ impl World {
             Fix::NewerImage => json!({"image": Operation::Upgrade.newer_image()}),
             Fix::PreviousImage => json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}),
         };
-        // The checks of a remedy would hold the fix too, because no node has failed.
+        // No node has failed, so the health checks of a remedy would block the fix too.
         if self.apps.all.iter().any(|app| app.is_checked) {
             spec["healthChecks"] = json!(null);
         }

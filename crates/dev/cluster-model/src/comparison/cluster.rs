@@ -1,4 +1,4 @@
-//! The description of a cluster, and the world that it stands for.
+//! The description of a generated cluster, and the [`World`] that is built from it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,10 +18,12 @@ use crate::world::{Actor, World};
 
 /// Time in which storage recovers, unless the cluster says otherwise.
 const STORAGE_RECOVERY: Seconds = 30;
-/// Time from the boot of the first server until a late addon rolls out. Its soak is over by then.
+/// Time from the boot of the first control-plane node until a late addon rolls out. The node's soak
+/// is over by then.
 const ADDON_DELAY: Seconds = 60;
 
-/// Nodes, what runs on them, and how they are upgraded. Its text is one line of JSON.
+/// Nodes, what runs on them, and how they are upgraded. It is printed and parsed as one line of
+/// JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
@@ -52,13 +54,13 @@ pub struct Cluster {
     pub(super) storage_recovery: Option<Seconds>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) timeouts: Timeouts,
-    /// Hits the upgrade to each image once.
+    /// A fault that occurs once in each upgrade.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) fault: Option<RequestFault>,
     /// The limits whose remedies the administrator applies.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) remedies: Vec<KnownLimit>,
-    /// Whether a good image has to get through even if `kubectl drain` does not.
+    /// Whether the upgrade with a good image has to complete even if `kubectl drain` does not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) must_complete: bool,
     pub(super) entries: Vec<Entry>,
@@ -92,7 +94,8 @@ impl Timeouts {
     }
 }
 
-/// Enough where nothing takes minutes to start. The operator's defaults would cost more polling.
+/// These timeouts suffice unless something takes minutes to start. The operator's longer defaults
+/// would slow the test down with polling.
 impl Default for Timeouts {
     fn default() -> Self {
         Self {
@@ -115,17 +118,18 @@ pub(super) enum Fix {
 pub(super) enum Defect {
     DoesNotBoot,
     FailsVerification,
-    /// It lacks a tool or a kernel module for network volumes.
+    /// The image lacks a tool or a kernel module for network volumes.
     BreaksVolumes,
-    /// The applications of the first entry crash on it.
+    /// The applications of the first entry crash on the image.
     BreaksFirstEntry,
-    /// It lacks a device without which those are not scheduled.
+    /// The image lacks a device that the applications of the first entry need to be scheduled.
     LosesDevice,
-    /// Its version of CoreDNS does not start.
+    /// The image's version of CoreDNS does not start.
     BreaksAddon,
-    /// The same, and it rolls out only after the soak of the first server.
+    /// Like `BreaksAddon`, but CoreDNS rolls out only after the soak of the first control-plane
+    /// node.
     BreaksLateAddon,
-    /// Longhorn's instance managers crash on it, and its DaemonSet does not.
+    /// Longhorn's instance managers crash on the image, but Longhorn's DaemonSet does not.
     BreaksInstanceManagers,
 }
 
@@ -175,7 +179,7 @@ impl Cluster {
             setting,
         );
         let mut world = World::without_workloads(&scenario);
-        // The comparison creates the upgrade, and judges its failures.
+        // The comparison creates the upgrade and checks its failures, so the script does neither.
         world.script.has_main = true;
         world.script.may_fail_a_node = true;
         world.apps.shutdown = self.shutdown;
@@ -215,7 +219,7 @@ impl Cluster {
         world
     }
 
-    /// Returns its Nodes and what its users have applied, for a real API server.
+    /// Returns the Nodes and the objects that users have applied, for a real API server.
     pub fn manifests(&self) -> Vec<Value> {
         let mut world = self.world(None);
         world.tick();
@@ -247,7 +251,7 @@ impl Cluster {
 }
 
 impl World {
-    /// Plays `kubectl cordon` or `kubectl uncordon`.
+    /// Simulates `kubectl cordon` or `kubectl uncordon`.
     pub(super) fn set_cordon(&mut self, node: &str, unschedulable: bool) {
         let patch = json!({"spec": {"unschedulable": unschedulable}});
         self.log(format!("* the administrator patches {node}: {patch}"));

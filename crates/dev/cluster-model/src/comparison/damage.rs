@@ -1,4 +1,4 @@
-//! What a bad image has broken, by the model's own facts.
+//! What a bad image has really broken, whatever the API shows.
 
 use crate::apps::Member;
 use crate::scenario::NEW_IMAGE;
@@ -6,7 +6,8 @@ use crate::state::app::Harm;
 use crate::world::World;
 
 impl World {
-    /// Returns the Pods that the bad image keeps from working, if their application is short.
+    /// Returns the Pods that the bad image has broken, unless their application has all its
+    /// replicas anyway.
     pub(super) fn broken_members(&self, app: usize) -> Vec<Member> {
         if self.apps.all[app].harm.is_none() || !self.has_missing_pods(app) {
             return Vec::new();
@@ -34,7 +35,7 @@ impl World {
             .is_some_and(|machine| machine.booted.image == NEW_IMAGE)
     }
 
-    /// Reports whether an application has no serving Pod, and a Pod without a node.
+    /// Returns `true` if an application has no serving Pod, and a Pod without a node.
     pub(super) fn is_down_without_node(&self, app: usize) -> bool {
         self.apps.scales[app].serving_since.is_none()
             && self.has_missing_pods(app)
@@ -44,7 +45,8 @@ impl World {
                 .any(|member| member.node().is_empty())
     }
 
-    /// Reports whether a rollout has left no serving Pod, before the image has harmed any.
+    /// Returns `true` if the user's rollout has left the application without a serving Pod, one of
+    /// the new Pods is on `node`, and the image has not broken any Pod.
     pub(super) fn is_down_for_rollout(&self, app: usize, node: &str) -> bool {
         let members = self.members(app);
         self.serving_replicas(app) == 0
@@ -54,8 +56,8 @@ impl World {
                 .any(|member| member.replica.revision > 0 && member.node() == node)
     }
 
-    /// Reports whether no upgraded node had a Pod of this application before its user rolled it
-    /// out. The API does not tell such a Pod from one with a bad template.
+    /// Returns `true` if the application's broken Pods are on upgraded nodes only because its user
+    /// rolled it out. In the API, such a Pod looks like one with a bad template.
     pub(super) fn is_only_rolled_onto_bad_nodes(&self, app: usize) -> bool {
         !self.apps.all[app]
             .nodes

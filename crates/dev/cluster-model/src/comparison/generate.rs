@@ -1,4 +1,4 @@
-//! Chooses a cluster by a seed. A value that is listed several times is that much more likely.
+//! Generates a cluster from a seed. A value that is listed several times is that much more likely.
 
 use fastrand::Rng;
 

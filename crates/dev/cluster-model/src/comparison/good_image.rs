@@ -1,4 +1,4 @@
-//! The first promise: an upgrade with a good image is never worse than `kubectl drain`.
+//! Checks that an upgrade with a good image is never worse than `kubectl drain`.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(super) fn run(
     controllers: Controllers,
 ) -> Arc<Mutex<World>> {
     let is_comparable = reference.verdict == Verdict::Completed;
-    // No PDB can be kept on one node, so there the upgrade does not wait for any.
+    // No PDB can be honored in a single-node cluster, so there the upgrade must complete anyway.
     let is_promised = is_comparable || cluster.must_complete || cluster.nodes().len() == 1;
     let mut long_wait = None;
     run_until(cluster.world(None), controllers, &mut |world| {
@@ -57,8 +57,8 @@ pub(super) fn run(
 }
 
 impl World {
-    /// Describes a node that has waited as long as it may for a workload: since its claim without
-    /// a command, or since its boot without a release.
+    /// Describes a node that has waited for the whole workload timeout: either from its claim until
+    /// its command, or from its boot until its release.
     fn expired_wait(&self, cluster: &Cluster) -> Option<String> {
         self.store.list(Kind::Node).iter().find_map(|node| {
             let name = node.name();
@@ -76,8 +76,8 @@ impl World {
         })
     }
 
-    /// Reports whether something that takes minutes is starting, or has just started. Several such
-    /// starts in a row may add up to more than a timeout, although none has passed.
+    /// Returns `true` if something that takes minutes is starting, or has just started. Several
+    /// such starts in a row may add up to more than a timeout, although none has passed.
     fn has_slow_start(&self, cluster: &Cluster) -> bool {
         self.pods
             .values()

@@ -5,13 +5,14 @@ use strum::VariantArray;
 
 use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
 
-/// A case in which `docs/guarantees.md` promises less. It counts only if its remedy works.
+/// A case in which `docs/guarantees.md` promises less. It excuses a violation only if its remedy
+/// works.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub(super) enum KnownLimit {
-    /// A broken addon rolls out after the soak of the first server.
+    /// A broken addon rolls out after the soak of the first control-plane node.
     BrokenAddon,
     /// The image breaks every replica of a webhook that has to admit the Pods of the fix.
     BrokenWebhook,
@@ -19,9 +20,10 @@ pub(super) enum KnownLimit {
     ConcurrentRollout,
     /// All replicas of an application share a node with the pinned database that they need.
     CrowdedClients,
-    /// A node has two of three local Postgres instances, whose PDBs never spare two.
+    /// A node has two of three Postgres instances with local volumes, and their PDBs never allow
+    /// two disruptions.
     CrowdedPostgres,
-    /// The broken Pods end `Failed`, like those that have done their work badly.
+    /// The broken Pods end `Failed`, like Pods whose work has failed for another reason.
     FailedPods,
     /// A drain cannot tell a lost device from a full cluster, so no node is marked for repair.
     LostDevice,
@@ -29,7 +31,8 @@ pub(super) enum KnownLimit {
     SingleReplica,
     /// The Pods of an ordered StatefulSet together need longer than the timeout.
     SlowStatefulSet,
-    /// The user's PDB keeps a broken Pod on its node, and Longhorn's stays closed for its volume.
+    /// The user's PDB keeps a broken Pod on its node, so its volume stays attached and Longhorn's
+    /// PDB blocks the drain.
     UnhealthyPodBudget,
 }
 

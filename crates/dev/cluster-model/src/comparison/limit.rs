@@ -1,4 +1,4 @@
-//! Finds the documented limit that explains a broken promise.
+//! Finds the documented limit that explains a violation.
 
 use super::cluster::Cluster;
 use super::known_limit::KnownLimit;
@@ -17,7 +17,7 @@ impl Cluster {
 }
 
 impl World {
-    /// Reports a broken promise: as the limit that explains it, or else as a violation.
+    /// Reports a violation: as the known limit that explains it, or else under `class`.
     pub(super) fn report(&mut self, limit: Option<KnownLimit>, class: &str, explanation: &str) {
         self.violate(
             limit.map_or_else(|| class.to_owned(), KnownLimit::class),
@@ -55,7 +55,8 @@ impl World {
         }
     }
 
-    /// Reports whether a drain has met all of several replicas on the only node of their database.
+    /// Returns `true` if a drain has found all of several serving replicas on the node to which
+    /// their database is pinned.
     fn was_crowded_with_database(&self, app: usize) -> bool {
         let pin = self
             .database_of(app)
@@ -74,7 +75,7 @@ impl World {
             .is_some_and(|reason| reason == "DrainTimedOut")
     }
 
-    /// Returns the limit that may have kept the fix away.
+    /// Returns the limit that may have blocked the upgrade to the fixed image.
     pub(super) fn limit_of_fix(&self, cluster: &Cluster) -> Option<KnownLimit> {
         (0..self.apps.all.len())
             .find_map(|app| self.limit_of_repair(app, cluster))
@@ -101,7 +102,7 @@ impl World {
         if broken.is_empty() {
             None
         } else if self.has_failing_pods(index) {
-            // No node has failed for them, so a health check holds the fix too.
+            // No node has failed because of these Pods, so a health check blocks the fix too.
             self.failed_nodes()
                 .is_empty()
                 .then_some(KnownLimit::FailedPods)

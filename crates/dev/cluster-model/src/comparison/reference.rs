@@ -15,7 +15,7 @@ use crate::world::{Actor, World};
 
 /// Interval at which kubectl repeats an eviction that a PDB has denied.
 const RETRY: Seconds = 5;
-/// Longer than any wait that ends.
+/// Longer than any wait that eventually succeeds.
 const MAX_WAIT: Seconds = 900;
 
 /// How far the reference gets.
@@ -56,7 +56,7 @@ pub(super) fn run(cluster: &Cluster) -> Reference {
 }
 
 impl World {
-    /// Lets time pass. Returns false if the condition does not come true.
+    /// Advances the time until `holds` returns `true`. Returns `false` on a timeout.
     fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
         (0..MAX_WAIT).any(|_| {
             self.tick();

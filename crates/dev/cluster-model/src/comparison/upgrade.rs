@@ -69,7 +69,7 @@ fn manifest(cluster: &Cluster, apps: &[App]) -> Value {
 }
 
 impl World {
-    /// Creates the upgrade when its time has come, and makes sure that it meets its fault.
+    /// Creates the upgrade when it is due, and makes sure that the cluster's request fault occurs.
     pub(super) fn request_upgrade(&mut self, cluster: &Cluster) {
         if self.now == FIRST_OPERATION {
             assert!(
@@ -79,7 +79,8 @@ impl World {
             self.create_operation(Kind::NodeOpUpgrade, manifest(cluster, &self.apps.all));
             self.request_fault = cluster.fault;
         }
-        // An upgrade that is about to stop would never get to that write.
+        // An upgrade that is about to time out would never reach the chosen write, so the fault
+        // hits the next request instead.
         if let Some(fault) = &mut self.request_fault
             && self.now
                 > self

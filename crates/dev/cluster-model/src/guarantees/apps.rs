@@ -8,7 +8,8 @@ use crate::store::Object;
 use crate::world::World;
 
 impl World {
-    /// Reports whether an application that should keep running has fewer Pods than it asks for.
+    /// Returns `true` if an application that should keep running has fewer serving Pods than
+    /// replicas.
     pub(crate) fn has_missing_pods(&self, index: usize) -> bool {
         let app = &self.apps.all[index];
         !app.owner.runs_to_completion()

@@ -52,7 +52,7 @@ impl World {
         self.check_evictable(pod);
     }
 
-    /// Reports whether this is an upgrade, and the machine runs its image and will boot it next.
+    /// Returns `true` if this is an upgrade, and the machine runs its image and will boot it next.
     pub(super) fn is_up_to_date(&self, operation: &str, node: &str) -> bool {
         let image = self.history.upgrade_image(operation);
         image.is_some_and(|image| self.machines[node].is_up_to_date(&image))
@@ -60,7 +60,8 @@ impl World {
 
     fn check_needed(&mut self, operation: &str, node: &str, verb: &str) {
         let work = &self.history.operations[operation].work[node];
-        // An upgrade that restores the running image over another one still boots what it wrote.
+        // If a reverted upgrade has written the running image over a newer one, the node looks up
+        // to date but still needs its reboot.
         let is_restored = !work.was_up_to_date && work.boot == self.machines[node].boot;
         if self.is_up_to_date(operation, node) && !is_restored {
             let explanation = format!("{node} is {verb}, although it runs the target image");

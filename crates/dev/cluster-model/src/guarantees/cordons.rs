@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Reports whether a Node still has a claim or a cordon of the operator.
+    /// Returns `true` if a Node still has a claim or a cordon of the operator.
     pub(super) fn has_leftovers(&self, node: &Object) -> bool {
         let cordon = self.history.nodes[node.name()].cordon;
         claimant(node).is_some() || matches!(cordon, Some(Cordon::Operator | Cordon::MarksFailure))

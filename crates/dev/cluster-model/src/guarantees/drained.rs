@@ -13,7 +13,7 @@ use crate::store::{Kind, Object, text};
 use crate::workloads::{shows_ready, tolerates_cordon};
 use crate::world::World;
 
-/// Reports whether the drain options forbid evicting the Pod.
+/// Returns `true` if the drain options forbid evicting the Pod.
 fn is_protected(pod: &Object, options: &DrainOptions) -> bool {
     let has_empty_dir = pod["spec"]["volumes"][0]["emptyDir"].is_object();
     pod.owner().is_null() && !options.force || has_empty_dir && !options.delete_empty_dir_data
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// Reports whether a node takes Pods now, or will after an operation or a short outage.
+    /// Returns `true` if a node takes Pods now, or will after an operation or a short outage.
     fn takes_pods(&self, node: &Object) -> bool {
         let since = self.history.nodes[node.name()].not_ready_since;
         let is_up = since.is_none_or(|since| !self.is_due(since + SHORT_OUTAGE));
@@ -69,7 +69,8 @@ impl World {
         if is_requested {
             return Some(serde_json::from_value(request.spec()["drainOptions"].clone()).unwrap());
         }
-        // An edit of this very moment may have come between the last check and the action.
+        // If an edit has enabled the drain in this very second, it may have come between the
+        // controller's last check and its action. No drain is expected then.
         record
             .spec
             .drain_options
@@ -92,7 +93,8 @@ impl World {
                 format!("{node} is schedulable"),
             );
         }
-        // The controller compares the creation of a Pod with its own time of the claim.
+        // The controller compares a Pod's creation time with the time of the claim by its own
+        // clock, so allow for that clock's error.
         let lag = self
             .scenario
             .setting
@@ -144,7 +146,7 @@ impl World {
             .iter()
             .filter(|pod| is_running(pod))
             .partition(|pod| status.contains(*pod));
-        // A long list ends with the number of the rest.
+        // The status truncates a long list, and ends it with the number of remaining Pods.
         let is_counted =
             !named.is_empty() && status.contains(&format!("and {} more", unnamed.len()));
         if let Some(pod) = unnamed.first()

@@ -56,8 +56,8 @@ pub(super) fn slots(spec: &Value, nodes: usize) -> Option<usize> {
 }
 
 impl World {
-    /// Reports whether the failures so far forbid starting another node.
-    /// `counts` says whether a worker counts that has failed as not Ready before its command.
+    /// Returns `true` if the failures so far forbid starting another node. A worker that has failed
+    /// with `NodeNotReady` before its command is a failure only if `counts` returns `true`.
     fn has_too_many_failures(&self, record: &OperationRecord, counts: fn(&Work) -> bool) -> bool {
         let is_worker = |node: &str| self.machines[node].role == Role::Worker;
         let mut workers = 0;
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Checks the status write that gives a node its slot. The write names the resource version
-    /// that the controller has read, so no edit can have escaped it.
+    /// that the controller has read, so the controller has seen every edit.
     pub(super) fn check_start(&mut self, operation: &str, node: &str) {
         let record = self.history.operations[operation].clone();
         let running = entries(&record.object)
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// Reports whether only the first of these nodes has the cordon of a failure.
+    /// Returns `true` if `node` is cordoned because of a failure, and `other` is not.
     fn is_repaired_first(&self, node: &str, other: &str) -> bool {
         let has_failed = |name: &str| self.history.nodes[name].cordon == Some(Cordon::MarksFailure);
         has_failed(node) && !has_failed(other)
@@ -201,7 +201,9 @@ impl World {
         }
         let rival = self.history.operations.iter().find(|(uid, other)| {
             let since = other.work.get(node).and_then(|work| work.started_at);
-            // A plain command is checked from the cache, and so is the claim that precedes a drain.
+            // A plain command looks for other operations only in the cache, and so does a claim
+            // when it looks for plain commands. In these cases, the controller gets time to notice
+            // the other operation.
             let is_live = record.disrupts && (other.disrupts || action != Action::Claim);
             *uid != operation
                 && (record.disrupts || other.disrupts)
@@ -226,9 +228,10 @@ impl World {
         let request = self.history.request(operation);
         let has_stopped =
             request.is_upgrade() && self.exceeds_failure_limit(request, request.spec());
-        // A restored operation has had its run.
+        // A restored operation has run before, so it may leave out nodes.
         let is_restored = record.object.label(RESTORED).is_some();
-        // Only a worker that was down when its turn came is sure to be exempt.
+        // A worker is certain to be exempt from the failure limit only if it was down before it
+        // started.
         let is_over_limit = self.has_too_many_failures(record, |work| work.started_at.is_some());
         if is_replaced
             || has_stopped

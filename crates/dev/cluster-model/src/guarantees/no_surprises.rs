@@ -65,8 +65,8 @@ impl World {
         }
     }
 
-    /// Checks at the end that a Node shows an image that a deleted upgrade has left as its next
-    /// boot.
+    /// Checks at the end that, if a deleted upgrade has left a node set to boot a new image, an
+    /// annotation on the Node says so.
     pub(super) fn check_pending_images(&mut self) {
         let hidden = self
             .history

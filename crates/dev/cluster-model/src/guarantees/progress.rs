@@ -18,7 +18,7 @@ const MAX_DURATION: Seconds = 4000;
 const MAX_SILENCE: Seconds = 120;
 /// Longer than any wait of an undisturbed operation, and shorter than its timeouts for workloads.
 const MAX_IDLE: Seconds = 120;
-/// Time that the controller gets to remove what nobody owns.
+/// Time that the controller gets to remove leftover claims and cordons.
 const CLEANUP: Seconds = 100;
 /// More requests than this in one simulated second are a busy loop.
 const MAX_REQUESTS: u32 = 2000;
@@ -32,7 +32,7 @@ fn is_settled(operation: &Object) -> bool {
 }
 
 impl World {
-    /// Counts a request. Returns false if the controller loops without waiting.
+    /// Counts a request. Returns `false` if the controller is in a busy loop.
     pub(crate) fn count_request(&mut self) -> bool {
         let (second, count) = &mut self.history.calls;
         *count = if *second == self.now { *count + 1 } else { 1 };
@@ -47,14 +47,14 @@ impl World {
         is_within_limit
     }
 
-    /// Reports whether the scenario has ended, and makes the final checks if so.
+    /// Returns `true` if the scenario has ended. In that case, also runs the final checks.
     pub(crate) fn is_over(&mut self) -> bool {
-        // Without a majority of the control plane, there is no API server, so that no controller
-        // can finish or clean up, and the final checks would judge what it had no chance to do.
+        // Without a majority of the control plane, there is no API server. No controller can finish
+        // or clean up, so skip the final checks.
         if !self.control_plane_majority(|machine| machine.power != Power::Dead) {
             return true;
         }
-        // These checks are too slow for every second.
+        // These checks are too slow to run in every second.
         if !self.now.is_multiple_of(5) || self.api_up_since.is_none() {
             return false;
         }
@@ -99,13 +99,13 @@ impl World {
             return self.violate("G6 deletion-stuck", format!("{name} still exists"));
         }
         let operations = self.store.list(Kind::NodeOp);
-        // Other nodes queue behind one that has a slot.
+        // Report a node that has a slot, if there is one, because the others only queue behind it.
         let culprit = operations
             .iter()
             .flat_map(entries)
             .filter_map(|(node, entry)| Some((node, entry["step"].as_str()?)))
             .min_by_key(|(_, step)| matches!(*step, "Preflight" | "Waiting"));
-        // Until the administrator lifts a quota or policy, an operation that names it may wait.
+        // While a quota or a policy denies its Pods, an operation with a message may keep waiting.
         let is_denied =
             self.has_fault(Fault::QuotaExceeded) || self.has_fault(Fault::HostPidDenied);
         let selects_nothing = self
@@ -176,8 +176,8 @@ impl World {
         }
     }
 
-    /// Reports whether a PDB of this node lacks a replica that an administrator's cordon keeps from
-    /// its only node.
+    /// Returns `true` if a PDB covers a Pod on this node and also a pending Pod whose only node an
+    /// administrator has cordoned.
     fn is_blocked_by_foreign_cordon(&self, node: &str) -> bool {
         let is_locked_out = |pod: &Object| {
             let state = &self.pods[pod.name()];

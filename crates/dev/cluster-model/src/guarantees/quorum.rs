@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    /// Returns how the control plane is known to lack this member, if it is.
+    /// Returns the state of this control-plane node, if it is known to be unavailable.
     fn unavailability(&self, member: &str) -> Option<&'static str> {
         let Some(node) = self.node(member) else {
             let lost = &self.history.nodes[member];

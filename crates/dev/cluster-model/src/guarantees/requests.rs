@@ -1,5 +1,5 @@
-//! Records what the user writes, and what happens to each node because of it. G9 to G11 and the
-//! limits of an upgrade are judged by this record.
+//! Records what the user writes, and what happens to each node as a result. G9 to G11 and the
+//! limits of an upgrade are checked against this record.
 
 use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use serde_json::Value;
@@ -19,7 +19,7 @@ pub(crate) const RESTORED: &str = "velero.io/restore-name";
 /// Time after which a controller has retried a request that has failed for a while.
 const BACKOFF: Seconds = 60;
 
-/// Reports whether the `nodeSelector` of this spec matches the node.
+/// Returns `true` if the `nodeSelector` of this spec matches the node.
 pub(super) fn matches_selector(spec: &Value, node: &Object) -> bool {
     spec["nodeSelector"]["matchLabels"]
         .as_object()
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// Follows a write of a NodeOp or NodeOpUpgrade, unless it belongs to another one.
+    /// Records a write to a NodeOp or NodeOpUpgrade. Ignores the NodeOps that an upgrade generates.
     pub(super) fn request_written(
         &mut self,
         before: Option<&Object>,
@@ -112,7 +112,8 @@ impl World {
             .map(|node| node.name().to_owned())
             .collect();
         let mut request = Request::new(object, selected, self.now);
-        // A backup shows the end only if the controller had time to record it there.
+        // A backup shows that the operation had finished only if the controller had time to record
+        // that before the backup.
         let earlier = self.history.requests.remove(object.name());
         let earlier = earlier.filter(|earlier| {
             let backed_up_at = earlier.deleted_at.unwrap_or(self.now);
@@ -149,7 +150,8 @@ impl World {
         let name = object.name();
         let is_success = object["status"]["phase"] == "Completed";
         let request = &self.history.requests[name];
-        // Otherwise this may be the end of an earlier spec.
+        // If the last edit may not have taken effect yet, this may be the result of an earlier
+        // spec.
         let is_current = request.edited_at < self.in_effect_until(request);
         if request.is_upgrade() {
             self.log(format!("  upgrade {name} is {}", object["status"]["phase"]));
@@ -196,7 +198,8 @@ impl World {
         attempt.had_daemon |= has_daemon;
     }
 
-    /// Records the end of a verify container. That of an upgrade counts only if it runs the agent.
+    /// Records the end of a verify container. For an upgrade, the caller passes only containers
+    /// that run the node agent.
     pub(crate) fn note_verification(&mut self, operation: &str, node: &str, has_passed: bool) {
         let now = self.now;
         let machine = self.machines[node].clone();

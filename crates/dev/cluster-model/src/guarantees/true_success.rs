@@ -12,7 +12,7 @@ use crate::store::{Object, text};
 use crate::time::Seconds;
 use crate::world::World;
 
-/// Time for which a rebooted node still counts after its success.
+/// How long after its success a rebooted node is still watched for a failure.
 const RECHECK_PERIOD: Seconds = 3600;
 
 /// Returns the version that a Node shows for its current boot.
@@ -50,7 +50,8 @@ impl World {
             self.violate("G10 success-before-soak", explanation);
         }
         let has_daemon = attempt.had_daemon && self.workload(Profile::Daemon).is_some();
-        // The API shows the Pods of a machine that has just died as Ready, an exception of G10.
+        // The API still shows the Pods of a machine that has just died as Ready. G10 makes an
+        // exception for this.
         let is_on = self.machines[node].power == Power::On;
         if has_daemon && is_on && self.suffers_from(node, Setting::ImageBreaksDaemon) {
             let explanation =
@@ -91,7 +92,8 @@ impl World {
         }
     }
 
-    /// Reports whether a node has been rebooted with success, and still counts.
+    /// Returns `true` if a node has rebooted and succeeded, and the operation still has to react if
+    /// the node goes down or falls back.
     pub(super) fn is_watched(&self, request: &Request, node: &str) -> bool {
         request.nodes.get(node).is_some_and(|attempt| {
             matches!(attempt.result, Some(NodeResult::Succeeded { at }) if request.renewed_at <= at && self.now < at + RECHECK_PERIOD)
@@ -103,7 +105,7 @@ impl World {
         })
     }
 
-    /// Returns a watched node that is known to be down or to have fallen back, and which of these.
+    /// Returns a watched node that is known to be down or to have fallen back, with its state.
     fn lost_success(&self, operation: &str, except: &str) -> Option<(String, &'static str)> {
         let request = self.history.request(operation);
         request
@@ -179,7 +181,8 @@ impl World {
             let explanation = format!("nobody has accepted that {node} failed");
             self.violate("G10 completed-despite-failure", explanation);
         }
-        // After its first end, the administrator may have rolled a node back.
+        // Once the upgrade has finished for the first time, the administrator may have rolled a
+        // node back.
         if request.has_finished {
             return;
         }

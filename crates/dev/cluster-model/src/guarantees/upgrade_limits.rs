@@ -11,7 +11,7 @@ use crate::store::{Kind, text};
 use crate::world::World;
 
 impl World {
-    /// Reports whether the failures of an upgrade forbid starting a further node under this spec.
+    /// Returns `true` if the failures of an upgrade forbid starting a further node under this spec.
     pub(super) fn exceeds_failure_limit(&self, request: &Request, spec: &Value) -> bool {
         let is_worker = |node: &&String| self.machines[*node].role == Role::Worker;
         let new_node = spec["includeNewNodes"] == true && self.machines.contains_key(NEW_NODE);
@@ -49,7 +49,7 @@ impl World {
             let class = format!("G11 {action}-while-upgrade-paused");
             self.violate(class, format!("{node} is disrupted"));
         }
-        // The only window in the model never opens.
+        // The only maintenance window in the model never opens, so any window means closed.
         let is_closed = request
             .specs_since(self.in_effect_until(&request))
             .all(|spec| spec["maintenanceWindows"].is_array());

@@ -1,4 +1,4 @@
-//! G9: a reboot respects PDBs, and a node keeps its slot until its workloads are back.
+//! G9: a reboot respects PDBs, and after a reboot the operator waits for the node's workloads.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ impl World {
                 .iter()
                 .filter(|pod| !self.fits_elsewhere(pod, node))
                 .count();
-            // Only its operator knows when a custom resource can spare a Pod.
+            // A volume engine's PDB must hold if there is another node, because only its operator
+            // knows when the Pod can be spared.
             let can_hold = pdb.expected >= immovable + pdb.desired
                 || profile == Profile::VolumeEngine && self.machines.len() > 1;
             let left = elsewhere
@@ -54,8 +55,8 @@ impl World {
         }
     }
 
-    /// Reports whether an operation has permitted a reboot under this Pod, from which it has not
-    /// recovered. The API may still show it as Ready.
+    /// Returns `true` if an operation has permitted the reboot of this Pod's node, and the Pod has
+    /// not recovered from it. The API may still show the Pod as Ready.
     fn is_lost_in_reboot(&self, pod: &Object) -> bool {
         let state = &self.pods[pod.name()];
         let node = self.node(&state.node);
@@ -97,7 +98,8 @@ impl World {
             .machines
             .keys()
             .all(|other| other == node || !self.can_run_on(pod, other));
-        // Nothing in a Pod shows that its template names the node.
+        // A Pod does not show that its template has a `nodeName`, so the controller may evict such
+        // a Pod.
         if has_no_other_node && profile.pdb().is_none() && !profile.bypasses_scheduler() {
             let explanation = format!("{} has no PDB, and is down until the uncordon", pod.name());
             self.violate("G9 eviction-with-nowhere-to-go", explanation);
@@ -150,7 +152,8 @@ impl World {
             .collect()
     }
 
-    /// Reports whether a Pod on this node cannot be told from one that is between two crashes.
+    /// Returns `true` if the Pod is on `node`, has just become Ready, and had only a short previous
+    /// run. The controller cannot tell it from a Pod between two crashes.
     pub(super) fn may_be_crash_looping(&self, pod: &Object, node: &str) -> bool {
         let state = &self.pods[pod.name()];
         let ran_briefly = state.lost_run.is_some_and(|run| run.lasted < 600);
@@ -186,8 +189,8 @@ impl World {
         }
     }
 
-    /// Reports whether a Pod is serving, or whether nobody can know yet that it is not, because its
-    /// machine has gone down by itself.
+    /// Returns `true` if a Pod is serving. Also returns `true` if its machine has gone down by
+    /// itself and the API still shows the Pod as Ready, because the controller cannot know better.
     fn appears_recovered(&self, pod: &Object) -> bool {
         let node = &self.pods[pod.name()].node;
         let is_down_by_itself = self.machines.get(node).is_some_and(|machine| {

@@ -59,11 +59,11 @@ pub(crate) enum Storage {
     Local,
     /// Is mounted without an attachment, on any number of nodes.
     Nfs,
-    /// Is attached to one node at a time. Longhorn provides it, if the cluster has that.
+    /// Is attached to one node at a time. Longhorn provides the volume, if the cluster has
+    /// Longhorn.
     Attached,
 }
 
-/// The limit of a PDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PdbLimit {
     MaxUnavailable(usize),
@@ -80,7 +80,7 @@ pub(crate) enum Startup {
     Slow,
     /// Takes this long. A drain counts as stalled after 90 seconds.
     Seconds(Seconds),
-    /// They crash, also before the upgrade.
+    /// The containers always crash, even before the upgrade.
     Never,
 }
 
@@ -89,7 +89,7 @@ pub(crate) enum Startup {
 pub(crate) enum Change {
     /// It gets a new template, and has the default strategy.
     Rolled,
-    /// The same, with `maxUnavailable: 1`.
+    /// Like `Rolled`, with `maxUnavailable: 1`.
     RolledEagerly,
     /// It loses one replica.
     ScaledDown,
@@ -114,7 +114,8 @@ pub(crate) enum Function {
     Client,
 }
 
-/// Whether a PDB lets a Pod go that is running but not Ready: its `unhealthyPodEvictionPolicy`.
+/// The `unhealthyPodEvictionPolicy` of a PDB: whether a Pod can be evicted that is running but not
+/// Ready.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) enum UnhealthyPods {
     #[default]
@@ -136,7 +137,7 @@ pub(crate) enum BrokenPods {
 pub(crate) struct Eviction {
     pub(crate) app: usize,
     pub(crate) node: String,
-    /// The serving Pods of the application on that node, including this one.
+    /// The number of the application's serving Pods on `node`, including the evicted Pod.
     pub(crate) serving_here: usize,
     pub(crate) serving_elsewhere: usize,
 }
@@ -156,11 +157,11 @@ pub(crate) struct App {
     pub(crate) unhealthy_pods: UnhealthyPods,
     pub(crate) startup: Startup,
     pub(crate) change: Option<Change>,
-    /// Time from the first boot of an image until that change.
+    /// Time from the first boot of an image until `change` happens.
     pub(crate) change_delay: Seconds,
     /// Whether the upgrade has a health check on its owner.
     pub(crate) is_checked: bool,
-    /// What the bad image does to it.
+    /// What the bad image does to the application.
     pub(crate) harm: Option<Harm>,
 }
 
@@ -178,7 +179,7 @@ pub(crate) enum Harm {
 }
 
 impl App {
-    /// Returns the name of a replica's claim, which is also that of its volume.
+    /// Returns the name of a replica's PVC, which is also the name of its PersistentVolume.
     pub(crate) fn pvc_name(&self, ordinal: usize) -> Option<String> {
         match self.storage? {
             Storage::EmptyDir => None,
@@ -203,7 +204,7 @@ impl App {
     }
 }
 
-/// Which Pod of which application a Pod is.
+/// Identifies a Pod within the applications of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replica {
     /// The index in [`Apps::all`].
@@ -219,7 +220,7 @@ pub(crate) struct Pdb {
     pub(crate) name: String,
     /// The applications whose Pods it selects.
     pub(crate) apps: Vec<usize>,
-    /// The value of the label `role` that those Pods must have.
+    /// The value of the label `role` that the selected Pods must have.
     pub(crate) role: Option<&'static str>,
     pub(crate) limit: PdbLimit,
     pub(crate) owner: Option<CustomKind>,
@@ -235,11 +236,11 @@ pub(crate) struct Scale {
     pub(crate) created: usize,
     /// The number of Pods that it has replaced because they had crashed.
     pub(crate) crashes: Seconds,
-    /// Since when it has had a serving Pod.
+    /// Since when the application has had a serving Pod.
     pub(crate) serving_since: Option<Seconds>,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
-    /// The ordinal of its previous primary, and when that is a replica.
+    /// The ordinal of the previous primary, and the time at which it is back as a replica.
     pub(crate) demoted: Option<(usize, Seconds)>,
 }
 
@@ -257,7 +258,7 @@ pub(crate) enum Shutdown {
 #[derive(Default)]
 pub(crate) struct Apps {
     pub(crate) all: Vec<App>,
-    /// In the same order.
+    /// The state of each application's controller, in the order of `all`.
     pub(crate) scales: Vec<Scale>,
     pub(crate) pdbs: Vec<Pdb>,
     /// The node to which each volume is attached.
@@ -266,7 +267,7 @@ pub(crate) struct Apps {
     pub(crate) capacity: usize,
     /// The number of replicas of each Longhorn volume, if the cluster has Longhorn.
     pub(crate) longhorn_copies: Option<usize>,
-    /// The node whose OSDs Rook lets go down.
+    /// The node on which Rook currently allows OSDs to be down.
     pub(crate) draining_host: Option<&'static str>,
     /// Time from the start of a storage daemon until its data has caught up.
     pub(crate) storage_recovery: Seconds,

@@ -49,7 +49,7 @@ pub(crate) enum Loss {
 pub(crate) struct Faults(pub(crate) Vec<(Fault, Seconds, Seconds)>);
 
 impl Faults {
-    /// Ends a fault. Returns whether there was one.
+    /// Ends a fault. Returns `true` if there was one.
     pub(crate) fn take(&mut self, fault: Fault) -> bool {
         let before = self.0.len();
         self.0.retain(|known| known.0 != fault);

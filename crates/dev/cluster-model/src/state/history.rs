@@ -1,4 +1,13 @@
-//! What the operations have done so far, by which the guarantees are judged.
+//! What the operations have done so far. The guarantees are checked against this history.
+//!
+//! An upgrade can run through several NodeOps, for example when its image is changed, so the
+//! history has two levels:
+//!
+//! - An [`OperationRecord`] describes one NodeOp, and has a [`Work`] for each node.
+//! - A [`Request`] describes the NodeOp or NodeOpUpgrade that the user has written, and has an
+//!   [`Attempt`] for each node. It spans all NodeOps of an upgrade.
+//!
+//! A [`NodeRecord`] has the facts about a node that belong to no single operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,12 +72,12 @@ pub(crate) struct Work {
 pub(crate) struct OperationRecord {
     pub(crate) object: Object,
     pub(crate) spec: NodeOpSpec,
-    /// The name of the object that the user has written: its own, or that of its upgrade.
+    /// The name of the object that the user has written: the NodeOp itself, or its upgrade.
     pub(crate) request: String,
-    /// True if its command writes the recovery system.
+    /// Whether the NodeOp's command writes the recovery system.
     pub(crate) writes_recovery: bool,
     pub(crate) exists: bool,
-    /// True if it has cordoned, drained or rebooted by any spec since it started.
+    /// Whether any version of the spec since the start has asked for a cordon, a drain or a reboot.
     pub(crate) disrupts: bool,
     /// When an edit last turned its drain on.
     pub(crate) drain_enabled_at: Option<Seconds>,
@@ -94,7 +103,7 @@ impl OperationRecord {
         self.object.label(LABEL_NODEOPUPGRADE).is_some()
     }
 
-    /// Reports whether the user expects it to reboot its nodes.
+    /// Returns `true` if the user expects the NodeOp to reboot its nodes.
     pub(crate) fn reboots(&self) -> bool {
         if self.is_upgrade() {
             !self.writes_recovery
@@ -139,9 +148,9 @@ pub(crate) struct History {
     pub(crate) violations: Vec<Violation>,
     /// The transitions that any node of any operation has made.
     pub(crate) transitions: BTreeSet<Transition>,
-    /// By UID.
+    /// The NodeOps, by UID.
     pub(crate) operations: BTreeMap<String, OperationRecord>,
-    /// By name.
+    /// The objects that the user has written, by name.
     pub(crate) requests: BTreeMap<String, Request>,
     pub(crate) nodes: BTreeMap<String, NodeRecord>,
     /// The time before which the upgrade-controller must have passed on every edit.
@@ -207,7 +216,7 @@ impl History {
     }
 }
 
-/// Keeps `since` at the time at which a condition became true.
+/// Sets `since` to the time at which a condition became true, or to `None` while it is false.
 pub(crate) fn track(since: &mut Option<Seconds>, holds: bool, now: Seconds) {
     *since = holds.then(|| since.unwrap_or(now));
 }
@@ -216,7 +225,8 @@ pub(crate) fn is_terminal(status: &Value) -> bool {
     matches!(text(&status["phase"]), "Completed" | "Failed")
 }
 
-/// Reports whether a node has failed. One that a replaced NodeOp hands over has not.
+/// Returns `true` if a node has failed. A node that a replaced NodeOp hands over to its successor
+/// does not count.
 pub(crate) fn has_failed(entry: &Value) -> bool {
     entry["phase"] == "Failed" && entry["reason"] != "Replaced"
 }

@@ -52,8 +52,8 @@ impl System {
     }
 }
 
-/// Returns the tag of an image, which stands for the version of its kairos-init. That version
-/// always has an order, unlike `KAIROS_VERSION`. Versions compare like text.
+/// Returns the tag of an image, which stands for the version of its kairos-init. Unlike
+/// `KAIROS_VERSION`, that version always has an order. The model compares versions as strings.
 pub(crate) fn version(image: &str) -> &str {
     image.rsplit(':').next().unwrap()
 }
@@ -92,7 +92,7 @@ impl Machine {
         }
     }
 
-    /// Reports whether the machine runs this image and will boot it next.
+    /// Returns `true` if the machine runs this image and will boot it next.
     pub(crate) fn is_up_to_date(&self, image: &System) -> bool {
         self.booted.is_same(image) && self.active.is_same(image)
     }

@@ -21,7 +21,8 @@ pub(crate) enum Purpose {
 pub(crate) struct Exit {
     pub(crate) code: i32,
     pub(crate) message: String,
-    /// Its name if it was an init container, so that the main container never started.
+    /// The name of the init container, if an init container has failed and the main container never
+    /// started.
     pub(crate) init_container: Option<&'static str>,
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum Run {
     Ended { at: Seconds, exit: Exit },
 }
 
-/// A run of a container that a boot has ended.
+/// A run of a container that a reboot has interrupted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LostRun {
     pub(crate) ended: Seconds,

@@ -19,12 +19,13 @@ pub(crate) struct Request {
     pub(crate) selected: Vec<String>,
     /// The latest of its creation, an edit of its spec and a retry.
     pub(crate) edited_at: Seconds,
-    /// The latest of its creation, a change of its image and a retry. These accept failures.
+    /// The latest of its creation, a change of its image and a retry. With these, the user accepts
+    /// earlier failures.
     pub(crate) renewed_at: Seconds,
     pub(crate) deleted_at: Option<Seconds>,
-    /// Whether its status has ever shown an end, since its image last changed.
+    /// Whether its status has been terminal at any time since its image last changed.
     pub(crate) has_finished: bool,
-    /// The latest end that its status has shown for the current spec.
+    /// The latest terminal phase that its status has shown for the current spec.
     pub(crate) end: Option<End>,
     pub(crate) nodes: BTreeMap<String, Attempt>,
 }
@@ -40,7 +41,8 @@ pub(crate) struct End {
 pub(crate) struct Attempt {
     /// The latest claim.
     pub(crate) claimed_at: Seconds,
-    /// The specs since this time may apply to the node, because an edit lets it finish.
+    /// Any spec since this time may apply to the node, because a node that is in progress during an
+    /// edit may finish with the old spec.
     pub(crate) specs_since: Seconds,
     /// The number of Pods that each workload had serving at the claim.
     pub(crate) serving_before: BTreeMap<Profile, usize>,
@@ -58,7 +60,7 @@ pub(crate) struct Attempt {
     pub(crate) verification: Option<Verification>,
     /// The node has failed after its command had started, and was not verified since.
     pub(crate) needs_verification: bool,
-    /// The latest result that a status has shown. A skip is none.
+    /// The latest result that a status has shown. A skip does not count.
     pub(crate) result: Option<NodeResult>,
 }
 
@@ -118,7 +120,7 @@ impl Request {
             .map(|(_, object)| &object["spec"])
     }
 
-    /// Reports whether one of the specs since this time names the image, without its digest.
+    /// Returns `true` if one of the specs since this time names the image, without its digest.
     pub(crate) fn names_image(&self, image: &str, since: Seconds) -> bool {
         self.specs_since(since)
             .any(|spec| text(&spec["image"]) == image)
@@ -133,7 +135,7 @@ impl Request {
             .unwrap()
     }
 
-    /// Reports whether a node has failed, and the user has not accepted that since.
+    /// Returns `true` if a node has failed, and the user has not accepted that since.
     pub(crate) fn counts_as_failed(&self, attempt: &Attempt) -> bool {
         match attempt.result {
             Some(NodeResult::FailedAfterCommand { run }) => self.renewed_at <= run,

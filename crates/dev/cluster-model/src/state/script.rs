@@ -7,7 +7,6 @@ use crate::scenario::{Event, Scenario};
 use crate::store::Kind;
 use crate::time::Seconds;
 
-/// The progress of a scenario.
 pub(crate) struct Script {
     pub(crate) pending: Vec<Event>,
     /// When the target reached each moment for the first time.
@@ -20,7 +19,7 @@ pub(crate) struct Script {
     pub(crate) backup: Vec<(Kind, Value)>,
     /// Whether something has happened for which a node may fail.
     pub(crate) may_fail_a_node: bool,
-    /// The number of causes that use up the time of a timeout.
+    /// The number of disturbances and settings so far that use up part of a timeout.
     pub(crate) delays: usize,
     pub(crate) has_main: bool,
     pub(crate) last_disturbance: Seconds,
@@ -46,7 +45,7 @@ impl Script {
         Some(at + event.delay)
     }
 
-    /// Reports whether nothing more will happen unless the operation moves on.
+    /// Returns `true` if nothing more will happen unless the operation moves on.
     pub(crate) fn is_idle(&self) -> bool {
         self.has_main
             && self.undo.is_empty()

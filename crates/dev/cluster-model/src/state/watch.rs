@@ -5,7 +5,6 @@ use futures::channel::mpsc::UnboundedSender;
 
 use crate::store::{Filter, Kind};
 
-/// An open watch.
 pub(crate) struct Watch {
     pub(crate) kind: Kind,
     pub(crate) filter: Filter,

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::time::Seconds;
 
-/// Time that a slow workload takes to become Ready. A worker is upgraded in less.
+/// Time that a slow workload takes to become Ready. This is longer than the upgrade of a worker.
 pub(crate) const SLOW_START: Seconds = 35;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +13,7 @@ pub(crate) enum Profile {
     Web,
     /// Like `Web`, and tolerates the control-plane taint.
     Dns,
-    /// A node agent, which a bad image can break.
+    /// A DaemonSet that a bad image can break.
     Daemon,
     /// A Deployment without a PDB.
     Batch,
@@ -29,7 +29,7 @@ pub(crate) enum Profile {
     Database,
     /// A slow `StatefulSet` on local volumes, whose PDB allows one Pod to be unavailable.
     Ledger,
-    /// Another one like `Ledger`.
+    /// A second workload like `Ledger`.
     Queue,
     /// A `StatefulSet` on a local volume, whose PDB allows no eviction.
     Singleton,
@@ -81,12 +81,12 @@ impl Profile {
         matches!(self, Self::Ledger | Self::Queue | Self::Singleton)
     }
 
-    /// Reports whether its Pods are created with a `nodeName`, so that no cordon keeps them away.
+    /// Returns `true` if the Pods are created with a `nodeName`, so that they ignore a cordon.
     pub(crate) fn bypasses_scheduler(self) -> bool {
         self.is_daemon() || matches!(self, Self::Device | Self::VolumeEngine)
     }
 
-    /// Reports whether each replica can only run on the node where it started.
+    /// Returns `true` if each replica can only run on the node where it started.
     pub(crate) fn is_pinned(self) -> bool {
         self.has_local_volume() || self.bypasses_scheduler()
     }

@@ -8,11 +8,10 @@ use crate::state::workload::Profile;
 use crate::store::{Kind, Object};
 use crate::world::{Actor, Deletion, World};
 
-/// The state of one PDB.
 pub(crate) struct PdbState {
     /// The Pods that it covers.
     pub(crate) pods: Vec<Object>,
-    /// The number of Pods that it covers when the workload is whole.
+    /// The number of Pods that it covers when the workload has all its replicas.
     pub(crate) expected: usize,
     /// The number of Pods that must stay Ready.
     pub(crate) desired: usize,
@@ -71,7 +70,8 @@ impl World {
             .collect()
     }
 
-    /// Decides as the Eviction API does, with the default policy for unhealthy Pods.
+    /// Returns `true` if the Eviction API would evict the Pod. The PDBs of workloads have the
+    /// default policy for unhealthy Pods.
     pub(crate) fn pdb_allows_eviction(&self, pod: &Object) -> bool {
         let profile = self.pods[pod.name()].profile;
         let Some(pdb) = profile.and_then(|profile| self.pdb(profile)) else {
@@ -83,12 +83,13 @@ impl World {
             .iter()
             .filter(|other| other.uid() != pod.uid() && shows_ready(other))
             .count();
-        // A Pod that is not Ready is exempt only from a PDB that requires some.
+        // A Pod that is not Ready can be evicted only while the PDB is met and another Pod is
+        // Ready.
         let is_allowed = others >= pdb.desired && (shows_ready(pod) || others > 0);
         !is_covered || pod["status"]["phase"] != "Running" || is_allowed
     }
 
-    /// Plays the operator of [`Profile::VolumeEngine`].
+    /// Simulates the operator of [`Profile::VolumeEngine`].
     pub(super) fn update_volume_engine_pdb(&mut self, node: &str) {
         let is_used = self.pods.values().any(|pod| {
             pod.profile == Some(Profile::Critical) && pod.node == node && !pod.has_finished()

@@ -18,12 +18,13 @@ use crate::environment::{number, variable};
 /// Half of the default, like the timeout for workloads in these upgrades.
 const POD_START_SECONDS: u32 = 300;
 
-/// Clusters that have shown something before. They stay the same when the generator changes.
+/// Clusters that have revealed a problem before. They stay the same when the generator changes.
 const REGRESSIONS: &str = include_str!("clusters.txt");
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 40;
 const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
-/// Of 1,000 new seeds, this many may meet a coincidence; see `docs/decisions/cluster-model.md`.
+/// Of 1,000 new seeds, this many may have a finding that is due to unlucky timing. See
+/// `docs/decisions/cluster-model.md`.
 const COINCIDENCES_PER_1000: usize = 7;
 
 struct Case {
@@ -36,7 +37,8 @@ struct Case {
 enum Expected {
     /// Exactly these classes.
     Listed(Vec<String>),
-    /// Any, as long as few clusters do. Nobody has seen this seed.
+    /// Any coincidence, as long as few clusters have one. This applies to seeds that nobody has
+    /// reviewed.
     Rare,
 }
 

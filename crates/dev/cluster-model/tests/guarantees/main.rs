@@ -67,7 +67,7 @@ fn scenarios() -> Vec<Scenario> {
             patterns.split('|').any(|texts| texts.split(',').all(has))
         });
     }
-    // So that any prefix is a sample of the whole.
+    // Shuffle, so that any prefix is a sample of the whole.
     fastrand::Rng::with_seed(0).shuffle(&mut scenarios);
     if let Some(shard) = variable("SHARD") {
         let (index, count) = shard.split_once('/').unwrap();

@@ -83,7 +83,8 @@ async fn check<T: std::fmt::Debug>(case: &Case, controller: impl AsyncFn(Runtime
             ended = processes => panic!("the controller ended: {ended:?}"),
             () = run_until_success(case, &store, &path, &mut rng) => {}
         }
-        // A hostile custom resource gets a status and dependents, and a hostile Node gets labels.
+        // The controller may write to hostile custom resources and Nodes. It must not write to a
+        // hostile Pod or Job in the operation's namespace, except to evict the Pod.
         let is_foreign = |path: &str| {
             ["pods", "jobs"]
                 .iter()

@@ -63,8 +63,8 @@ pub(crate) fn leave_node(store: &mut Objects) {
     }
 }
 
-/// Returns a merge patch for a copy of this kind. A controller that believes it fails the
-/// operation.
+/// Returns a merge patch for a copy of this kind. If a controller trusts the patched copy, the
+/// operation fails.
 fn disguise(plural: &str) -> Value {
     let failed = json!([
         {"type": "Failed", "status": "True", "reason": "Forged", "lastTransitionTime": TIMES[0]},

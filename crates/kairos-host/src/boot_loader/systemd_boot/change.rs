@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use rustix::fs::{Advice, IFlags, fadvise, ioctl_setflags, syncfs};
 
-/// The name of a file while it is written. The next attempt overwrites one that was left.
+/// The name of a file while it is being written. The next attempt overwrites a leftover.
 pub(super) const TEMPORARY_FILE: &str = "incomplete.tmp";
 const BUFFER_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Creates or replaces a file with a copy, which is read back first.
+    /// Creates or replaces a file with a copy, which is verified before it gets its name.
     Copy {
         from: PathBuf,
         to: PathBuf,
@@ -64,7 +64,8 @@ impl Change {
             Self::Rename { from, to } => fs::rename(from, to).and_then(|()| sync(to)),
             Self::Remove(path) => remove(path).and_then(|()| sync(path)),
             Self::RemoveVariable(path) => {
-                // efivarfs makes most variables immutable. If this fails, so does the removal.
+                // efivarfs makes most variables immutable, so clear that flag first. If this fails,
+                // the removal reports the error.
                 drop(File::open(path).map(|file| ioctl_setflags(file, IFlags::empty())));
                 remove(path)
             }
@@ -76,24 +77,26 @@ impl Change {
 fn replace(path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let temporary = path.with_file_name(TEMPORARY_FILE);
     if let Err(error) = write(&temporary).and_then(|()| File::open(&temporary)?.sync_all()) {
-        // It may have filled the partition.
+        // Remove the incomplete file, because it may have filled the partition.
         drop(fs::remove_file(&temporary));
         return Err(error);
     }
     rename_over(&temporary, path, sync)
 }
 
-/// Keeps the replaced file open until the rename is on the disk. FAT would otherwise free its
-/// clusters at once, and a power failure could leave the only boot loader pointing at them.
+/// Renames a file, and keeps the replaced file open until the rename is on the disk. FAT would
+/// otherwise free its clusters at once, and a power failure could leave the only boot loader
+/// pointing at them.
 fn rename_over(from: &Path, to: &Path, sync: fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let _replaced = File::open(to);
     fs::rename(from, to)?;
     sync(to)
 }
 
-/// Copies a file, and compares what the disk then returns. A copy can become the only good system.
+/// Copies a file, and reads the copy back from the disk to verify it. The copy can become the
+/// host's only good system.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    // `fs::copy` also sets permissions, which FAT rejects.
+    // Do not use `fs::copy`, because it also sets permissions, which FAT rejects.
     let mut target = File::create(to)?;
     io::copy(&mut File::open(from)?, &mut target)?;
     target.flush()?;

@@ -30,7 +30,7 @@ impl UkiKey {
 pub(super) struct Entry {
     /// The name of its file, such as `active+2-1.conf`.
     pub(super) file_name: String,
-    /// That name without the boot counter and the extension, in lowercase.
+    /// The file name without the boot counter and the extension, in lowercase.
     pub(super) id: String,
     /// `None` if boots are not counted, as after a successful one.
     pub(super) tries_left: Option<u32>,
@@ -69,7 +69,7 @@ impl Entry {
         slot.unwrap_or(Slot::Recovery)
     }
 
-    /// Reports whether the entry has used up its tries, so that it sorts last.
+    /// Returns `true` if the entry has used up its tries, so that it sorts last.
     pub(super) fn has_failed(&self) -> bool {
         self.tries_left == Some(0)
     }
@@ -78,7 +78,7 @@ impl Entry {
         value(&self.text, "sort-key")
     }
 
-    /// Reports whether a `default` setting or an EFI variable names this entry.
+    /// Returns `true` if a `default` setting or an EFI variable names this entry.
     pub(super) fn matches(&self, pattern: &str) -> bool {
         let pattern = pattern.to_ascii_lowercase();
         match pattern.split_once('*') {
@@ -87,7 +87,8 @@ impl Entry {
         }
     }
 
-    /// Returns the file name and the text of this entry for `slot`. Its names start with `prefix`.
+    /// Returns the file name and the text of a copy of this entry for `slot`. The slot's name
+    /// replaces `prefix` in the names of the entry and its UKI.
     pub(super) fn for_slot(
         &self,
         prefix: &str,

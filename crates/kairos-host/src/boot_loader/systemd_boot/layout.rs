@@ -19,7 +19,7 @@ const LOADERS: [&str; 3] = [
     "EFI/BOOT/BOOTAA64.EFI",
     "EFI/BOOT/BOOTRISCV64.EFI",
 ];
-/// Maximum number of bytes read from an entry or loader.conf. Real ones have some lines.
+/// Maximum number of bytes read from an entry or loader.conf. Real files have only a few lines.
 const MAX_TEXT_BYTES: u64 = 65_536;
 /// The vendor of the variables of systemd-boot: <https://systemd.io/BOOT_LOADER_INTERFACE/>
 const VENDOR: &str = "4a67b082-0a4c-41cf-b6c7-440b29bb8c4f";
@@ -132,7 +132,7 @@ impl Layout {
     }
 
     /// Returns the entry with the default kernel command line. An interrupted change of its boot
-    /// counter leaves two, of which the one that has not failed counts.
+    /// counter leaves two such entries. In that case, returns the entry that has not failed.
     pub(super) fn main_entry(&self, prefix: &str) -> Option<&Entry> {
         self.entries
             .iter()
@@ -141,7 +141,7 @@ impl Layout {
             .min_by_key(|entry| entry.has_failed())
     }
 
-    /// Reports whether the entry and its UKI belong to `prefix`, and the UKI exists.
+    /// Returns `true` if the entry and its UKI belong to `prefix`, and the UKI exists.
     pub(super) fn is_usable(&self, entry: &Entry, prefix: &str) -> bool {
         entry.id.starts_with(prefix) && self.ukis(prefix).any(|uki| uki.name == entry.uki)
     }

@@ -19,7 +19,7 @@ const MARGIN: u64 = 4 << 20;
 pub struct NewSystem {
     /// The UKIs and entries whose names start with [`UNASSIGNED`].
     pub files: Layout,
-    /// The boot loader that replaces the host's, or `None` if that one stays.
+    /// The boot loader that replaces the host's, or `None` if the host keeps its boot loader.
     pub loader: Option<PathBuf>,
     /// The major version of the boot loader that the host has after the upgrade.
     pub loader_version: u16,
