@@ -18,7 +18,7 @@ use crate::{
 /// Older releases have a QEMU without `openat2`, by which the files of a node are opened.
 const QEMU_RELEASE: &str = "trixie";
 /// This test expects the shell of the machine to have the architecture of the test.
-const NEEDS_REAL_MACHINE: &str = "a_binary_for_this_or_an_unknown_architecture_is_not_reported";
+const NEEDS_REAL_MACHINE: &str = "native_or_unknown_architecture_passes";
 
 /// Cross-compile for arm64, and test the result in an emulator.
 ///

@@ -108,7 +108,7 @@ mod tests {
     use crate::testing::root;
 
     #[test]
-    fn marker_files_count_only_if_they_agree_and_the_command_line_does_not_tell() {
+    fn command_line_overrides_marker_files() {
         let active = ("run/cos/active_mode", "");
         let passive = ("run/cos/passive_mode", "");
         for (command_line, markers, expected) in [

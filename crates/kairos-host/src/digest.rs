@@ -49,7 +49,7 @@ mod tests {
     use crate::testing::root;
 
     #[test]
-    fn only_a_digest_is_read() {
+    fn malformed_digest_is_ignored() {
         let too_long = format!("sha256:{}", "a".repeat(MAX_LENGTH));
         for (content, expected) in [
             ("sha256:0a\n", Some("sha256:0a")),
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_the_image_is_replaced_or_removed_and_its_symlink_is_not_followed() {
+    fn write_replaces_file_without_following_symlink() {
         let (_directory, root) = root(&[(FILE, "-> other"), ("etc/other", "sha256:old")]);
         write(&root, Some("sha256:new")).unwrap();
         assert_eq!(read(&root).unwrap().as_deref(), Some("sha256:new"));

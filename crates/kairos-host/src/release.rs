@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kairos_version_counts_only_if_kubernetes_has_not_risen() {
+    fn newer_kubernetes_overrides_kairos_version() {
         let image = system("v4.1.0", "k3s", "v1.36.4+k3s1");
         for (node, is_newer) in [
             (system("v4.1.0", "k3s", "v1.36.4+k3s1"), false),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn equality_includes_the_kubernetes_build() {
+    fn full_version_includes_kubernetes_build() {
         let [first, second] = ["v1.36.4+k3s1", "v1.36.4+k3s2"]
             .map(|kubernetes| system("v4.1.0", "k3s", kubernetes).full_version());
         assert_eq!(first.as_deref(), Some("v4.1.0-k3sv1.36.4+k3s1"));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_version_counts_if_no_other_has_one() {
+    fn read_falls_back_to_file_without_version() {
         let (_directory, root) = root(&[
             ("etc/kairos-release", "KAIROS_MODEL=rpi4\n"),
             ("etc/os-release", "-> /usr/lib/os-release"),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_protect_what_a_shell_would_act_on() {
+    fn only_literal_values_are_parsed() {
         for (source, expected) in [
             ("'$HOME; (x)'", Some("$HOME; (x)")),
             ("\"a (b); c\" # costs $5", Some("a (b); c")),

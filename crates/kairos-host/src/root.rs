@@ -138,7 +138,7 @@ mod tests {
 
     /// Ubuntu 20.04 with FIPS has Linux 5.4 (kairos#1805).
     #[test]
-    fn a_kernel_that_is_too_old_is_told_the_minimum() {
+    fn missing_openat2_names_minimum_kernel() {
         let error = require_openat2(Some(Errno::NOSYS)).unwrap_err();
         assert!(error.to_string().contains("Linux 5.6"), "{error}");
         require_openat2(Some(Errno::ACCESS)).unwrap();

@@ -123,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn plain_versions_with_the_same_major_version_are_ordered() {
+    fn plain_versions_with_same_major_are_ordered() {
         let versions = ["v4.0.9", "v4.1.0", "4.2.0", "v4.10.0"];
         assert_ascending(&versions, Version::is_newer_than);
     }
 
     #[test]
-    fn any_other_version_is_neither_newer_nor_older() {
+    fn other_versions_are_unordered() {
         for odd in [
             "v5",
             "v5.1",
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn builds_of_kairos_init_between_two_tags_follow_their_tag() {
+    fn kairos_init_commits_follow_their_tag() {
         let versions = [
             "v0.17.3",
             "v4.4.0-rc1",
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_kubernetes_1_has_a_minor_version() {
+    fn only_kubernetes_1_has_minor_version() {
         for (text, minor) in [
             ("v1.36.4+k3s1", Some(36)),
             ("1.9", Some(9)),

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_runs_in_one_boot_only() {
+    fn other_boot_id_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let random = directory.path().join("proc/sys/kernel/random");
         std::fs::create_dir_all(&random).unwrap();

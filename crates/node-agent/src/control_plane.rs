@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_of_this_kernel_shows_a_listener_and_not_its_client() {
+    fn real_socket_table_shows_only_listeners() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = listener.local_addr().unwrap();
         let client = TcpStream::connect(server).unwrap();

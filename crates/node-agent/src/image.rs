@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_for_another_architecture_is_recognized_by_its_binary() {
+    fn foreign_architecture_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let message = message(program(directory.path(), "tool", 22)).unwrap();
         let result = StepResult::from(&*message);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binary_for_this_or_an_unknown_architecture_is_not_reported() {
+    fn native_or_unknown_architecture_passes() {
         let directory = tempfile::tempdir().unwrap();
         let script = directory.path().join("script");
         std::fs::write(&script, "#!/bin/sh\nexit 0 # longer than a header").unwrap();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_is_a_binary_like_this_one() {
+    fn copy_is_complete_and_executable() {
         use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("copy");

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_profile_overrides_the_common_sections_and_later_profiles_do_not() {
+    fn only_first_profile_overrides_common_sections() {
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/trusted-boot");
         let mut file = PeFile::open(&data.join("v1.efi")).unwrap();
         for (names, expected) in [

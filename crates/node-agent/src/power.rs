@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_program_of_the_host_is_tried_once() {
+    fn symlinked_reboot_commands_are_deduplicated() {
         let root = tempfile::tempdir().unwrap();
         let path = |path: &str| root.path().join(path);
         assert_eq!(reboot_commands(root.path()).unwrap(), [] as [&[&str]; 0]);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_transition_rules_of_the_crd_decide_which_edits_are_accepted() {
+    fn crd_transition_rules_validate_edits() {
         let mut before = json!({"kind": "NodeOp", "spec": {"command": ["true"]}});
         apply_defaults(Kind::NodeOp, &mut before);
         let accepts = |before: &Value, spec: Value| {

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_values_parts_and_keys_are_distinguished() {
+    fn distinguishes_values_substrings_and_keys() {
         let a = hostile("a");
         let b = hostile("b");
         let object =

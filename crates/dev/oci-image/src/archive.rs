@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn archive_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image.tar");
         write(&example(), "example.com/tool:v1", &path).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_for_two_architectures_names_both() {
+    fn index_lists_both_architectures() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image.tar");
         let config = br#"{"architecture":"arm64","os":"linux"}"#.to_vec();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn each_architecture_of_an_index_is_read_back() {
+    fn multi_arch_archive_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image.tar");
         // They share their layer.
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_blob_is_rejected() {
+    fn changed_blob_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image.tar");
         write(&example(), "example.com/tool:v1", &path).unwrap();

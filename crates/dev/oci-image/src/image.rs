@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manifest_refers_to_config_and_layer_by_digest() {
+    fn manifest_refers_to_blobs_by_digest() {
         let blobs = example(Compression::None);
         let manifest = document(&blobs.manifest);
         let config = document(&blobs.config);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_layer_is_named_by_both_of_its_digests() {
+    fn compressed_layer_has_both_digests() {
         let plain = example(Compression::None);
         let blobs = example(Compression::Gzip);
         let layer = &document(&blobs.manifest)["layers"][0];
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_annotations_of_the_manifest_too() {
+    fn labels_become_manifest_annotations() {
         let blobs = example(Compression::None);
         let labels = json!({"a": "1", "b": "2"});
         assert_eq!(document(&blobs.config)["config"]["Labels"], labels);
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn binaries_run_as_user_65532_and_the_first_is_the_entrypoint() {
+    fn binaries_image_sets_user_and_entrypoint() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("carrot");
         std::fs::write(&path, b"binary").unwrap();

@@ -186,7 +186,7 @@ mod tests {
 
     /// The order of precedence matches the GRUB configuration of Kairos.
     #[test]
-    fn next_entry_precedes_the_assessment_which_precedes_saved_entry() {
+    fn next_boot_follows_grub_precedence() {
         let failed = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";
         for (environment, assessment, expected) in [
             ("", "", Slot::Active),

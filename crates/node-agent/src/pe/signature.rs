@@ -155,7 +155,7 @@ mod tests {
     /// The other files were signed by sbsign. This one was signed once, with a discarded key, by
     /// github.com/foxboron/go-uefi at d29549a4, the library with which AuroraBoot signs.
     #[test]
-    fn a_signature_as_auroraboot_writes_it_is_valid() {
+    fn auroraboot_signature_is_valid() {
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/trusted-boot");
         let file = PeFile::open(&data.join("v2-by-go-uefi.efi")).unwrap();
         let signers = file.verify().unwrap().signers;

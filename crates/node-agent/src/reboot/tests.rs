@@ -120,7 +120,7 @@ impl Power for Host {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_reboots_once_out_of_the_named_boot_and_out_of_no_other() {
+async fn reboots_once_per_boot_id() {
     let host = Host::obeying();
     for _ in 0..2 {
         let outcome = host.run_agent("boot-1", HOUR).await.unwrap();
@@ -130,14 +130,14 @@ async fn a_host_reboots_once_out_of_the_named_boot_and_out_of_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sigterm_before_the_host_is_asked_keeps_it_up() {
+async fn early_sigterm_prevents_reboot() {
     let host = Host::obeying();
     let outcome = host.run_agent("boot-1", Duration::ZERO).await.unwrap();
     assert_eq!((outcome, host.done()), (Outcome::Stopped, Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reboot_that_hangs_is_forced_after_the_grace_period_even_after_sigterm() {
+async fn hung_reboot_is_forced_despite_sigterm() {
     let host = Host::ignoring();
     let lifetime = Duration::from_secs(10);
     let error = host.run_agent("boot-1", lifetime).await.unwrap_err();
@@ -149,7 +149,7 @@ async fn a_reboot_that_hangs_is_forced_after_the_grace_period_even_after_sigterm
 
 /// Otherwise systemd waits 90 s for the agent before it kills the container.
 #[tokio::test(start_paused = true)]
-async fn sigterm_ends_an_agent_that_has_asked_once_the_host_is_shutting_down() {
+async fn sigterm_ends_agent_during_shutdown() {
     for (terminated, shuts_down) in [(10, 20), (20, 10)] {
         let host = Host {
             shuts_down_after: Duration::from_secs(shuts_down),
@@ -164,7 +164,7 @@ async fn sigterm_ends_an_agent_that_has_asked_once_the_host_is_shutting_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_requested_after_the_deadline() {
+async fn deadline_prevents_request() {
     let host = Host {
         limit: Some((1000, 20)),
         ..Host::obeying()
@@ -174,7 +174,7 @@ async fn nothing_is_requested_after_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_forced_after_the_deadline_even_if_the_clock_of_the_host_is_behind() {
+async fn deadline_prevents_force_despite_clock_skew() {
     for not_after in [1020, 1_000_000] {
         let host = Host {
             limit: Some((not_after, 20)),
@@ -190,7 +190,7 @@ async fn nothing_is_forced_after_the_deadline_even_if_the_clock_of_the_host_is_b
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_request_is_reported_at_once_and_forced_only_after_the_grace_period() {
+async fn rejected_request_is_reported_then_forced() {
     let host = Host::rejecting(Some((1600, 600)));
     host.run_agent("boot-1", HOUR).await.unwrap_err();
     assert_eq!(host.report(), Some(RebootCode::RequestFailed));
@@ -202,7 +202,7 @@ async fn a_rejected_request_is_reported_at_once_and_forced_only_after_the_grace_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_request_is_not_forced_once_the_pod_is_being_deleted() {
+async fn pod_deletion_prevents_force_after_rejection() {
     // The second Pod is older than the grace period, and is deleted during the last sync.
     for limit in [None, Some((1200, 600))] {
         let host = Host::rejecting(limit);

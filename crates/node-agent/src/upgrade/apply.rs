@@ -271,7 +271,7 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
     // do so.
     let record = target.node_root.join(ROLLBACK_MARKER);
     if loader.has_fallen_back()? && loader.next_boot()? == Slot::Passive {
-        fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_RECORD}"))?;
+        fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_MARKER}"))?;
     }
     let failure = installer.upgrade(Slot::Recovery)?;
     // The stage `after-upgrade` clears the mark of a failed active system (kairos#4459), which
@@ -313,7 +313,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         remove_file(&record_path)?;
     } else if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
         commands.log(&format!(
-            "failed to record the upgrade in /{WRITTEN_RECORD}: {error}"
+            "failed to record the upgrade in /{WRITTEN_IMAGE_FILE}: {error}"
         ));
     }
     Ok(outcome)

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn release_files_are_compared_only_in_what_both_say() {
+    fn only_known_release_keys_are_compared() {
         for (image, node, expected) in [
             ("ARCH=arm64", "TARGETARCH=x86_64", "WrongArchitecture"),
             ("ARCH=arm64", "TARGETARCH=aarch64", ""),
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_must_boot_from_a_disk_with_a_recovery_system_that_can_be_written() {
+    fn unsuitable_boot_or_disk_is_rejected() {
         for (state, command_line, partition, expected) in [
             (
                 BootState::Active,
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_worker_may_get_an_older_kubernetes_and_only_the_control_plane_a_newer_one() {
+    fn allowed_kubernetes_change_depends_on_role() {
         for (role, minor, expected) in [
             (NodeRole::Worker, 35, "Downgrade"),
             (NodeRole::Worker, 37, "KubernetesSkew"),

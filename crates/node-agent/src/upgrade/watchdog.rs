@@ -176,18 +176,21 @@ pub(super) fn network(target: &Target<'_>) -> Network {
 
 /// Returns `true` if the watchdog has run, which it does only if the new system has booted.
 pub(super) fn has_run(target: &Target<'_>) -> bool {
-    !read(target, &format!("{NOTES}/boots")).is_empty()
+    !read(target, &format!("{STATE_DIRECTORY}/boots")).is_empty()
 }
 
 /// Returns the path on the node of the log that the watchdog saved before it fell back, if it did.
 pub(super) fn saved_journal(target: &Target<'_>) -> Option<String> {
-    let path = format!("/{NOTES}/journal");
+    let path = format!("/{STATE_DIRECTORY}/journal");
     target.node_root.exists(&path).then_some(path)
 }
 
 /// Returns the version to which the watchdog would fall back.
 pub(super) fn previous_version(target: &Target<'_>) -> String {
-    printable(&read(target, &format!("{NOTES}/previous-version")))
+    printable(&read(
+        target,
+        &format!("{STATE_DIRECTORY}/previous-version"),
+    ))
 }
 
 /// Returns the contents of a watchdog file, or an empty string if the file is missing.
@@ -209,7 +212,7 @@ mod tests {
 
     /// kairos-agent expands Go templates in the files of a cloud config.
     #[test]
-    fn the_script_has_no_text_that_the_cloud_config_would_change() {
+    fn script_survives_cloud_config_templating() {
         assert!(!SCRIPT.contains('\r'), "see .gitattributes");
         assert!(!SCRIPT.contains("{{"));
     }

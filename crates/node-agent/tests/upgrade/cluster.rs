@@ -59,7 +59,7 @@ fn accepts(mut node: TestNode, cluster: [&str; 3]) {
 const UNKNOWN: [&str; 3] = ["worker", "", ""];
 
 #[test]
-fn an_image_without_the_kubernetes_of_the_node_is_rejected() {
+fn missing_or_other_kubernetes_is_rejected() {
     let k3s = release("hadron", "k3s", "v1.36.3+k3s1");
     rejects(
         node(&k3s, &release("hadron", "", "")),
@@ -80,7 +80,7 @@ fn an_image_without_the_kubernetes_of_the_node_is_rejected() {
 }
 
 #[test]
-fn an_image_of_another_linux_distribution_is_rejected() {
+fn other_linux_distribution_is_rejected() {
     let release = |flavor| release(flavor, "k3s", "v1.36.3+k3s1");
     rejects(
         node(&release("ubuntu"), &release("hadron")),
@@ -94,7 +94,7 @@ fn an_image_of_another_linux_distribution_is_rejected() {
 /// Otherwise the kubelet would delete the images of drained Pods, and they would have to be pulled
 /// again, possibly over a slow link.
 #[test]
-fn a_node_on_which_the_kubelet_would_delete_the_images_of_drained_pods_is_rejected() {
+fn full_image_disk_is_rejected() {
     let full = |used: u32| {
         let node = TestNode::new();
         let size = 104_857_600;
@@ -200,7 +200,7 @@ const VERSIONS: [(&str, &str, &str, &str, &str, &str); 11] = [
 ];
 
 #[test]
-fn an_image_whose_kubernetes_does_not_suit_the_cluster_is_rejected() {
+fn kubernetes_skew_is_rejected() {
     for (role, api_servers, workers, old, new, rejection) in VERSIONS {
         let [before, after] =
             [old, new].map(|minor| release("hadron", "k3s", &format!("v1.{minor}.3+k3s1")));
@@ -215,7 +215,7 @@ fn an_image_whose_kubernetes_does_not_suit_the_cluster_is_rejected() {
 }
 
 #[test]
-fn k0s_permits_workers_that_are_one_minor_version_older() {
+fn k0s_allows_skew_of_one_minor() {
     let release = |minor| release("hadron", "k0s", &format!("v1.{minor}.4+k0s.0"));
     accepts(node(&release(36), &release(35)), ["worker", "1.36", ""]);
     rejects(
@@ -238,7 +238,7 @@ fn reverted(running: &str, previous: &str) -> TestNode {
 }
 
 #[test]
-fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
+fn reverted_image_suggests_rollback() {
     let [old, new] = ["ubuntu", "hadron"].map(|flavor| release(flavor, "k3s", "v1.36.3+k3s1"));
     let mut node = reverted(&new, &old);
     let cluster = ["control-plane", "1.36", "1.36"];
@@ -264,7 +264,7 @@ fn a_node_whose_previous_image_has_the_rejected_version_says_how_to_boot_it() {
 }
 
 #[test]
-fn a_rollback_is_not_recommended_where_it_would_be_rejected() {
+fn impossible_rollback_is_not_suggested() {
     let [old, new] = ["v1.33.4+k0s.0", "v1.34.3+k0s.0"].map(|one| release("hadron", "k0s", one));
     rejects(
         reverted(&new, &old),
@@ -278,7 +278,7 @@ fn a_rollback_is_not_recommended_where_it_would_be_rejected() {
 
 /// If the role had a default, a control-plane node could be treated as a worker.
 #[test]
-fn a_missing_role_is_an_error_and_nothing_is_written() {
+fn missing_role_fails_without_writing() {
     let mut node = TestNode::new();
     node.variables = vec![("NODE_ROLE", String::new())];
     for arguments in [&["preflight", "active"][..], &["run", "active", "--"]] {

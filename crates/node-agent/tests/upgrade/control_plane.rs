@@ -87,7 +87,7 @@ fn seconds_waited(node: &TestNode) -> u32 {
 }
 
 #[test]
-fn a_component_that_is_not_back_fails_the_node_and_is_named_before_the_timeout() {
+fn missing_component_is_named_before_timeout() {
     for (ports, names) in [
         (without(2380), "etcd (port 2380)"),
         (without(10257), "kube-controller-manager (port 10257)"),
@@ -108,7 +108,7 @@ fn a_component_that_is_not_back_fails_the_node_and_is_named_before_the_timeout()
 }
 
 #[test]
-fn a_node_needs_only_the_components_that_it_had() {
+fn only_previous_components_are_required() {
     for (layout, ports) in [
         ("k0s", K0S),
         ("k0s with kine", &[2379, 6443, 10250, 10257, 10259]),
@@ -130,7 +130,7 @@ fn a_node_needs_only_the_components_that_it_had() {
 }
 
 #[test]
-fn the_ports_of_a_worker_do_not_count() {
+fn worker_ports_are_ignored() {
     let node = TestNode::new();
     listen(&node, &[2380]);
     upgrade(&node, &[]);
@@ -138,7 +138,7 @@ fn the_ports_of_a_worker_do_not_count() {
 }
 
 #[test]
-fn a_component_may_listen_on_ipv6_and_behind_many_other_sockets() {
+fn ipv6_listener_among_many_is_found() {
     let node = control_plane_node(K0S);
     upgrade(&node, &without(10257));
     let ports: Vec<u16> = (30000..32768).chain([10257]).collect();
@@ -147,7 +147,7 @@ fn a_component_may_listen_on_ipv6_and_behind_many_other_sockets() {
 }
 
 #[test]
-fn a_slow_component_passes_and_one_that_listens_only_briefly_does_not() {
+fn slow_component_passes_but_flapping_fails() {
     for (is_up, passes) in [("sleeps > 20", true), ("sleeps % 2", false)] {
         let node = control_plane_node(K0S);
         node.write("fake/1", &read(&node.path(IPV4)));
@@ -163,7 +163,7 @@ fn a_slow_component_passes_and_one_that_listens_only_briefly_does_not() {
 }
 
 #[test]
-fn a_list_that_cannot_be_read_or_written_only_warns() {
+fn inaccessible_component_list_only_warns() {
     let warning = "warning: The control-plane components of the node cannot be checked";
     let faults: [fn(&TestNode); 2] = [
         |node| node.remove(IPV4),
@@ -182,7 +182,7 @@ fn a_list_that_cannot_be_read_or_written_only_warns() {
 }
 
 #[test]
-fn a_retry_and_another_image_expect_the_same_components_until_a_rollback() {
+fn component_list_persists_until_rollback() {
     let broken = without(10257);
     let mut node = control_plane_node(K0S);
     upgrade(&node, &broken);
@@ -201,7 +201,7 @@ fn a_retry_and_another_image_expect_the_same_components_until_a_rollback() {
 
 /// After two bad images in a row, the previous image is the first bad image.
 #[test]
-fn a_rollback_after_a_failed_upgrade_has_to_bring_the_components_back() {
+fn rollback_after_failure_requires_components() {
     let mut node = control_plane_node(K0S);
     upgrade(&node, &without(10257));
     node.variables
@@ -222,7 +222,7 @@ fn a_rollback_after_a_failed_upgrade_has_to_bring_the_components_back() {
 
 /// The user may have turned a component off since then.
 #[test]
-fn a_rollback_after_a_successful_upgrade_expects_no_component() {
+fn rollback_after_success_requires_no_components() {
     let node = control_plane_node(K0S);
     upgrade(&node, &without(10259));
     roll_back(&node);
@@ -230,7 +230,7 @@ fn a_rollback_after_a_successful_upgrade_expects_no_component() {
 }
 
 #[test]
-fn allow_accepts_a_component_that_was_turned_off_and_the_next_upgrade_does_not_miss_it() {
+fn allow_accepts_disabled_component() {
     let node = control_plane_node(K0S);
     upgrade(&node, &without(10259));
     let outcome = node.run(&["verify", "MissingComponent"]);

@@ -18,7 +18,7 @@ fn same_version(node_digest: Option<&str>) -> TestNode {
 }
 
 #[test]
-fn a_node_is_skipped_and_verified_only_if_it_runs_the_digest() {
+fn skip_and_verify_compare_digests() {
     let unknown = "The node already runs v2. Its digest is unknown, so only the versions were \
         compared.";
     let same = "The node already runs v2.";
@@ -44,7 +44,7 @@ fn a_node_is_skipped_and_verified_only_if_it_runs_the_digest() {
 }
 
 #[test]
-fn a_node_without_a_digest_is_compared_by_the_release_of_its_base_system_too() {
+fn base_release_is_compared_without_digest() {
     let release = |base| format!("KAIROS_VERSION=v2\nKAIROS_FLAVOR_RELEASE={base}\n");
     for (base, is_skipped) in [("24.04", true), ("22.04", false), ("", true)] {
         let node = same_version(None);
@@ -56,7 +56,7 @@ fn a_node_without_a_digest_is_compared_by_the_release_of_its_base_system_too() {
 }
 
 #[test]
-fn the_new_system_records_the_digest_of_its_image_and_no_other() {
+fn new_system_records_only_its_own_digest() {
     let mut node = same_version(Some("sha256:old"));
     let agent = "#!/bin/sh\ncat $IMAGE_ROOT/etc/kairos-image-digest > $FAKE/installed\n";
     node.fake_command("kairos-agent", &format!("{agent}{INSTALLS}"));
@@ -71,7 +71,7 @@ fn the_new_system_records_the_digest_of_its_image_and_no_other() {
 
 /// An edit has reverted an upgrade between two builds of one version.
 #[test]
-fn a_node_that_runs_the_digest_and_boots_another_one_next_is_upgraded() {
+fn other_pending_digest_prevents_skip() {
     let mut node = same_version(Some("sha256:old"));
     assert_eq!(node.run(&["run", "recheck", "--"]).agent.len(), 1);
     node.variables = vec![("IMAGE_DIGEST", "sha256:old".into())];
@@ -80,7 +80,7 @@ fn a_node_that_runs_the_digest_and_boots_another_one_next_is_upgraded() {
 }
 
 #[test]
-fn a_node_that_has_joined_since_the_request_is_downgraded_only_if_that_is_allowed() {
+fn new_node_downgrade_requires_allow() {
     for (variable, created, version, is_skipped) in [
         ("NODE_CREATED_AT", "101", "v2.1.0", true),
         ("NODE_CREATED_AT", "100", "v2.1.0", false),
@@ -112,7 +112,7 @@ fn a_node_that_has_joined_since_the_request_is_downgraded_only_if_that_is_allowe
 }
 
 #[test]
-fn a_lower_version_is_installed_only_on_request() {
+fn downgrade_requires_explicit_request() {
     let node = TestNode::new();
     node.write("image/etc/kairos-release", "KAIROS_VERSION=v2.0.0\n");
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2.1.0\n");
@@ -130,7 +130,7 @@ fn a_lower_version_is_installed_only_on_request() {
 }
 
 #[test]
-fn the_recovery_system_gets_only_the_image_that_the_node_runs_and_boots_next() {
+fn recovery_gets_only_the_running_image() {
     for (file, content) in [
         (NODE_DIGEST, "sha256:old"),
         ("host/proc/cmdline", "root=LABEL=COS_PASSIVE"),

@@ -39,7 +39,7 @@ fn warning(outcome: &Outcome) -> Option<&str> {
 }
 
 #[test]
-fn a_correct_installation_passes_every_check() {
+fn correct_installation_passes() {
     for digest in [None, Some("sha256:new")] {
         let mut node = node("");
         node.variables
@@ -52,7 +52,7 @@ fn a_correct_installation_passes_every_check() {
 }
 
 #[test]
-fn an_agent_that_succeeds_with_a_wrong_result_fails_every_pod_of_the_job() {
+fn wrong_result_fails_every_retry() {
     let installed = "Active slot: a new system. Passive slot: the running system. Next boot: \
         active";
     for (fault, problem, disk) in [
@@ -79,7 +79,7 @@ fn an_agent_that_succeeds_with_a_wrong_result_fails_every_pod_of_the_job() {
 
 /// The retry moves the new system, which has never booted, to the passive slot.
 #[test]
-fn a_retry_does_not_hide_that_the_running_system_is_gone() {
+fn retry_detects_lost_running_system() {
     let node = node("no-backup");
     assert_eq!(node.run(APPLY).status, 1);
     node.write("fake/fault", "");
@@ -87,7 +87,7 @@ fn a_retry_does_not_hide_that_the_running_system_is_gone() {
 }
 
 #[test]
-fn a_node_that_would_boot_another_system_is_not_rebooted() {
+fn wrong_next_boot_fails_upgrade() {
     let node = node("");
     // GRUB reads this file instead of the one in /oem.
     node.write("host/usr/local/grubenv", "saved_entry=fallback\n");
@@ -101,7 +101,7 @@ fn a_node_that_would_boot_another_system_is_not_rebooted() {
 }
 
 #[test]
-fn a_saved_entry_for_another_system_does_not_outlast_an_upgrade() {
+fn upgrade_clears_or_rejects_saved_entry() {
     let node = node("");
     node.write("host/oem/grubenv", "saved_entry=fallback\n");
     assert_unconfirmed(&node.run(APPLY), "after the next boot", "Next boot: active");
@@ -118,7 +118,7 @@ fn a_saved_entry_for_another_system_does_not_outlast_an_upgrade() {
 }
 
 #[test]
-fn a_permanent_boot_assessment_counts_as_armed() {
+fn permanent_boot_assessment_counts_as_armed() {
     let node = node("unarmed");
     let always = "enable_boot_assessment_always=yes\n";
     node.write(&format!("{STATE}/boot_assessment"), always);
@@ -126,7 +126,7 @@ fn a_permanent_boot_assessment_counts_as_armed() {
 }
 
 #[test]
-fn a_check_that_cannot_be_made_is_a_warning_and_does_not_pass() {
+fn impossible_check_only_warns() {
     for (fault, missing, check, expected) in [
         ("old-kairos", None, "boot fallback", "no boot assessment"),
         (
@@ -161,7 +161,7 @@ fn a_check_that_cannot_be_made_is_a_warning_and_does_not_pass() {
 }
 
 #[test]
-fn a_recovery_upgrade_must_write_the_recovery_system_and_no_other() {
+fn recovery_upgrade_must_write_only_recovery() {
     for (fault, problem) in [
         ("nothing", "recovery.img does not hold the image"),
         ("empty", "recovery.img does not hold the image"),
@@ -175,7 +175,7 @@ fn a_recovery_upgrade_must_write_the_recovery_system_and_no_other() {
 }
 
 #[test]
-fn a_cloud_config_that_redirects_the_upgrade_is_rejected_before_the_drain() {
+fn redirecting_cloud_config_is_rejected() {
     let recovery = "#cloud-config\nupgrade:\n  recovery: true\n";
     let entry = "#cloud-config\nupgrade: {entry: recovery}\n";
     let undone = "#cloud-config\nupgrade: {recovery: false}\n";
@@ -213,7 +213,7 @@ fn a_cloud_config_that_redirects_the_upgrade_is_rejected_before_the_drain() {
 
 /// As if a new version of Kairos had renamed a variable.
 #[test]
-fn the_checks_of_the_boot_variables_become_warnings_if_that_is_allowed() {
+fn allow_turns_boot_checks_into_warnings() {
     for (fault, environment, problem) in [
         ("unarmed", "", "The boot fallback is not armed"),
         (
@@ -234,7 +234,7 @@ fn the_checks_of_the_boot_variables_become_warnings_if_that_is_allowed() {
 }
 
 #[test]
-fn nothing_allows_a_reboot_that_would_reset_the_node() {
+fn allow_never_permits_state_reset() {
     let node = node("");
     node.write("host/usr/local/grubenv", "next_entry=statereset\n");
     assert_fails(&node.run(ALLOWED), "may reset", "Next boot: recovery");
@@ -243,7 +243,7 @@ fn nothing_allows_a_reboot_that_would_reset_the_node() {
 /// A rollback consists of a GRUB variable, which the stage `after-upgrade` clears since
 /// kairos#4459.
 #[test]
-fn a_recovery_upgrade_does_not_undo_a_rollback() {
+fn recovery_upgrade_keeps_rollback() {
     let assessment = format!("{STATE}/boot_assessment");
     let rolled_back = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";
     for (before, end, status) in [
@@ -264,7 +264,7 @@ fn a_recovery_upgrade_does_not_undo_a_rollback() {
 }
 
 #[test]
-fn a_rollback_that_one_pod_could_not_restore_is_restored_by_the_next() {
+fn retry_restores_rollback() {
     let node = node("");
     let assessment = format!("{STATE}/boot_assessment");
     let rolled_back = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";
@@ -293,7 +293,7 @@ fn assert_upgrades(node: &TestNode) {
 }
 
 #[test]
-fn the_boot_options_of_a_node_outlast_the_upgrade_of_both_systems() {
+fn boot_options_survive_upgrade() {
     let node = node("");
     let options = "# GRUB Environment Block\nextra_cmdline=console=ttyS0 rd.neednet=1\n";
     node.write("host/oem/grubenv", options);
@@ -306,7 +306,7 @@ fn the_boot_options_of_a_node_outlast_the_upgrade_of_both_systems() {
 
 /// Up to Kairos v4.1, an upgrade leaves the variables of a fallback set (kairos#4303).
 #[test]
-fn a_node_with_the_variables_of_a_fallback_boots_the_new_system_next() {
+fn new_system_boots_despite_fallback_variables() {
     for command_line in ["root=LABEL=COS_PASSIVE", "root=LABEL=COS_ACTIVE"] {
         // With this fault, the agent does not touch the variables.
         let node = node("unarmed");
@@ -322,7 +322,7 @@ fn a_node_with_the_variables_of_a_fallback_boots_the_new_system_next() {
 
 /// An upgrade was interrupted between its two renames. The node may have rebooted since.
 #[test]
-fn a_node_without_an_active_image_is_repaired_and_keeps_its_running_system() {
+fn missing_active_image_is_repaired() {
     for command_line in ["root=LABEL=COS_ACTIVE", "root=LABEL=COS_PASSIVE"] {
         let node = node("");
         node.boots(command_line);
@@ -338,7 +338,7 @@ fn a_node_without_an_active_image_is_repaired_and_keeps_its_running_system() {
 
 /// GRUB cannot read an encrypted OEM partition, so its variables are on the state partition.
 #[test]
-fn an_encrypted_oem_and_a_compressed_recovery_system_do_not_stop_an_upgrade() {
+fn encrypted_oem_and_compressed_recovery_pass() {
     let node = node("");
     let environment = format!("{STATE}/grubenv");
     node.write(&environment, "extra_cmdline=rd.neednet=1\n");

@@ -68,7 +68,7 @@ fn verdict(machine: &Machine) -> String {
 }
 
 #[test]
-fn real_machines_get_the_verdict_of_the_table() {
+fn real_machines_get_expected_verdict() {
     let wrong: Vec<String> = machines()
         .iter()
         .map(|machine| (machine, verdict(machine)))
@@ -79,7 +79,7 @@ fn real_machines_get_the_verdict_of_the_table() {
 }
 
 #[test]
-fn every_compared_key_differs_in_a_machine_that_passes() {
+fn every_compared_key_differs_in_passing_machine() {
     let machines = machines();
     for key in [
         "VERSION",

@@ -74,7 +74,7 @@ const SITUATIONS: &[Situation] = &[
     ("the new system does not boot", &["verify"], |node| node.boots("root=LABEL=COS_PASSIVE")),
     ("the new system does not join", &["verify"], |node| {
         node.boots("root=LABEL=COS_PASSIVE upgrade_failure");
-        node.write(&format!("{NOTES}/boots"), "boot\n");
+        node.write(&format!("{STATE_DIRECTORY}/boots"), "boot\n");
     }),
     ("the new system has no network", &["verify"], crate::watchdog::lose_network),
     ("the controller manager does not start", &["verify"], crate::control_plane::lose_component),
@@ -104,7 +104,7 @@ fn preflight_message(node_keys: &str, image_keys: &str, role: &str) -> String {
 }
 
 #[test]
-fn every_failure_has_a_short_message() {
+fn failure_messages_match_snapshot() {
     let releases = RELEASES
         .iter()
         .map(|(situation, node, image, role)| (*situation, preflight_message(node, image, role)));

@@ -28,7 +28,7 @@ fn passes(node: &TestNode, arguments: &[&str]) {
 }
 
 #[test]
-fn a_node_that_runs_the_version_is_skipped_unless_the_upgrade_is_forced() {
+fn same_version_is_skipped_unless_forced() {
     let node = TestNode::new();
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
     let outcome = node.run(&["preflight", "active"]);
@@ -43,7 +43,7 @@ fn a_node_that_runs_the_version_is_skipped_unless_the_upgrade_is_forced() {
 
 /// The active system, which boots next, may have another version.
 #[test]
-fn a_node_that_has_the_version_in_its_passive_or_recovery_system_is_upgraded() {
+fn passive_or_recovery_boot_prevents_skip() {
     let node = TestNode::new();
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
     for label in ["COS_PASSIVE", "COS_SYSTEM"] {
@@ -57,7 +57,7 @@ fn a_node_that_has_the_version_in_its_passive_or_recovery_system_is_upgraded() {
 /// The spec was edited after the new system was written, or an administrator has selected the
 /// previous image.
 #[test]
-fn a_node_that_runs_the_version_and_boots_another_system_next_is_upgraded() {
+fn other_next_boot_prevents_skip() {
     const LOOP: &str = "image/sys/block/loop3/loop/backing_file";
     const ASSESSMENT: &str = "host/run/initramfs/cos-state/boot_assessment";
     let failed = "enable_boot_assessment=yes\nboot_assessment_tentative=yes\n";
@@ -131,7 +131,7 @@ fn a_node_that_runs_the_version_and_boots_another_system_next_is_upgraded() {
 }
 
 #[test]
-fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another() {
+fn queued_upgrade_keeps_newer_version() {
     for (version, keeps) in [
         // Another major version may be another series of numbers.
         ("v3.0.0", false),
@@ -158,7 +158,7 @@ fn a_node_with_a_newer_version_keeps_it_if_the_upgrade_had_to_wait_for_another()
 }
 
 #[test]
-fn a_node_that_is_not_kairos_is_skipped_whatever_the_version() {
+fn non_kairos_node_is_skipped() {
     let node = TestNode::new();
     node.remove("host/etc/kairos-release");
     node.boots("root=UUID=1");
@@ -173,7 +173,7 @@ fn a_node_that_is_not_kairos_is_skipped_whatever_the_version() {
 }
 
 #[test]
-fn cloud_configs_without_an_admin_fail_the_node() {
+fn missing_admin_user_is_rejected() {
     let node = TestNode::new();
     node.agent_rejects("No users found. Set 'install.nousers: true' to allow it.");
     fails(
@@ -186,7 +186,7 @@ fn cloud_configs_without_an_admin_fail_the_node() {
 }
 
 #[test]
-fn an_agent_that_cannot_leave_out_the_named_paths_fails_the_node() {
+fn unsupported_exclusions_are_rejected() {
     let node = TestNode::new();
     passes(&node, &["preflight", "active", "--", "/opt"]);
     node.agent_help("--source value  --recovery");
@@ -200,7 +200,7 @@ fn an_agent_that_cannot_leave_out_the_named_paths_fails_the_node() {
 }
 
 #[test]
-fn an_image_for_another_architecture_fails_the_node() {
+fn other_architecture_is_rejected() {
     let node = TestNode::new();
     let release = |architecture: &str| format!("KAIROS_VERSION=v3\n{architecture}\n");
     node.write("image/etc/kairos-release", &release("KAIROS_ARCH=arm64"));
@@ -217,7 +217,7 @@ fn an_image_for_another_architecture_fails_the_node() {
 }
 
 #[test]
-fn live_media_fail_the_node() {
+fn live_media_are_rejected() {
     let node = TestNode::new();
     node.boots("root=live:CDLABEL=COS_LIVE");
     fails(
@@ -228,7 +228,7 @@ fn live_media_fail_the_node() {
 }
 
 #[test]
-fn an_image_without_signed_files_fails_a_node_with_trusted_boot() {
+fn trusted_boot_requires_signed_files() {
     let node = TestNode::new();
     node.boots("rd.immucore.uki");
     node.write("host/run/cos/active_mode", "1");
@@ -245,7 +245,7 @@ fn an_image_without_signed_files_fails_a_node_with_trusted_boot() {
 }
 
 #[test]
-fn a_system_in_memory_without_a_disk_for_the_new_one_fails_the_node() {
+fn in_memory_system_requires_state_partition() {
     let node = TestNode::new();
     node.boots("root=live:LABEL=COS_LIVE kairos.ram rd.live.ram=1");
     fails(
@@ -258,14 +258,14 @@ fn a_system_in_memory_without_a_disk_for_the_new_one_fails_the_node() {
 }
 
 #[test]
-fn an_image_that_fits_into_the_free_space_continues() {
+fn image_that_fits_passes() {
     let node = TestNode::new();
     node.write("host/run/initramfs/cos-state/cOS/active.img", "");
     passes(&node, &["preflight", "active"]);
 }
 
 #[test]
-fn images_for_another_kind_of_node_fail_it_unless_that_is_allowed() {
+fn other_node_kind_is_rejected_unless_allowed() {
     for (image_value, node_value, code, is_overridable) in [
         ("MODEL=generic", "MODEL=rpi4", "OtherModel", true),
         ("FIPS=false", "FIPS=true", "NoFips", true),
@@ -297,7 +297,7 @@ fn images_for_another_kind_of_node_fail_it_unless_that_is_allowed() {
 }
 
 #[test]
-fn a_node_without_a_recovery_partition_fails_only_if_that_is_to_be_upgraded() {
+fn only_recovery_upgrade_requires_recovery_partition() {
     let node = TestNode::new();
     node.link("host/dev/disk/by-label/COS_STATE", "../../sda4");
     passes(&node, &["preflight", "active"]);
@@ -312,7 +312,7 @@ fn a_node_without_a_recovery_partition_fails_only_if_that_is_to_be_upgraded() {
 }
 
 #[test]
-fn an_allowed_downgrade_fails_the_node_only_if_its_agent_would_reject_it() {
+fn allowed_downgrade_fails_if_agent_rejects_it() {
     let node = TestNode::new();
     node.write("host/etc/kairos-release", "KAIROS_INIT_VERSION=v4.8.0\n");
     node.write("image/etc/kairos-release", "KAIROS_INIT_VERSION=v4.7.0\n");
@@ -332,7 +332,7 @@ fn an_allowed_downgrade_fails_the_node_only_if_its_agent_would_reject_it() {
 
 /// Kairos has written this key since version 3.5.
 #[test]
-fn an_agent_that_compares_kairos_init_versions_needs_both() {
+fn strict_agent_requires_both_init_versions() {
     let from_old_node = "OlderImage; The node has no valid KAIROS_INIT_VERSION, which the \
         kairos-agent of the image requires.\nnext step: First upgrade to a Kairos from v3.5.0 to \
         v4.2.0 whose Kubernetes suits the node. To upgrade anyway, add OlderImage to spec.allow.";
@@ -361,7 +361,7 @@ fn an_agent_that_compares_kairos_init_versions_needs_both() {
 }
 
 #[test]
-fn a_node_that_boots_like_kairos_and_has_no_release_file_is_not_skipped() {
+fn missing_release_file_is_rejected() {
     let node = TestNode::new();
     node.remove("host/etc/kairos-release");
     fails(
@@ -377,7 +377,7 @@ fn a_node_that_boots_like_kairos_and_has_no_release_file_is_not_skipped() {
 }
 
 #[test]
-fn all_rejections_are_reported_at_once_under_the_code_that_nothing_overrides() {
+fn all_rejections_are_reported_at_once() {
     let node = TestNode::new();
     node.write(
         "host/etc/kairos-release",

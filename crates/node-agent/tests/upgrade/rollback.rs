@@ -71,7 +71,7 @@ impl Node {
 }
 
 #[test]
-fn a_worker_may_roll_back_to_an_older_kubernetes_and_a_control_plane_node_may_not() {
+fn datastore_prevents_kubernetes_downgrade() {
     let node = Node::upgraded();
     assert_eq!(node.run("preflight"), Ok(String::new()));
     node.write("var/lib/rancher/k3s/server/db/state.db", "");
@@ -93,7 +93,7 @@ fn a_worker_may_roll_back_to_an_older_kubernetes_and_a_control_plane_node_may_no
 }
 
 #[test]
-fn a_node_without_a_previous_image_that_it_can_boot_is_rejected() {
+fn unbootable_previous_image_is_rejected() {
     let passive = format!("{STATE}/cOS/passive.img");
     for (path, text, expected) in [
         (
@@ -121,7 +121,7 @@ fn a_node_without_a_previous_image_that_it_can_boot_is_rejected() {
 }
 
 #[test]
-fn a_node_that_runs_its_previous_image_is_rejected_only_if_it_continues_to_boot_it() {
+fn completed_rollback_is_not_repeated() {
     let node = Node::upgraded();
     node.write("proc/cmdline", PASSIVE);
     assert_eq!(node.run("preflight"), Ok(String::new()));
@@ -134,7 +134,7 @@ fn a_node_that_runs_its_previous_image_is_rejected_only_if_it_continues_to_boot_
 }
 
 #[test]
-fn grub_is_told_that_the_new_system_has_failed_and_no_other_entry_goes_first() {
+fn apply_marks_active_system_as_failed() {
     let node = Node::upgraded();
     node.write("oem/grubenv", "next_entry=cos\n");
     assert_eq!(node.run("apply"), Ok(String::new()));
@@ -156,7 +156,7 @@ fn grub_is_told_that_the_new_system_has_failed_and_no_other_entry_goes_first() {
 }
 
 #[test]
-fn only_a_node_that_runs_its_previous_image_is_rolled_back() {
+fn verify_requires_previous_image() {
     let node = Node::upgraded();
     let failure = node.run("verify").unwrap_err();
     assert!(

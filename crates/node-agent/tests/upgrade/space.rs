@@ -55,7 +55,7 @@ fn message(node: &TestNode, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn an_image_larger_than_the_free_space_fails_the_node_with_both_sizes() {
+fn oversized_image_fails_with_both_sizes() {
     let node = full_node();
     assert_eq!(message(&node, &["preflight", "active"]), TOO_LARGE);
     // The recovery system has its own partition.
@@ -66,7 +66,7 @@ fn an_image_larger_than_the_free_space_fails_the_node_with_both_sizes() {
 }
 
 #[test]
-fn without_the_partition_of_the_active_system_there_is_nothing_to_compare_with() {
+fn missing_state_partition_skips_check() {
     let node = full_node();
     // In this boot state, the directory is the recovery partition.
     node.boots("root=LABEL=COS_SYSTEM");
@@ -96,7 +96,7 @@ fn excluded_paths_need_no_space() {
 /// The image is written but not booted, for example because the reboot timed out. The agent does
 /// not write it a second time.
 #[test]
-fn an_image_that_only_has_to_be_booted_needs_no_space() {
+fn written_image_needs_no_space() {
     let node = full_node();
     assert_eq!(message(&node, &["run", "active", "--"]), "");
     assert_eq!(message(&node, &["preflight", "active"]), "");
@@ -106,7 +106,7 @@ fn an_image_that_only_has_to_be_booted_needs_no_space() {
 
 /// Otherwise the node would be drained unnecessarily.
 #[test]
-fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
+fn preflight_checks_recovery_space_without_mount() {
     let node = full_node();
     node.add_recovery();
     node.fake_command("debugfs", DEBUGFS);
@@ -129,7 +129,7 @@ fn a_recovery_system_larger_than_the_free_space_is_found_without_a_mount() {
 }
 
 #[test]
-fn a_recovery_system_larger_than_the_free_space_is_not_written() {
+fn oversized_recovery_is_not_written() {
     let node = full_node();
     let upgrade = ["run", "recovery", "--"];
     let is_written = || {

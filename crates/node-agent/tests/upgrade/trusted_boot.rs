@@ -160,7 +160,7 @@ impl Node {
 }
 
 #[test]
-fn the_signed_files_become_the_active_system_and_the_running_one_the_passive() {
+fn upgrade_fills_active_and_passive_slots() {
     let node = Node::new();
     let preflight = node.0.run(PREFLIGHT);
     assert_eq!((preflight.status, &*preflight.termination), (0, ""));
@@ -178,7 +178,7 @@ fn the_signed_files_become_the_active_system_and_the_running_one_the_passive() {
 }
 
 #[test]
-fn a_file_that_the_firmware_would_not_start_is_rejected() {
+fn untrusted_signature_is_rejected() {
     let other_key = "it is not signed with the certificate of the running system (CN=Test \
         DB).\nnext step: Build the signed files again with the db.key and db.pem of the node";
     let extra = "image/trusted-boot/EFI/kairos/norole_debug.efi";
@@ -196,7 +196,7 @@ fn a_file_that_the_firmware_would_not_start_is_rejected() {
 }
 
 #[test]
-fn a_signature_counts_only_for_the_content_that_was_signed() {
+fn tampered_file_is_rejected() {
     let rejection = |cause| format!("BadSignature; norole.efi would not boot: {cause}");
     let node = Node::new();
     node.edit(NEW, b"policy of v2", b"policy of v9");
@@ -241,7 +241,7 @@ fn signed_hash(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_revoked_file_is_rejected() {
+fn revoked_file_is_rejected() {
     let node = Node::new();
     let dbx = "host/sys/firmware/efi/efivars/dbx-d719b2cb-3d3a-4596-a3bc-dad00e67656f";
     node.0.write(dbx, "");
@@ -252,7 +252,7 @@ fn a_revoked_file_is_rejected() {
 }
 
 #[test]
-fn a_file_needs_every_signature_that_the_running_system_has() {
+fn all_running_signers_are_required() {
     let node = Node::new();
     node.put(NEW, "v2-two-keys");
     assert_eq!(node.0.run(PREFLIGHT).status, 0);
@@ -264,7 +264,7 @@ fn a_file_needs_every_signature_that_the_running_system_has() {
 }
 
 #[test]
-fn an_image_that_the_node_could_not_use_is_rejected_with_its_remedy() {
+fn unusable_image_is_rejected_with_remedy() {
     let node = Node::new();
     for name in ["v2-other-pcr-key", "v2-no-policy"] {
         node.put(NEW, name);
@@ -289,7 +289,7 @@ fn an_image_that_the_node_could_not_use_is_rejected_with_its_remedy() {
 }
 
 #[test]
-fn the_recovery_system_and_excluded_paths_are_rejected() {
+fn recovery_and_exclusions_are_rejected() {
     let node = Node::new();
     let before = node.partition();
     for step in ["preflight", "run"] {
@@ -306,7 +306,7 @@ fn the_recovery_system_and_excluded_paths_are_rejected() {
 }
 
 #[test]
-fn a_node_whose_running_system_is_not_intact_on_its_disk_is_rejected() {
+fn damaged_running_system_is_rejected() {
     let node = Node::new();
     node.edit(ACTIVE, b"PCR key", b"damaged");
     node.put(PASSIVE, "v3");
@@ -321,7 +321,7 @@ fn a_node_whose_running_system_is_not_intact_on_its_disk_is_rejected() {
 }
 
 #[test]
-fn a_node_that_runs_an_entry_with_another_command_line_is_rejected() {
+fn non_default_command_line_is_rejected() {
     let node = Node::new();
     node.put("host/efi/EFI/kairos/active_serial.efi", "v3");
     let entry = "efi /EFI/kairos/active_serial.efi\n";
@@ -332,14 +332,14 @@ fn a_node_that_runs_an_entry_with_another_command_line_is_rejected() {
 }
 
 #[test]
-fn a_node_without_systemd_boot_is_rejected() {
+fn other_boot_loader_is_rejected() {
     let node = Node::new();
     node.put(LOADER, "stub-259");
     node.rejects("UnknownSystem; The boot loader in /efi/EFI/BOOT is missing or is not");
 }
 
 #[test]
-fn a_repeated_job_and_an_upgrade_after_a_fallback_keep_the_running_system() {
+fn retry_and_fallback_keep_running_system() {
     let node = Node::new();
     node.upgrade();
     node.upgrade();
@@ -360,7 +360,7 @@ fn a_repeated_job_and_an_upgrade_after_a_fallback_keep_the_running_system() {
 }
 
 #[test]
-fn a_node_that_runs_the_image_is_up_to_date_only_if_it_boots_it_next() {
+fn up_to_date_requires_next_boot() {
     let node = Node::new();
     node.upgrade();
     node.offer("v1");
@@ -372,7 +372,7 @@ fn a_node_that_runs_the_image_is_up_to_date_only_if_it_boots_it_next() {
 }
 
 #[test]
-fn a_job_that_fails_halfway_leaves_the_running_system_to_boot_and_can_be_retried() {
+fn interrupted_job_keeps_running_system() {
     let node = Node::new();
     // The boot loader cannot be written, which happens after both UKIs were.
     node.put(NEW_LOADER, "loader-259");
@@ -392,7 +392,7 @@ fn a_job_that_fails_halfway_leaves_the_running_system_to_boot_and_can_be_retried
 }
 
 #[test]
-fn the_boot_loader_is_never_downgraded_and_the_entry_suits_it() {
+fn boot_loader_is_never_downgraded() {
     for (node_loader, image_loader, expected, key) in [
         ("loader-257", "loader-256", "loader-257", "efi"),
         ("loader-257", "loader-259", "loader-259", "uki"),
@@ -416,7 +416,7 @@ fn the_boot_loader_is_never_downgraded_and_the_entry_suits_it() {
 }
 
 #[test]
-fn the_digest_follows_its_system_through_a_fallback() {
+fn digest_follows_system_through_fallback() {
     let mut node = Node::new();
     node.0
         .variables
@@ -439,7 +439,7 @@ fn the_digest_follows_its_system_through_a_fallback() {
 
 /// The status recommends the previous image unless the report has this code.
 #[test]
-fn a_control_plane_node_reports_a_change_of_kubernetes_rather_than_trusted_boot() {
+fn kubernetes_change_is_reported_over_trusted_boot() {
     let mut node = Node::new();
     node.0.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
     let report = node.0.run(&["run", "fallback-after=1800"]).termination;
@@ -447,7 +447,7 @@ fn a_control_plane_node_reports_a_change_of_kubernetes_rather_than_trusted_boot(
 }
 
 #[test]
-fn the_preview_and_the_status_say_that_there_is_no_watchdog() {
+fn missing_watchdog_is_reported() {
     let mut node = Node::new();
     let cause = "The node has no automatic fallback: with Trusted Boot, it falls back only if the \
         image does not boot.";
@@ -462,7 +462,7 @@ fn the_preview_and_the_status_say_that_there_is_no_watchdog() {
 }
 
 #[test]
-fn a_rollback_marks_the_active_entry_as_failed() {
+fn rollback_marks_active_entry_as_failed() {
     let node = Node::new();
     assert!(
         node.roll_back("preflight")
@@ -485,7 +485,7 @@ fn a_rollback_marks_the_active_entry_as_failed() {
 }
 
 #[test]
-fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
+fn unsafe_rollback_is_rejected() {
     let node = Node::new();
     node.upgrade();
     node.boot("active", "v2");
@@ -516,7 +516,7 @@ fn a_rollback_to_a_system_that_cannot_boot_or_read_the_datastore_is_rejected() {
 
 /// The image was rebuilt with the same version, and got the signed files of an earlier build.
 #[test]
-fn signed_files_of_another_build_with_the_same_version_are_rejected() {
+fn stale_signed_files_are_rejected() {
     let mut node = Node::new();
     let rebuilt = format!("{}KAIROS_FLAVOR_RELEASE=v0.6.4\n", release("v2"));
     node.0.write("image/etc/kairos-release", &rebuilt);
@@ -535,7 +535,7 @@ fn signed_files_of_another_build_with_the_same_version_are_rejected() {
 
 /// A node that was installed from an ISO has no digest, and `force` overrides a different one.
 #[test]
-fn the_signed_files_of_the_running_system_never_replace_the_previous_system() {
+fn same_signed_files_keep_previous_system() {
     for node_digest in [None, Some("sha256:old")] {
         let mut node = Node::new();
         node.put(PASSIVE, "v3");
@@ -552,7 +552,7 @@ fn the_signed_files_of_the_running_system_never_replace_the_previous_system() {
 }
 
 #[test]
-fn lost_kernel_arguments_are_rejected_unless_that_is_allowed() {
+fn lost_kernel_arguments_are_rejected_unless_allowed() {
     let node = Node::new();
     node.put(NEW, "v2-arguments");
     assert_eq!(node.0.run(PREFLIGHT).status, 0, "new ones are accepted");
@@ -571,7 +571,7 @@ fn lost_kernel_arguments_are_rejected_unless_that_is_allowed() {
 
 /// AuroraBoot put `install-mode` into every UKI until kairos#5000 removed it.
 #[test]
-fn a_node_that_was_signed_by_an_older_auroraboot_is_upgraded() {
+fn lost_install_mode_argument_is_ignored() {
     let node = Node::new();
     node.put(ACTIVE, "v1-install-mode");
     assert_eq!(node.0.run(PREFLIGHT).termination, "");
@@ -579,7 +579,7 @@ fn a_node_that_was_signed_by_an_older_auroraboot_is_upgraded() {
 }
 
 #[test]
-fn files_that_are_not_installed_or_not_checked_are_a_warning() {
+fn skipped_or_unchecked_files_warn() {
     let node = Node::new();
     node.put("image/trusted-boot/EFI/kairos/debug.efi", "v2");
     let message = node.upgrade().termination;
@@ -599,7 +599,7 @@ fn files_that_are_not_installed_or_not_checked_are_a_warning() {
 
 /// The fake `mount` changes the partition after the last write.
 #[test]
-fn the_partition_is_checked_after_it_was_written() {
+fn partition_is_checked_after_write() {
     for (change, problem) in [
         (
             "cp EFI/kairos/recovery.efi EFI/kairos/active.efi",

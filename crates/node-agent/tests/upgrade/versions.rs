@@ -33,7 +33,7 @@ enum File {
 }
 
 #[test]
-fn every_release_file_of_the_table_is_read_as_it_says() {
+fn release_files_are_read_as_expected() {
     let cases: Vec<Case> = serde_saphyr::from_str(include_str!("../data/versions.yaml")).unwrap();
     for case in cases {
         let node = TestNode::new();

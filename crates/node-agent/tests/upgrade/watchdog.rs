@@ -28,7 +28,7 @@ fn test_node(facts: &str) -> TestNode {
 const FACTS: &str = "node-1 /etc/kubernetes/kubelet.conf control-plane reached 17 4";
 
 #[test]
-fn the_upgrade_leaves_a_cloud_config_that_starts_the_watchdog() {
+fn upgrade_installs_watchdog_cloud_config() {
     let node = test_node(FACTS);
     let upgrade = ["run", "active", "fallback-after=1800", "--"];
     let outcome = node.run(&upgrade);
@@ -57,7 +57,7 @@ fn the_upgrade_leaves_a_cloud_config_that_starts_the_watchdog() {
 
 /// The status recommends the previous image unless the report has this code.
 #[test]
-fn a_change_of_kubernetes_is_reported_even_if_no_watchdog_was_requested() {
+fn kubernetes_change_is_reported_without_watchdog() {
     let mut node = test_node(FACTS);
     node.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
     for (root, minor) in [("host", 33), ("image", 34)] {
@@ -70,7 +70,7 @@ fn a_change_of_kubernetes_is_reported_even_if_no_watchdog_was_requested() {
 }
 
 #[test]
-fn a_node_that_cannot_fall_back_automatically_gets_no_watchdog_and_the_report_says_why() {
+fn blocker_prevents_arming_and_is_reported() {
     let kubernetes =
         |minor: u8| format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.1+k3s1\n");
     let worker = FACTS.replace("control-plane", "worker");
@@ -115,7 +115,7 @@ fn a_node_that_cannot_fall_back_automatically_gets_no_watchdog_and_the_report_sa
 }
 
 #[test]
-fn a_cloud_config_that_cannot_be_written_is_reported() {
+fn unwritable_cloud_config_is_reported() {
     let node = test_node(FACTS);
     node.write(&format!("host/{CONFIG}.new/in-the-way"), "");
     let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
@@ -126,7 +126,7 @@ fn a_cloud_config_that_cannot_be_written_is_reported() {
 }
 
 #[test]
-fn the_preview_names_a_command_that_the_image_lacks_for_the_watchdog() {
+fn preview_names_missing_command() {
     for binary in ["curl", "nsenter"] {
         let mut node = test_node(FACTS);
         node.remove(&format!("bin/{binary}"));
@@ -141,7 +141,7 @@ fn the_preview_names_a_command_that_the_image_lacks_for_the_watchdog() {
 }
 
 #[test]
-fn verify_says_that_the_new_system_did_not_join_and_where_its_log_is() {
+fn verify_reports_fallback_and_journal() {
     let node = TestNode::new();
     node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
     let notes = "host/usr/local/.kairos/upgrade-watchdog";
@@ -163,7 +163,7 @@ fn verify_says_that_the_new_system_did_not_join_and_where_its_log_is() {
 
 /// The Node is Ready, because its kubelet talks to the API server on the same machine.
 #[test]
-fn a_control_plane_node_is_not_upgraded_before_it_has_its_network() {
+fn verify_waits_for_control_plane_network() {
     let lost = "NoNetwork v2; v2 booted, but no gateway answers. If this lasts, the node falls \
         back to v1 automatically.\nnext step: If the gateway was down, retry. Otherwise set \
         spec.image to a working image.";

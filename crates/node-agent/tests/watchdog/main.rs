@@ -27,7 +27,7 @@ fn leaves_alone(machine: &Machine, output: &str) {
 
 /// The watchdog does not depend on the operator, the NodeOpUpgrade or the registry.
 #[test]
-fn a_node_that_joins_in_time_keeps_its_new_system() {
+fn joined_node_keeps_new_system() {
     for api in [
         "0 joined",
         "0 absent, 300 joined",
@@ -54,7 +54,7 @@ fn a_node_that_joins_in_time_keeps_its_new_system() {
 }
 
 #[test]
-fn a_node_that_does_not_join_boots_its_previous_image_permanently() {
+fn unjoined_node_falls_back_permanently() {
     for (shell, api, limit) in [
         ("dash", "0 absent", LIMIT),
         ("bash", "0 starting", LIMIT),
@@ -81,7 +81,7 @@ fn a_node_that_does_not_join_boots_its_previous_image_permanently() {
 }
 
 #[test]
-fn the_console_announces_the_fallback_ten_minutes_before_and_says_how_to_stop_it() {
+fn console_announces_fallback_and_how_to_cancel() {
     let machine = upgraded("0 absent");
     let (_, output) = machine.boot();
     let first = output.lines().next().unwrap();
@@ -101,7 +101,7 @@ fn the_console_announces_the_fallback_ten_minutes_before_and_says_how_to_stop_it
 
 /// A control-plane node reaches its own API server without a network.
 #[test]
-fn a_control_plane_node_without_its_network_has_not_joined() {
+fn control_plane_node_needs_network_to_join() {
     let machine = upgraded("0 joined");
     machine.write("proc/net/arp", "");
     machine.boot();
@@ -116,7 +116,7 @@ fn a_control_plane_node_without_its_network_has_not_joined() {
 }
 
 #[test]
-fn the_watchdog_only_acts_in_the_system_that_its_upgrade_has_written() {
+fn acts_only_in_system_of_its_upgrade() {
     for system in ["passive", "recovery"] {
         let machine = upgraded("0 absent");
         let assessment = machine.read(ASSESSMENT);
@@ -138,7 +138,7 @@ fn the_watchdog_only_acts_in_the_system_that_its_upgrade_has_written() {
 }
 
 #[test]
-fn an_upgrade_by_hand_is_neither_interrupted_nor_undone() {
+fn manual_upgrade_is_left_alone() {
     let machine = upgraded("0 absent");
     let state = "$HOST_DIR/run/initramfs/cos-state";
     // It starts before the timeout, finishes after it, and selects the next boot entry.
@@ -166,7 +166,7 @@ esac
 }
 
 #[test]
-fn the_watchdog_of_a_later_upgrade_is_left_alone() {
+fn later_watchdog_is_left_alone() {
     let machine = upgraded("0 joined");
     // The later upgrade wrote its images and its watchdog while the first watchdog was still
     // running.
@@ -187,7 +187,7 @@ fn the_watchdog_of_a_later_upgrade_is_left_alone() {
 }
 
 #[test]
-fn the_third_boot_in_a_row_that_has_not_joined_is_that_of_the_previous_image() {
+fn third_boot_without_join_falls_back() {
     let machine = upgraded("0 absent");
     for _ in 0..2 {
         machine.write("event", "[ $now -lt 240 ] || kill -9 0\n");
@@ -209,7 +209,7 @@ fn the_third_boot_in_a_row_that_has_not_joined_is_that_of_the_previous_image() {
 /// Simulates a power failure at each command that the watchdog calls, then lets the machine boot
 /// normally.
 #[test]
-fn a_power_cut_at_any_moment_ends_with_one_system_and_no_watchdog() {
+fn power_cut_ends_in_stable_system() {
     for api in ["0 joined", "0 absent"] {
         for cut in 1.. {
             let machine = Machine::upgraded("dash", 300, api);
@@ -233,7 +233,7 @@ fn a_power_cut_at_any_moment_ends_with_one_system_and_no_watchdog() {
 
 /// k3s and k0s write YAML, other tools JSON.
 #[test]
-fn the_watchdog_reads_the_kubeconfigs_of_all_distributions() {
+fn reads_kubeconfigs_of_all_distributions() {
     let machine = upgraded("0 joined");
     let inline = machine.read("etc/kubernetes/kubelet.conf");
     std::fs::remove_file(machine.path("etc/kubernetes/kubelet.conf")).unwrap();

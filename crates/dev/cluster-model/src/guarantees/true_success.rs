@@ -96,7 +96,8 @@ impl World {
     /// the node goes down or falls back.
     pub(super) fn is_watched(&self, request: &Request, node: &str) -> bool {
         request.nodes.get(node).is_some_and(|attempt| {
-            matches!(attempt.result, Some(NodeResult::Succeeded { at }) if request.renewed_at <= at && self.now < at + RECHECK_PERIOD)
+            matches!(attempt.result, Some(NodeResult::Succeeded { at })
+                if request.renewed_at <= at && self.now < at + RECHECK_PERIOD)
                 && attempt.rebooted_at.is_some()
                 && !request.has_finished
                 && request.renewed_at <= attempt.claimed_at

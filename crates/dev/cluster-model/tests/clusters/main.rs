@@ -145,7 +145,7 @@ fn stories(failures: Vec<&Counterexample>) -> Vec<String> {
 }
 
 #[test]
-fn a_good_image_gets_through_and_a_bad_one_stops_early() {
+fn good_image_completes_and_bad_image_stops() {
     let is_fixed = ["CLUSTER", "CLUSTERS", "SEED"]
         .iter()
         .all(|name| variable(name).is_none());

@@ -83,7 +83,7 @@ fn scenarios() -> Vec<Scenario> {
 }
 
 #[test]
-fn the_guarantees_hold_under_every_disturbance() {
+fn guarantees_hold_under_every_disturbance() {
     let mut scenarios = scenarios();
     for known in scenarios.extract_if(.., |case| COINCIDENCES.contains(&case.to_string().as_str()))
     {

@@ -194,7 +194,7 @@ fn create_node(store: &mut Objects) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_op_completes_among_hostile_objects() {
+async fn node_op_completes_among_hostile_objects() {
     let create = |store: &mut Objects| {
         create_node(store);
         // A workload gives the drain a reason to read PDBs.
@@ -224,7 +224,7 @@ async fn a_node_op_completes_among_hostile_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upgrade_completes_among_hostile_objects() {
+async fn upgrade_completes_among_hostile_objects() {
     let create = |store: &mut Objects| {
         let spec = json!({"image": "kairos:v2", "nodeSelector": {"matchLabels": {"pool": "shop"}}});
         let upgrade = object("operator.kairos.io/v1alpha1", "NodeOpUpgrade", &spec);
@@ -238,7 +238,7 @@ async fn an_upgrade_completes_among_hostile_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_build_and_its_exporter_complete_among_hostile_objects() {
+async fn build_completes_among_hostile_objects() {
     let create = |store: &mut Objects| {
         let container = json!({"name": "upload", "image": "upload"});
         let exporter = json!({"template": {"spec": {"containers": [container]}}});
@@ -260,7 +260,7 @@ async fn a_build_and_its_exporter_complete_among_hostile_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_labeled_among_hostile_objects() {
+async fn node_is_labeled_among_hostile_objects() {
     let case = Case {
         create: create_node,
         success: ("/metadata/labels/kairos.io~1release", "v3.5.0"),

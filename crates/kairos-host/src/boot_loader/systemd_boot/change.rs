@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replaced_file_is_open_until_the_rename_is_synced() {
+    fn replaced_file_stays_open_until_sync() {
         let directory = tempfile::tempdir().unwrap();
         let [new, old] = ["new", "old"].map(|name| directory.path().join(name));
         fs::write(&new, "new").unwrap();

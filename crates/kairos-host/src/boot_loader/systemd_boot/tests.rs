@@ -141,7 +141,7 @@ fn apply(changes: &[Change]) {
 }
 
 #[test]
-fn a_variable_precedes_the_default_which_precedes_the_order_of_the_entries() {
+fn next_boot_follows_systemd_boot_precedence() {
     for (words, expected) in [
         ("active=a passive+3=p", "a"),
         ("active+1-2=a passive=p", "a"),
@@ -169,7 +169,7 @@ fn a_variable_precedes_the_default_which_precedes_the_order_of_the_entries() {
 }
 
 #[test]
-fn an_upgrade_that_stops_at_any_point_keeps_the_running_system_and_can_be_repeated() {
+fn interrupted_upgrade_keeps_running_system() {
     let rolled_back = format!("active+0-3=good passive=old {ONE_SHOT}=passive.conf");
     let pinned = format!("active=good passive=old {DEFAULT}=active.conf");
     for words in [
@@ -213,7 +213,7 @@ fn an_upgrade_that_stops_at_any_point_keeps_the_running_system_and_can_be_repeat
 }
 
 #[test]
-fn an_upgrade_writes_the_entries_that_the_boot_loader_counts_and_leaves_the_recovery_alone() {
+fn upgrade_writes_counted_entries_and_keeps_recovery() {
     for (version, key) in [(257, "efi"), (258, "uki")] {
         let host = Host::new("active=good passive+3=old passive_debug=old default=active.conf");
         host.write("image/EFI/kairos/norole_reset.efi", "new reset");
@@ -243,7 +243,7 @@ fn an_upgrade_writes_the_entries_that_the_boot_loader_counts_and_leaves_the_reco
 }
 
 #[test]
-fn a_rollback_that_stops_at_any_point_never_leads_to_the_entry_that_resets_the_host() {
+fn interrupted_rollback_never_resets_host() {
     let selected = format!("active+3=new passive+3=good {ONE_SHOT}=active.conf {DEFAULT}=active*");
     for words in [
         "active=new passive+3=good",
@@ -270,7 +270,7 @@ fn a_rollback_that_stops_at_any_point_never_leads_to_the_entry_that_resets_the_h
 }
 
 #[test]
-fn only_the_growth_of_the_systems_needs_space() {
+fn required_space_counts_only_growth() {
     let mib = |count: usize| "x".repeat(count << 20);
     for (active, passive, new, running, expected) in [
         (5, 5, 5, Slot::Active, 4),
@@ -287,7 +287,7 @@ fn only_the_growth_of_the_systems_needs_space() {
 }
 
 #[test]
-fn a_copy_that_fails_leaves_the_old_file_and_no_other() {
+fn failed_copy_keeps_old_file() {
     let host = Host::new("active=good");
     let path = |name: &str| host.directory.path().join(name);
     // A directory can be opened, but not read.
