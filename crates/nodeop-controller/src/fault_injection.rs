@@ -545,7 +545,7 @@ fn no_schedule_breaks_a_rule() {
 }
 
 #[test]
-fn the_same_seed_makes_the_same_schedule() {
+fn same_seed_gives_same_schedule() {
     for seed in 1..10 {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }

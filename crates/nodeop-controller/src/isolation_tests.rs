@@ -38,7 +38,7 @@ fn context_with_owner([namespace, kind, name, uid]: [&str; 4]) -> Context {
 }
 
 #[tokio::test]
-async fn a_job_holds_a_node_only_if_namespace_kind_name_and_uid_of_its_owner_match() {
+async fn job_with_forged_owner_holds_no_node() {
     let waiting = Owner::parse("shop/other@uid-2").unwrap();
     let spec = node_op(&cordon()).spec;
     let holds_node = |owner| {
@@ -55,7 +55,7 @@ async fn a_job_holds_a_node_only_if_namespace_kind_name_and_uid_of_its_owner_mat
 }
 
 #[tokio::test]
-async fn a_pod_that_copies_the_uid_of_an_operation_is_not_one_of_its_pods() {
+async fn pod_with_copied_owner_uid_is_ignored() {
     let node_op = node_op(&plain());
     let count = |owner| context_with_owner(owner).pods_of(&node_op).len();
     assert_eq!(count(GENUINE), 1);
@@ -65,7 +65,7 @@ async fn a_pod_that_copies_the_uid_of_an_operation_is_not_one_of_its_pods() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claimed_node_that_stays_unreadable_fails_after_a_deadline() {
+async fn unreadable_claimed_node_fails_at_deadline() {
     let mut spec = cordon();
     spec["rebootOnSuccess"] = json!(true);
     spec["minReadySeconds"] = json!(60);
@@ -136,7 +136,7 @@ async fn assert_drain_exceeds_memory(mut world: World, plural: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_pods_fails_the_node_instead_of_exhausting_memory() {
+async fn pod_flood_fails_node_within_memory_limit() {
     assert_drain_exceeds_memory(drain_with_pods(100, 300).await, "pods").await;
 }
 
@@ -154,21 +154,21 @@ fn flood_with_pdbs(world: &World, operator: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_pdbs_fails_the_node_instead_of_exhausting_memory() {
+async fn pdb_flood_fails_node_within_memory_limit() {
     let world = drain_with_pods(1, 0).await;
     flood_with_pdbs(&world, "NotIn");
     assert_drain_exceeds_memory(world, "poddisruptionbudgets").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_pdbs_that_select_no_pod_of_the_node_is_harmless() {
+async fn flood_of_unrelated_pdbs_is_harmless() {
     let mut world = drain_with_pods(1, 0).await;
     flood_with_pdbs(&world, "In");
     world.reach("a", NodeStep::Running).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_node_with_very_many_pods_waits_for_another_such_node() {
+async fn only_large_drains_wait_for_large_reservation() {
     for (pods, is_claimed) in [(110, true), (500, false)] {
         let mut world = drain_with_pods(pods, 5).await;
         let other_reservation = world.context().drain_memory.reserve(Size::Large).await;
@@ -180,13 +180,13 @@ async fn only_a_node_with_very_many_pods_waits_for_another_such_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_500_ordinary_pods_is_drained() {
+async fn node_with_500_pods_is_drained() {
     let mut world = drain_with_pods(500, 5).await;
     world.reach("a", NodeStep::Running).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_or_throttled_evictions_end_the_batch() {
+async fn slow_or_throttled_evictions_end_batch() {
     for code in [0, THROTTLED] {
         let mut world = drain_with_pods(50, 0).await;
         world.reject("/eviction", code);

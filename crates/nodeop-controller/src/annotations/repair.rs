@@ -79,7 +79,7 @@ mod tests {
     use crate::testing::{as_read, node, node_op};
 
     #[test]
-    fn a_node_needs_repair_while_it_has_the_cordon_or_the_system_of_a_failure() {
+    fn failed_cordon_or_system_needs_repair() {
         let spec = node_op(&json!({"command": ["true"], "rebootOnSuccess": true})).spec;
         let healthy = node("a", &json!({}));
         let annotated = |key: &str, value: &str| json!({"metadata": {"annotations": {key: value}}});

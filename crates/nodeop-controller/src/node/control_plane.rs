@@ -354,7 +354,7 @@ mod tests {
     use crate::testing::{at, node, node_op};
 
     #[test]
-    fn another_control_plane_node_that_is_down_is_named_with_the_cause() {
+    fn other_down_names_node_and_cause() {
         let labels = json!({"node-role.kubernetes.io/control-plane": ""});
         let mut down = Arc::unwrap_or_clone(node("s2", &labels));
         down.status = None;
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn only_operations_that_a_new_leader_has_taken_over_wait_for_reports_about_dead_nodes() {
+    fn new_leader_delays_only_older_operations() {
         let mut node_op = node_op(&json!({"command": ["true"]}));
         let labels = json!({"node-role.kubernetes.io/control-plane": ""});
         let mut nodes: BTreeMap<_, _> = ["s1", "s2"]

@@ -100,7 +100,7 @@ mod tests {
     use crate::testing::{at, node_op, parse, plain};
 
     #[test]
-    fn only_a_verified_boot_of_the_first_rollout_is_watched() {
+    fn watches_only_verified_boot_of_first_rollout() {
         for (boot, resumed, expected) in [
             (Some("boot-2"), false, true),
             (Some("boot-2"), true, false),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_down_is_not_rechecked_if_it_is_another_one_or_has_another_claim() {
+    fn replaced_or_claimed_node_is_not_rechecked() {
         let owner = Owner::from_node_op(&node_op(&plain()));
         let claim = json!({api_types::names::ANNOTATION_CLAIMED_BY: "shop/other@9"});
         for (metadata, expected) in [

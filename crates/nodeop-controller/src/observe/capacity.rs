@@ -66,7 +66,7 @@ mod tests {
     use crate::testing::parse;
 
     #[test]
-    fn the_status_shows_a_disruption_from_the_drain_until_the_soak() {
+    fn node_loses_pods_from_drain_until_soak() {
         for (step, expected) in [
             ("Preflight", false),
             ("Draining", true),

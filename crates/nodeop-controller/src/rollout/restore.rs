@@ -82,7 +82,7 @@ mod tests {
 
     /// If this fails, the operations in existing backups would run again.
     #[test]
-    fn the_hash_of_a_request_never_changes() {
+    fn request_hash_never_changes() {
         let spec = json!({"command": ["true"], "image": "tool:1", "rebootOnSuccess": true,
             "nodeSelector": {"matchLabels": {"b": "1", "a": "2"}}, "paused": true});
         assert_eq!(request_hash(&node_op(&spec)), "b50bd803a7");

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_counts_only_if_the_missing_labels_decide_about_it() {
+    fn node_counts_only_if_missing_labels_decide() {
         let edge = json!({"site": "edge"});
         let mut nodes = BTreeMap::from([
             node("kairos", &json!({LABEL_MANAGED: "true"}), Some("Kairos")),

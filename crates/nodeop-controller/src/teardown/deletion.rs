@@ -325,7 +325,7 @@ mod tests {
     use crate::testing::{at, node_op};
 
     #[test]
-    fn a_recorded_deadline_counts_only_if_it_is_that_of_the_reboot() {
+    fn recorded_deadline_counts_only_for_reboot() {
         let node_op = node_op(&json!({"command": ["true"], "rebootTimeoutSeconds": 900}));
         for (step, reason, expected) in [
             (NodeStep::Rebooting, None, 70),
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_valid_spec_replaces_every_stored_field() {
+    fn valid_spec_replaces_every_stored_field() {
         let node_op = node_op(&json!({"command": ["reboot"], "image": "a"}));
         let mut spec = json!(node_op.spec);
         fake_apiserver::merge(&mut spec, &valid_spec(&Stored::Readable(node_op)));

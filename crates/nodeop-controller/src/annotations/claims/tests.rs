@@ -30,7 +30,7 @@ fn patched(node: &Node, patch: &Value) -> Node {
 }
 
 #[test]
-fn one_patch_claims_and_cordons_a_node_that_has_not_changed() {
+fn one_patch_claims_and_cordons() {
     let patch = claim_patch(&node(None, None, false), &owner(OWN), Scheduling::Cordon);
     let annotations = json!({ANNOTATION_CLAIMED_BY: OWN, ANNOTATION_CORDONED_BY: OWN});
     let metadata = json!({"uid": "u", "resourceVersion": "7",
@@ -42,7 +42,7 @@ fn one_patch_claims_and_cordons_a_node_that_has_not_changed() {
 }
 
 #[test]
-fn a_claim_leaves_an_existing_cordon_with_its_owner() {
+fn claim_keeps_owner_of_existing_cordon() {
     for (before, cordon, cordoned_by, sets_cordon) in [
         (node(Some(OTHER), None, true), true, Some(OTHER), false),
         (node(Some(OTHER), None, true), false, Some(OTHER), false),
@@ -64,7 +64,7 @@ fn a_claim_leaves_an_existing_cordon_with_its_owner() {
 }
 
 #[test]
-fn only_the_claim_and_cordon_of_the_operation_are_removed() {
+fn release_removes_only_own_claim_and_cordon() {
     let release = |node: &Node, cordon| {
         plan_release(node, &owner(OWN), Claim::Remove(RecordChange::Keep), cordon).patch
     };
@@ -92,7 +92,7 @@ fn only_the_claim_and_cordon_of_the_operation_are_removed() {
 }
 
 #[test]
-fn a_release_says_which_cordon_remains() {
+fn release_returns_remaining_cordon() {
     use CordonOwner::{Administrator, EarlierOperation, Operation};
     for (before, cordon, after, remaining) in [
         (Some(OTHER), Cordon::RemoveAny, None, None),
@@ -122,7 +122,7 @@ fn a_release_says_which_cordon_remains() {
 }
 
 #[test]
-fn a_cordon_is_ours_only_while_no_other_client_manages_the_field() {
+fn cordon_managed_by_other_client_is_not_ours() {
     let cordon = json!({"f:spec": {"f:unschedulable": {}}});
     let labels = json!({"f:metadata": {"f:labels": {}}});
     for (manager, fields, is_ours) in [
@@ -140,7 +140,7 @@ fn a_cordon_is_ours_only_while_no_other_client_manages_the_field() {
 }
 
 #[test]
-fn an_annotation_that_names_no_node_op_names_nobody() {
+fn invalid_owner_annotation_is_ignored() {
     let invalid = "shop/rollout rollout@uid shop/../x@uid shop/rollout@ a/b/c@uid";
     for text in invalid.split(' ') {
         assert_eq!(Owner::parse(text), None, "{text}");
@@ -149,7 +149,7 @@ fn an_annotation_that_names_no_node_op_names_nobody() {
 }
 
 #[test]
-fn a_replacement_has_the_same_namespace_and_name() {
+fn replacement_has_same_namespace_and_name() {
     for (other, is_same) in [
         (OTHER, true),
         ("shop/other@uid-1", false),
@@ -178,7 +178,7 @@ fn notes(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_claim_that_cordons_the_node_is_announced() {
+async fn claim_publishes_event_only_if_it_cordons() {
     let cordoned = &["NodeOp shop/rollout cordoned the node"][..];
     for (was_cordoned, cordon, expected) in [
         (false, true, cordoned),
@@ -207,7 +207,7 @@ async fn only_a_claim_that_cordons_the_node_is_announced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_changed_since_it_was_read_is_not_claimed() {
+async fn changed_node_is_not_claimed() {
     let stale = node(None, None, false);
     let newer = json!({"metadata": {"resourceVersion": "8", "labels": {"pool": "other"}}});
     let world = world_with(&patched(&stale, &newer));
@@ -225,7 +225,7 @@ async fn a_node_that_has_changed_since_it_was_read_is_not_claimed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_release_that_uncordons_the_node_is_announced() {
+async fn release_publishes_event_only_if_it_uncordons() {
     let uncordoned = &["NodeOp shop/rollout uncordoned the node"][..];
     for (was_cordoned, cordon, expected) in [
         (true, Cordon::RemoveOwn, uncordoned),
@@ -243,7 +243,7 @@ async fn only_a_release_that_uncordons_the_node_is_announced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_operation_has_its_own_event_on_a_node() {
+async fn each_operation_gets_its_own_event() {
     let node = node(None, None, false);
     let world = world_with(&node);
     for name in [OWN, OWN, OTHER] {
@@ -253,14 +253,14 @@ async fn each_operation_has_its_own_event_on_a_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_uncordon_keeps_the_claim() {
+async fn uncordon_keeps_claim() {
     let world = world_with(&node(Some(OTHER), Some(OWN), true));
     uncordon(world.context(), "a", &owner(OWN)).await.unwrap();
     assert_eq!(world.claim_and_cordon("a"), (true, false));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cordon_is_forgotten_only_if_it_is_gone() {
+async fn cordon_is_forgotten_only_once_removed() {
     for (is_cordoned, expected) in [(false, None), (true, Some(OWN))] {
         let world = world_with(&node(Some(OWN), Some(OWN), is_cordoned));
         let forgotten = forget_cordon(world.context(), "a", &owner(OWN)).await;
@@ -272,7 +272,7 @@ async fn a_cordon_is_forgotten_only_if_it_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_is_repeated_only_if_the_node_has_changed_and_not_forever() {
+async fn release_retries_only_conflicts_up_to_limit() {
     for (code, attempts) in [(409, MAX_ATTEMPTS), (404, MAX_ATTEMPTS), (403, 1)] {
         let world = world_with(&node(Some(OWN), Some(OWN), true));
         world.reject("PATCH /api/v1/nodes/a", code);
@@ -294,7 +294,7 @@ async fn a_release_is_repeated_only_if_the_node_has_changed_and_not_forever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_survives_a_heartbeat_but_no_change_that_its_checks_have_not_seen() {
+async fn claim_survives_only_a_heartbeat() {
     let ready = |status| {
         let time = "2026-01-01T00:00:04Z";
         let condition = json!({"type": "Ready", "status": status, "lastHeartbeatTime": time});

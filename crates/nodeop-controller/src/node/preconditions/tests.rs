@@ -61,14 +61,14 @@ fn annotate(world: &World, key: &str, value: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claimed_and_cordoned_node_passes() {
+async fn claimed_and_cordoned_node_passes() {
     for unmet in unmet_after(|_| {}).await {
         assert!(unmet.is_none(), "{unmet:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_node_of_the_same_name_does_not_pass() {
+async fn replaced_node_does_not_pass() {
     let replace = |world: &World| {
         let mut node = world.get(&node_path(NODE));
         node["metadata"]["uid"] = json!("another");
@@ -80,21 +80,21 @@ async fn another_node_of_the_same_name_does_not_pass() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_gone_down_does_not_pass() {
+async fn unready_node_does_not_pass() {
     for unmet in unmet_after(|world| world.set_ready(NODE, false)).await {
         assert!(matches!(unmet, Some(Unmet::NodeNotReady(_))), "{unmet:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_become_protected_does_not_pass() {
+async fn protected_node_does_not_pass() {
     for unmet in unmet_after(|world| annotate(world, ANNOTATION_DO_NOT_DISRUPT, "true")).await {
         assert!(matches!(unmet, Some(Unmet::Protected)), "{unmet:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_claim_of_another_operation_is_waited_for_and_not_overwritten() {
+async fn foreign_claim_does_not_pass() {
     let claim = |world: &World| annotate(world, ANNOTATION_CLAIMED_BY, "shop/other@uid-9");
     for unmet in unmet_after(claim).await {
         let waits = matches!(&unmet, Some(Unmet::OtherOperation(other)) if other == "shop/other");
@@ -103,7 +103,7 @@ async fn the_claim_of_another_operation_is_waited_for_and_not_overwritten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claimed_control_plane_node_does_not_pass_while_another_operation_holds_the_lock() {
+async fn control_plane_without_lock_does_not_pass() {
     let lose_lock = |world: &World| {
         let mut other = world.get(NODE_OP);
         other["metadata"]["name"] = json!("other");

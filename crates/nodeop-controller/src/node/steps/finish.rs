@@ -359,7 +359,7 @@ mod tests {
     use crate::testing::{at, node_op};
 
     #[test]
-    fn a_failed_node_keeps_its_cordon_if_its_state_may_be_broken() {
+    fn possibly_broken_node_stays_cordoned() {
         let mut spec = node_op(&json!({"command": ["true"], "cordon": true})).spec;
         let cordon = |spec: &NodeOpSpec, step, reason, capacity| {
             let state = state_after(Some(step), None);
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manual_reboot_is_advised_only_if_the_reboot_itself_has_failed() {
+    fn manual_reboot_is_advised_only_after_timeout() {
         for (reason, expected) in [
             (NodeReason::RebootTimedOut, "Reboot it yourself"),
             (NodeReason::ControlPlaneNotReady, "Do not reboot it"),
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reboot_is_cancelled_only_before_its_permission() {
+    fn reboot_is_cancelled_only_before_it_starts() {
         let spec = node_op(&json!({"command": ["true"], "rebootOnSuccess": true})).spec;
         let mut entry = new_entry(NodeStep::AwaitingReboot, None, at(0));
         entry.reboot_status = Some(RebootStatus::Pending);

@@ -192,7 +192,7 @@ pub(super) fn report(pod: &Pod) -> Option<String> {
 mod tests {
     /// The form is that of kubelet 1.34 with containerd 1.7.
     #[test]
-    fn a_failed_pull_names_the_image_once_and_keeps_its_cause() {
+    fn pull_failure_names_image_once_with_cause() {
         for (end, cause) in [
             ("r.example/os:v9: not found", "not found"),
             ("failed to authorize: 401", "failed to authorize: 401"),

@@ -200,7 +200,7 @@ mod tests {
     use crate::testing::{node_op, parse};
 
     #[test]
-    fn a_time_of_zero_turns_off_the_wait_for_workloads_and_the_soak() {
+    fn zero_disables_workload_wait_and_soak() {
         let fields = json!({"command": ["true"], "rebootOnSuccess": true,
             "workloadTimeoutSeconds": 0, "minReadySeconds": 0});
         let spec = node_op(&fields).spec;

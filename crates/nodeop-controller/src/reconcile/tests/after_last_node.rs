@@ -54,7 +54,7 @@ fn jobs(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_job_gets_the_result_of_a_failed_operation() {
+async fn one_job_gets_result_of_failed_operation() {
     let mut world = world(&["a"]);
     world.reach("a", NodeStep::Running).await;
     assert_eq!(
@@ -80,7 +80,7 @@ async fn one_job_gets_the_result_of_a_failed_operation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_fails_is_deleted_or_cannot_be_created_is_a_warning_and_changes_no_result() {
+async fn job_failure_only_warns() {
     for cause in [
         "failed with",
         "was deleted",
@@ -114,7 +114,7 @@ async fn a_job_that_fails_is_deleted_or_cannot_be_created_is_a_warning_and_chang
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_that_starts_no_node_runs_no_job() {
+async fn no_job_without_started_nodes() {
     let mut world = world(&["a"]);
     world.patch(
         NODE_OP,
@@ -129,7 +129,7 @@ async fn an_operation_that_starts_no_node_runs_no_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_job_also_follows_a_pre_rollout_job_after_which_no_node_starts() {
+async fn job_follows_failed_pre_rollout_job() {
     let mut world = world(&["a"]);
     world.patch(
         NODE_OP,
@@ -144,7 +144,7 @@ async fn the_job_also_follows_a_pre_rollout_job_after_which_no_node_starts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_that_continues_for_a_new_node_runs_another_job() {
+async fn resumed_operation_runs_another_job() {
     let mut world = world(&["a"]);
     world.patch(NODE_OP, json!({"spec": {"includeNewNodes": true}}));
     finish(&mut world, "a", "Complete").await;
@@ -165,7 +165,7 @@ async fn an_operation_that_continues_for_a_new_node_runs_another_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_op_of_an_upgrade_waits_for_the_result_of_the_whole_upgrade() {
+async fn job_waits_for_whole_upgrade() {
     let mut world = world(&["a"]);
     let api_version = "operator.kairos.io/v1alpha1";
     let upgrade = json!({"apiVersion": api_version, "kind": "NodeOpUpgrade",

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn the_preflight_runs_again_if_another_operation_has_worked_on_the_node() {
+async fn preflight_reruns_after_other_operation() {
     let mut world = World::new(&with(with_preflight(cordon()), &closed_window()), &["a"]);
     world.reach("a", NodeStep::Waiting).await;
     add_other_operation(&world, &plain());
@@ -22,7 +22,7 @@ async fn the_preflight_runs_again_if_another_operation_has_worked_on_the_node() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preflight_runs_again_after_a_reboot_that_no_cache_shows() {
+async fn preflight_reruns_after_uncached_reboot() {
     let mut world = World::new(&with(with_preflight(cordon()), &closed_window()), &["a"]);
     world.reach("a", NodeStep::Waiting).await;
     world.are_caches_stale = true;
@@ -34,7 +34,7 @@ async fn the_preflight_runs_again_after_a_reboot_that_no_cache_shows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reboot_pod_has_a_deadline_shorter_than_the_reboot_timeout() {
+async fn reboot_pod_expires_before_reboot_timeout() {
     let spec = with(reboot(), &json!({"rebootTimeoutSeconds": 30}));
     let mut world = World::new(&spec, &["a", "b"]);
     world.reach("a", NodeStep::Rebooting).await;
@@ -54,7 +54,7 @@ async fn a_reboot_pod_has_a_deadline_shorter_than_the_reboot_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_not_released_while_its_reboot_pod_may_reboot_it() {
+async fn node_stays_claimed_until_reboot_pod_expires() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
     world.patch(NODE_OP, json!({"spec": {"rebootTimeoutSeconds": 5}}));
@@ -65,7 +65,7 @@ async fn a_node_is_not_released_while_its_reboot_pod_may_reboot_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_warning_of_the_command_outlasts_the_reboot_and_is_an_event() {
+async fn command_warning_survives_reboot() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     let job = world.get(&world.paths("/jobs/")[0]);
@@ -100,7 +100,7 @@ async fn a_warning_of_the_command_outlasts_the_reboot_and_is_an_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_reboot_request_and_a_forced_reboot_are_warnings() {
+async fn failed_and_forced_reboots_are_warnings() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
     let agent_reports = |world: &World, message: &str| {
@@ -127,7 +127,7 @@ async fn a_failed_reboot_request_and_a_forced_reboot_are_warnings() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_finished_node_op_of_the_go_operator_stays_finished_after_an_invalid_spec() {
+async fn adopted_operation_stays_finished_after_invalid_spec() {
     let mut world = World::new(&plain(), &["a"]);
     let invalid = json!({"spec": {"backoffLimit": "many"}, "status": {"phase": "Completed"}});
     world.patch(NODE_OP, invalid);
@@ -136,4 +136,44 @@ async fn a_finished_node_op_of_the_go_operator_stays_finished_after_an_invalid_s
     world.reconcile().await.unwrap();
     assert_eq!(count(&world, "/jobs/"), 0);
     assert_eq!(world.status().phase, Some(Phase::Completed));
+}
+
+// The status names the Job before it exists, so a missing Job must not count as deleted.
+#[tokio::test(start_paused = true)]
+async fn failed_job_creation_is_retried() {
+    let mut world = World::new(&plain(), &["a"]);
+    world.reject("POST /apis/batch", 500);
+    drop(world.reconcile().await);
+    assert_eq!(world.entry("a").step, Some(NodeStep::Starting));
+    world.allow_all();
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+    assert_eq!(world.paths("/jobs/").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_is_not_created_after_ten_minutes() {
+    let mut world = World::new(&plain(), &["a"]);
+    world.reject("POST /apis/batch", 500);
+    drop(world.reconcile().await);
+    world.allow_all();
+    world.reconcile_after(600).await;
+    assert_failed(&world, "a", NodeReason::JobDeleted, "");
+    assert_eq!(world.paths("/jobs/"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_preflight_runs_once() {
+    let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
+    let mut world = World::new(&spec, &["a"]);
+    world.reconcile().await.unwrap();
+    world.end_pods("-preflight", 3, "no space");
+    world.reconcile_after(20).await;
+    assert_failed(
+        &world,
+        "a",
+        NodeReason::PreflightFailed,
+        "The preflight exited with 3: no space",
+    );
+    assert_eq!(world.paths("-preflight").len(), 1);
 }

@@ -17,7 +17,7 @@ fn renew_heartbeat(world: &World, node: &str, time: Timestamp) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_control_plane_node_delays_the_next_one_and_then_stops_the_operation() {
+async fn deleted_node_delays_and_then_stops_operation() {
     for fields in [json!({}), json!({"maxFailures": 1})] {
         let mut world = deleted_control_plane_node(&fields).await;
         add_other_operation(&world, &cordon());
@@ -32,7 +32,7 @@ async fn a_deleted_control_plane_node_delays_the_next_one_and_then_stops_the_ope
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ready_replacement_ends_the_wait_for_a_deleted_control_plane_node() {
+async fn ready_replacement_ends_wait_for_deleted_node() {
     let mut world = deleted_control_plane_node(&json!({})).await;
     let labels = json!({"node-role.kubernetes.io/control-plane": ""});
     let created = json!({"metadata": {"creationTimestamp": world.now()}});
@@ -47,7 +47,7 @@ async fn a_ready_replacement_ends_the_wait_for_a_deleted_control_plane_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deleting_the_operation_does_not_end_the_wait_for_a_deleted_control_plane_node() {
+async fn deleted_operation_still_waits_for_deleted_node() {
     let mut world = deleted_control_plane_node(&json!({})).await;
     delete_operation(&world);
     world.reconcile().await.unwrap();
@@ -58,7 +58,7 @@ async fn deleting_the_operation_does_not_end_the_wait_for_a_deleted_control_plan
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_keeps_the_lock_until_a_rebooting_control_plane_node_is_back() {
+async fn deletion_keeps_lock_until_reboot_ends() {
     let mut world = World::new(&reboot(), &CONTROL_PLANE);
     world.reach("cp-1", NodeStep::Rebooting).await;
     delete_operation(&world);
@@ -70,7 +70,7 @@ async fn a_deletion_keeps_the_lock_until_a_rebooting_control_plane_node_is_back(
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_command_starts_if_another_control_plane_node_has_gone_down_during_the_drain() {
+async fn peer_outage_during_drain_holds_command() {
     let mut world = blocked_control_plane_drain(&CONTROL_PLANE).await;
     world.are_caches_stale = true;
     world.set_ready("cp-2", false);
@@ -82,7 +82,7 @@ async fn no_command_starts_if_another_control_plane_node_has_gone_down_during_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_node_that_looks_ready_but_has_no_heartbeat_holds_a_reboot() {
+async fn peer_without_heartbeat_holds_reboot() {
     let mut world = World::new(&reboot(), &CONTROL_PLANE);
     world.reach("cp-1", NodeStep::Running).await;
     renew_heartbeat(&world, "cp-2", world.now());
@@ -97,7 +97,7 @@ async fn a_control_plane_node_that_looks_ready_but_has_no_heartbeat_holds_a_rebo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_node_waits_for_one_that_an_operation_without_the_lock_disrupts() {
+async fn waits_for_peer_disrupted_without_lock() {
     let mut world = World::new(&cordon(), &CONTROL_PLANE);
     let parallel = json!({"allowControlPlaneParallel": true,
         "excludeNodes": ["cp-1", "cp-2"]});
@@ -109,7 +109,7 @@ async fn a_control_plane_node_waits_for_one_that_an_operation_without_the_lock_d
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reboot_pod_that_has_not_started_is_withdrawn_if_another_control_plane_node_dies() {
+async fn peer_outage_withdraws_pending_reboot_pod() {
     let mut world = World::new(&reboot(), &CONTROL_PLANE);
     world.reach("cp-1", NodeStep::Rebooting).await;
     world.reconcile_after(15).await;
@@ -122,7 +122,7 @@ async fn a_reboot_pod_that_has_not_started_is_withdrawn_if_another_control_plane
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_node_that_is_deleted_before_its_claim_delays_no_node() {
+async fn node_deleted_before_claim_delays_nothing() {
     let mut world = World::new(&cordon(), &CONTROL_PLANE);
     world.set_ready("cp-2", false);
     world.reach("cp-1", NodeStep::Draining).await;
@@ -150,7 +150,7 @@ async fn can_spare(world: &mut World) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_claimed_control_plane_nodes_exactly_one_goes_first() {
+async fn one_of_two_claimed_nodes_goes_first() {
     let waits = json!({"phase": "Running", "step": "Draining", "reason": "ControlPlaneBusy"});
     for (path, owner, node, entry, expected) in [
         (OTHER_NODE_OP, OTHER, "cp-1", running(), false),
@@ -181,7 +181,7 @@ async fn of_two_claimed_control_plane_nodes_exactly_one_goes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_claim_of_an_unreadable_operation_holds_the_control_plane() {
+async fn claim_of_unreadable_operation_holds_control_plane() {
     for (owner, expected) in [(OTHER, false), ("shop/other@earlier", true)] {
         let mut world = World::new(&cordon(), &CONTROL_PLANE);
         add_other_operation(&world, &cordon());
@@ -192,7 +192,7 @@ async fn the_claim_of_an_unreadable_operation_holds_the_control_plane() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lock_counts_only_while_a_control_plane_node_is_in_progress() {
+async fn lock_counts_only_while_node_is_in_progress() {
     let world = World::new(&cordon(), &["cp-1", "a"]);
     add_other_operation(&world, &cordon());
     let own: NodeOp = parse(&world.get(NODE_OP));
@@ -210,7 +210,7 @@ async fn the_lock_counts_only_while_a_control_plane_node_is_in_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_ends_when_a_deleted_control_plane_node_has_joined_again() {
+async fn deletion_ends_when_deleted_node_rejoins() {
     let mut world = deleted_control_plane_node(&json!({})).await;
     delete_operation(&world);
     settle(&mut world).await;
@@ -226,7 +226,7 @@ async fn a_deletion_ends_when_a_deleted_control_plane_node_has_joined_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_that_had_to_wait_reads_the_control_plane_again() {
+async fn delayed_check_reads_peers_again() {
     for (seconds, is_read_again) in [(1, false), (2, true), (3, true)] {
         let mut world = World::new(&drain(), &CONTROL_PLANE);
         world.reject("POST /apis/batch", 500);
@@ -247,5 +247,64 @@ async fn a_check_that_had_to_wait_reads_the_control_plane_again() {
         let (result, ()) = tokio::join!(reconcile(&watched, world.context()), meanwhile);
         result.unwrap();
         assert_eq!(count(&world, "/jobs/") == 0, is_read_again, "{seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lock_is_rewritten_per_node_and_never_released() {
+    let mut world = World::new(&cordon(), &["cp-1", "cp-2"]);
+    world.reach("cp-1", NodeStep::Running).await;
+    assert_eq!(world.entry("cp-2").step, Some(NodeStep::Waiting));
+    world.end_jobs("Complete");
+    world.reach("cp-2", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reconcile().await.unwrap();
+    assert_eq!(world.status().phase, Some(Phase::Completed));
+    let requests = world.server.requests();
+    let holders: Vec<_> = requests
+        .iter()
+        .filter(|call| !call.is_read() && call.path.contains("/leases"))
+        .map(|call| &call.body["spec"]["holderIdentity"])
+        .collect();
+    assert_eq!(holders, ["shop/rollout@uid-1", "shop/rollout@uid-1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unready_peer_holds_cordon_and_reboot() {
+    let mut world = World::new(&reboot(), &["cp-1", "cp-2"]);
+    world.set_ready("cp-2", false);
+    let waits = Some(NodeReason::ControlPlaneNotReady);
+    world.reach("cp-1", NodeStep::Draining).await;
+    assert_eq!(world.entry("cp-1").reason, waits);
+    assert_eq!(world.claim_and_cordon("cp-1"), (false, false));
+    world.set_ready("cp-2", true);
+    world.reach("cp-1", NodeStep::Running).await;
+    world.set_ready("cp-2", false);
+    world.reach("cp-1", NodeStep::AwaitingReboot).await;
+    assert_eq!(world.entry("cp-1").reason, waits);
+    assert_eq!(world.paths("-reboot"), [""; 0]);
+    world.set_ready("cp-2", true);
+    world.reach("cp-1", NodeStep::Rebooting).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_lock_or_heartbeat_holds_control_plane() {
+    for (namespace, name) in [
+        ("kairos-operator", "nodeop-control-plane"),
+        ("kube-node-lease", "cp-2"),
+    ] {
+        let mut world = World::new(&cordon(), &["cp-1", "cp-2"]);
+        world.put(
+            &format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"),
+            json!({"metadata": {"name": name, "namespace": namespace, "resourceVersion": "1"},
+                "spec": {"holderIdentity": 5}}),
+        );
+        world.reconcile_after(100).await;
+        world.end_pods("-preflight", 0, "");
+        world.reconcile().await.unwrap();
+        world.reconcile().await.unwrap();
+        assert_eq!(world.claim_and_cordon("cp-1"), (false, false), "{name}");
+        let status = json!(world.status()).to_string();
+        assert!(status.contains("Lease"), "{status}");
     }
 }

@@ -2,8 +2,9 @@
 
 use super::*;
 
+// The only other worker is in progress, and still counts as a place for the node's Pods.
 #[tokio::test(start_paused = true)]
-async fn a_failed_preflight_keeps_an_earlier_cordon_while_the_other_worker_is_in_progress() {
+async fn failed_preflight_keeps_earlier_cordon() {
     let mut world = World::new(&with_preflight(cordon()), &["a", "b"]);
     world.patch(&node_path("b"), cordoned_by("shop/other@uid-9"));
     world.reconcile().await.unwrap();
@@ -21,7 +22,7 @@ async fn a_failed_preflight_keeps_an_earlier_cordon_while_the_other_worker_is_in
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cordon_that_an_administrator_has_set_again_is_no_longer_ours() {
+async fn cordon_set_again_by_administrator_stays() {
     for is_of_earlier_operation in [true, false] {
         let mut world = World::new(&cordon(), &["a", "b"]);
         if is_of_earlier_operation {
@@ -40,7 +41,7 @@ async fn a_cordon_that_an_administrator_has_set_again_is_no_longer_ours() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_cordon_of_an_earlier_failure_stays_unless_the_command_succeeds() {
+async fn unfinished_drain_keeps_earlier_cordon() {
     for window_closes in [true, false] {
         let mut world = World::new(&drain(), &["a", "b"]);
         world.patch(&node_path("a"), cordoned_by("shop/other@uid-9"));
@@ -55,7 +56,7 @@ async fn the_cordon_of_an_earlier_failure_stays_unless_the_command_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_success_removes_an_earlier_cordon_and_a_failure_takes_it_over() {
+async fn earlier_cordon_is_removed_or_taken_over() {
     for (result, owner) in [("Complete", None), ("Failed", Some("shop/rollout@uid-1"))] {
         let mut world = World::new(&cordon(), &["a", "b"]);
         world.patch(&node_path("a"), cordoned_by("shop/other@uid-9"));
@@ -70,7 +71,7 @@ async fn a_success_removes_an_earlier_cordon_and_a_failure_takes_it_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replaced_operation_that_is_deleted_early_leaves_its_failed_nodes_cordoned() {
+async fn deleted_replaced_operation_leaves_failed_nodes_cordoned() {
     let mut world = World::new(&cordon(), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
@@ -91,7 +92,7 @@ async fn a_replaced_operation_that_is_deleted_early_leaves_its_failed_nodes_cord
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_node_stays_cordoned_until_its_upgrade_has_created_the_next_node_op() {
+async fn cordon_stays_until_upgrade_creates_successor() {
     let mut world = World::new(&cordon(), &["a", "b"]);
     world.patch(&node_path("a"), cordoned_by("shop/upgrade@uid-0"));
     let path = "/apis/operator.kairos.io/v1alpha1/namespaces/shop/nodeopupgrades/upgrade";
@@ -118,7 +119,7 @@ async fn a_failed_node_stays_cordoned_until_its_upgrade_has_created_the_next_nod
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_cordon_is_removed_if_the_node_is_up_to_date_and_verified_and_otherwise_named() {
+async fn verified_up_to_date_node_loses_earlier_cordon() {
     for (report, stays_cordoned) in [("UpToDate v2; same version", false), ("NotKairos", true)] {
         let mut world = World::new(&with_preflight(cordon()), &["a", "b"]);
         world.patch(&node_path("a"), cordoned_by("shop/rollout@uid-0"));
@@ -135,7 +136,7 @@ async fn an_earlier_cordon_is_removed_if_the_node_is_up_to_date_and_verified_and
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_only_node_loses_an_earlier_cordon_even_if_its_preflight_fails() {
+async fn only_node_loses_earlier_cordon_despite_failure() {
     let mut world = World::new(&with_preflight(cordon()), &["a"]);
     world.patch(&node_path("a"), cordoned_by("shop/rollout@uid-0"));
     world.reconcile().await.unwrap();
@@ -145,7 +146,7 @@ async fn the_only_node_loses_an_earlier_cordon_even_if_its_preflight_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_an_administrator_keeps_cordoned_says_so() {
+async fn administrator_cordon_appears_in_message() {
     let mut world = World::new(&cordon(), &["a"]);
     cordon_by_hand(&world, "a");
     world.reach("a", NodeStep::Running).await;
@@ -155,7 +156,7 @@ async fn a_node_that_an_administrator_keeps_cordoned_says_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_tainted_control_plane_node_is_no_place_for_the_pods_of_the_only_worker() {
+async fn tainted_control_plane_is_no_substitute() {
     let spec = with(cordon(), &json!({"excludeNodes": ["cp-1"]}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
     let taint = json!({"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"});
@@ -167,7 +168,7 @@ async fn a_tainted_control_plane_node_is_no_place_for_the_pods_of_the_only_worke
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_pod_is_rejected_after_the_drain_is_uncordoned() {
+async fn pod_rejection_after_drain_uncordons_node() {
     let mut world = World::new(&drain(), &["a", "b"]);
     add_protected_workload(&world, "a");
     world.reach("a", NodeStep::Draining).await;
@@ -181,7 +182,7 @@ async fn a_node_whose_pod_is_rejected_after_the_drain_is_uncordoned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_job_never_had_a_pod_is_uncordoned() {
+async fn job_without_pod_uncordons_node() {
     let mut world = World::new(&cordon(), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     world.reconcile_after(300).await;
@@ -193,7 +194,7 @@ async fn a_node_whose_job_never_had_a_pod_is_uncordoned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_reboot_pod_is_reported_before_anything_is_done() {
+async fn rejected_reboot_pod_blocks_before_any_node() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reject_body("hostPID", 403);
     settle(&mut world).await;
@@ -202,32 +203,7 @@ async fn a_rejected_reboot_pod_is_reported_before_anything_is_done() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_sweep_removes_the_claim_of_a_predecessor_and_keeps_its_cordon() {
-    let mut world = World::new(&cordon(), &["a"]);
-    world.patch(
-        NODE_OP,
-        json!({"metadata": {"finalizers": [FINALIZER_NODEOP]}}),
-    );
-    claim(&world, "a", "shop/rollout@uid-0");
-    world.patch(&node_path("a"), cordoned_by("shop/rollout@uid-0"));
-    world.sweep_for(90).await;
-    assert_eq!(world.claim_and_cordon("a"), (false, true));
-}
-
-#[tokio::test(start_paused = true)]
-async fn after_a_late_claim_the_sweep_keeps_only_the_cordon_of_a_failed_node() {
-    for (phase, stays_cordoned) in [("Failed", true), ("Completed", false)] {
-        let mut world = World::new(&cordon(), &["a"]);
-        set_entry(&world, NODE_OP, "a", &json!({"phase": phase}));
-        claim(&world, "a", OWN);
-        world.patch(&node_path("a"), cordoned_by(OWN));
-        world.sweep_for(90).await;
-        assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_that_is_uncordoned_during_its_drain_skips_the_checks_before_the_first_cordon() {
+async fn uncordon_during_drain_skips_first_checks() {
     let mut world = blocked_drain(&drain()).await;
     add_workload(&world, "a", &json!([]));
     uncordon(&world, "a");
@@ -236,7 +212,7 @@ async fn a_node_that_is_uncordoned_during_its_drain_skips_the_checks_before_the_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cordon_is_restored_only_if_the_operation_still_needs_it() {
+async fn cordon_is_restored_only_while_needed() {
     let without_cordon = json!({"command": ["true"], "rebootOnSuccess": true});
     for (spec, step) in [
         (without_cordon, NodeStep::Running),
@@ -251,7 +227,7 @@ async fn a_cordon_is_restored_only_if_the_operation_still_needs_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_never_cordoned_does_not_mention_a_cordon() {
+async fn message_omits_cordon_that_was_never_set() {
     let mut world = World::new(&with_preflight(cordon()), &["a", "b"]);
     world.reconcile().await.unwrap();
     world.end_pods("-preflight", 1, "no space");
@@ -261,7 +237,7 @@ async fn a_node_that_was_never_cordoned_does_not_mention_a_cordon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plain_command_does_not_remove_the_cordon_of_an_earlier_failure() {
+async fn plain_command_keeps_earlier_cordon() {
     let mut world = World::new(&plain(), &["a"]);
     world.patch(&node_path("a"), cordoned_by(OTHER));
     world.reach("a", NodeStep::Running).await;
@@ -271,8 +247,9 @@ async fn a_plain_command_does_not_remove_the_cordon_of_an_earlier_failure() {
     assert_eq!(world.claim_and_cordon("a"), (false, true));
 }
 
+// `kubectl replace` drops the finalizer.
 #[tokio::test(start_paused = true)]
-async fn a_node_stays_cordoned_when_kubectl_replace_drops_the_finalizer() {
+async fn cordon_survives_loss_of_finalizer() {
     let mut world = rolling(&["a", "b"], &json!({}));
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"metadata": {"finalizers": null}}));
@@ -284,7 +261,7 @@ async fn a_node_stays_cordoned_when_kubectl_replace_drops_the_finalizer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_node_is_uncordoned_when_the_last_other_node_does_not_return() {
+async fn failed_node_is_uncordoned_when_substitute_dies() {
     for (nodes, is_cordoned) in [(&["a", "b"][..], false), (&["a", "b", "c"], true)] {
         let fields = json!({"stopOnFailure": false, "excludeNodes": ["c"]});
         let mut world = rolling(nodes, &fields);
@@ -300,7 +277,7 @@ async fn a_failed_node_is_uncordoned_when_the_last_other_node_does_not_return() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_nodes_at_once_the_failed_one_is_uncordoned_if_the_other_does_not_return() {
+async fn failed_node_is_uncordoned_when_concurrent_node_dies() {
     let mut world = rolling(&["a", "b"], &json!({"concurrency": 2}));
     world.reach("b", NodeStep::Running).await;
     world.end_jobs("Complete");
@@ -313,5 +290,66 @@ async fn of_two_nodes_at_once_the_failed_one_is_uncordoned_if_the_other_does_not
     world.set_ready("b", false);
     world.reconcile_after(1800).await;
     assert_eq!(world.entry("b").phase, NodePhase::Failed);
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_node_is_uncordoned_only_without_substitute() {
+    for (nodes, stays_cordoned, text) in [
+        (&["a"][..], false, "The node is schedulable"),
+        (&["a", "b"][..], true, "The node stays cordoned"),
+    ] {
+        let mut world = World::new(&cordon(), nodes);
+        world.reach("a", NodeStep::Running).await;
+        assert_eq!(world.claim_and_cordon("a"), (true, true));
+        world.end_jobs("Failed");
+        world.reconcile().await.unwrap();
+        assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
+        assert_failed(&world, "a", NodeReason::CommandFailed, text);
+    }
+}
+
+// The cache still shows the claim of the node's previous slot.
+#[tokio::test(start_paused = true)]
+async fn new_slot_claims_node_despite_stale_cache() {
+    let mut world = blocked_drain(&drain()).await;
+    world.are_caches_stale = true;
+    let closed = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
+    world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": closed}}));
+    world.reconcile().await.unwrap();
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    world.patch(NODE_OP, json!({"spec": {"maintenanceWindows": []}}));
+    world.reach("a", NodeStep::Draining).await;
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn result_waits_for_release_of_node() {
+    let mut world = World::new(&cordon(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reject("PATCH /api/v1/nodes/a", 409);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+    world.allow_all();
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_node_keeps_cordon_annotation() {
+    let mut world = World::new(&cordon(), &["a"]);
+    world.reach("a", NodeStep::Running).await;
+    world.are_caches_stale = true;
+    world.end_jobs("Complete");
+    world.fill_caches();
+    world.patch(&node_path("a"), json!({"spec": {"providerID": 5}}));
+    drop(world.reconcile().await);
+    let node = world.get(&node_path("a"));
+    assert!(node["metadata"]["annotations"][ANNOTATION_CORDONED_BY].is_string());
+    world.patch(&node_path("a"), json!({"spec": {"providerID": null}}));
+    world.are_caches_stale = false;
+    world.reconcile().await.unwrap();
     assert_eq!(world.claim_and_cordon("a"), (false, false));
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn switching_off_a_stuck_drain_keeps_the_limits_of_a_disruptive_operation() {
+async fn disabling_drain_keeps_disruption_limits() {
     let mut world = blocked_control_plane_drain(&["cp-1", "cp-2", "a"]).await;
     protect(&world, "a", Some("true"));
     let off = json!({"spec": {"drainOptions": {"enabled": false}}});
@@ -18,7 +18,7 @@ async fn switching_off_a_stuck_drain_keeps_the_limits_of_a_disruptive_operation(
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_start_in_order_unless_a_preflight_stalls_for_five_minutes() {
+async fn stalled_preflight_holds_order_for_five_minutes() {
     let mut world = World::new(&cordon(), &["a", "b"]);
     world.reconcile().await.unwrap();
     set_state(&world, "rollout-b-", "Succeeded", &succeeded());
@@ -29,7 +29,7 @@ async fn nodes_start_in_order_unless_a_preflight_stalls_for_five_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn relabeled_nodes_still_count_for_percentages() {
+async fn relabeled_nodes_count_for_percentages() {
     let fields = json!({"nodeSelector": {"matchLabels": {"version": "1"}}, "maxFailures": "25%"});
     let names = ["a", "b", "c", "d"];
     let mut world = World::new(&with(cordon(), &fields), &names);
@@ -49,7 +49,7 @@ async fn relabeled_nodes_still_count_for_percentages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relabeled_control_plane_node_that_has_failed_still_stops_the_workers() {
+async fn relabeled_failed_control_plane_stops_workers() {
     let selector = json!({"matchExpressions": [{"key": "done", "operator": "DoesNotExist"}]});
     let spec = with(reboot(), &json!({"nodeSelector": selector}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
@@ -64,7 +64,7 @@ async fn a_relabeled_control_plane_node_that_has_failed_still_stops_the_workers(
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_compaction_does_not_undo_stop_on_failure() {
+async fn compaction_keeps_stop_on_failure() {
     let spec = with(plain(), &json!({"stopOnFailure": true, "concurrency": 2}));
     let mut world = World::new(&spec, &["a", "b", "c"]);
     world.reach("a", NodeStep::Running).await;
@@ -83,7 +83,7 @@ async fn status_compaction_does_not_undo_stop_on_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plain_command_with_a_failure_limit_waits_for_the_control_plane() {
+async fn failure_limit_makes_workers_await_control_plane() {
     let spec = with(plain(), &json!({"stopOnFailure": true}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
     world.reconcile().await.unwrap();
@@ -93,7 +93,7 @@ async fn a_plain_command_with_a_failure_limit_waits_for_the_control_plane() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_worker_follows_a_failed_control_plane_node_in_an_upgrade_without_a_reboot() {
+async fn required_control_plane_failure_stops_workers() {
     let spec = with(plain(), &json!({"concurrency": 1}));
     let mut world = World::new(&spec, &["a", "cp-1"]);
     let upgrade_spec = json!({"spec": {"advanced": {"requireControlPlane": true}}});
@@ -105,7 +105,7 @@ async fn no_worker_follows_a_failed_control_plane_node_in_an_upgrade_without_a_r
 }
 
 #[tokio::test(start_paused = true)]
-async fn do_not_disrupt_holds_a_reboot_and_ends_a_drain() {
+async fn do_not_disrupt_holds_reboot_and_ends_drain() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     protect(&world, "a", Some("true"));
@@ -122,7 +122,7 @@ async fn do_not_disrupt_holds_a_reboot_and_ends_a_drain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_of_another_operation_that_no_cache_shows_holds_a_reboot() {
+async fn uncached_job_of_other_operation_holds_reboot() {
     let mut world = World::new(&reboot(), &["a"]);
     add_other_operation(&world, &plain());
     world.reach("a", NodeStep::Running).await;
@@ -141,7 +141,7 @@ async fn a_job_of_another_operation_that_no_cache_shows_holds_a_reboot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn health_checks_are_repeated_before_the_cordon() {
+async fn health_checks_are_repeated_before_cordon() {
     let mut world = World::new(&cordon(), &CONTROL_PLANE);
     world.set_ready("cp-2", false);
     world.reach("cp-1", NodeStep::Draining).await;
@@ -152,7 +152,7 @@ async fn health_checks_are_repeated_before_the_cordon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_health_check_does_not_hide_a_closed_window_from_the_alerts() {
+async fn health_check_does_not_hide_closed_window() {
     let spec = with(with(cordon(), &closed_window()), &failing_health_check());
     let mut world = World::new(&spec, &["a"]);
     world.reconcile().await.unwrap();
@@ -160,7 +160,7 @@ async fn a_health_check_does_not_hide_a_closed_window_from_the_alerts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_jobs_of_other_operations_are_known_by_node() {
+async fn jobs_of_other_operations_are_indexed_by_node() {
     let mut world = World::new(&cordon(), &["a"]);
     add_other_operation(&world, &plain());
     advance_other_operation(&mut world).await;
@@ -177,7 +177,7 @@ async fn the_jobs_of_other_operations_are_known_by_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_exist_at_the_start_are_not_new_to_a_controller_whose_clock_is_behind() {
+async fn slow_controller_clock_excludes_no_existing_node() {
     let mut world = rolling(&["cp-1", "a"], &json!({}));
     for node in ["cp-1", "a"] {
         let created = json!({"metadata": {"creationTimestamp": at(120)}});

@@ -385,7 +385,7 @@ async fn all_situations() -> Log {
 }
 
 #[test]
-fn every_wait_and_failure_has_a_short_message() {
+fn waits_and_failures_have_short_messages() {
     // Without optimization, a function has a copy of the reconcile's future for each call.
     let thread = std::thread::Builder::new().stack_size(64 << 20);
     let mut log = thread.spawn(all_situations).unwrap().join().unwrap();

@@ -29,7 +29,7 @@ fn exclusion(world: &World) -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_joins_after_the_end_gets_the_command_only_with_the_field() {
+async fn late_node_runs_only_if_included() {
     let mut world = World::new(&cordon(), &["a"]);
     finish(&mut world, "a", "Complete").await;
     join(&mut world, "b", "b-1").await;
@@ -58,7 +58,7 @@ async fn a_node_that_joins_after_the_end_gets_the_command_only_with_the_field() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_node_waits_like_any_other() {
+async fn new_node_waits_for_gates() {
     let mut world = World::new(&following(plain()), &["a"]);
     finish(&mut world, "a", "Complete").await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
@@ -69,7 +69,7 @@ async fn a_new_node_waits_like_any_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_takes_the_name_of_a_deleted_one_gets_its_own_job() {
+async fn reused_node_name_gets_own_job() {
     let mut world = World::new(&following(plain()), &["a"]);
     finish(&mut world, "a", "Complete").await;
     join(&mut world, "a", "a-2").await;
@@ -86,7 +86,7 @@ async fn a_node_that_takes_the_name_of_a_deleted_one_gets_its_own_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_is_pruned_only_if_the_api_server_confirms_the_deletion() {
+async fn pruning_needs_confirmed_deletion() {
     let mut world = World::new(&following(plain()), &["a", "b"]);
     finish(&mut world, "a", "Complete").await;
     let completion_time = world.status().completion_time;
@@ -107,7 +107,7 @@ async fn an_entry_is_pruned_only_if_the_api_server_confirms_the_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_that_stopped_on_a_failure_starts_no_new_node() {
+async fn stopped_operation_starts_no_new_node() {
     let spec = following(json!({"command": ["true"], "stopOnFailure": true}));
     let mut world = World::new(&spec, &["a"]);
     finish(&mut world, "a", "Failed").await;
@@ -120,7 +120,7 @@ async fn an_operation_that_stopped_on_a_failure_starts_no_new_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_failures_of_deleted_nodes_count_against_the_limit() {
+async fn failures_of_deleted_nodes_still_count() {
     let spec = following(json!({"command": ["true"], "maxFailures": 1}));
     let mut world = World::new(&spec, &["a"]);
     finish(&mut world, "a", "Failed").await;
@@ -134,7 +134,7 @@ async fn the_failures_of_deleted_nodes_count_against_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_resets_machines_does_not_loop() {
+async fn resetting_command_does_not_loop() {
     for is_deleted in [true, false] {
         let mut spec = following(reboot());
         spec["concurrency"] = json!(0);
@@ -159,7 +159,7 @@ async fn a_command_that_resets_machines_does_not_loop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_excluded_by_uid_is_new_once_it_registers_again() {
+async fn uid_exclusion_ends_with_new_registration() {
     let spec = following(json!({"command": ["true"], "excludeNodes": ["uid-of-a"]}));
     let mut world = World::new(&spec, &["a"]);
     world.reconcile().await.unwrap();
@@ -169,7 +169,7 @@ async fn a_node_that_is_excluded_by_uid_is_new_once_it_registers_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_request_does_not_keep_a_finished_operation_from_resuming() {
+async fn rejected_request_does_not_prevent_resuming() {
     let mut world = World::new(&following(plain()), &["a"]);
     finish(&mut world, "a", "Complete").await;
     let mut status = world.status();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_or_deletion_of_the_upgrade_holds_without_its_controller() {
+async fn upgrade_pause_or_deletion_holds_without_its_controller() {
     for change in [
         json!({"spec": {"paused": true}}),
         json!({"spec": {"paused": true, "image": 5}}),
@@ -32,7 +32,7 @@ async fn a_pause_or_deletion_of_the_upgrade_holds_without_its_controller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_node_op_of_an_upgrade_never_starts_without_its_owner() {
+async fn orphaned_upgrade_node_op_never_starts() {
     let mut world = upgrade(json!({}), &["a"]);
     world.patch(NODE_OP, json!({"metadata": {"ownerReferences": null}}));
     world.reconcile().await.unwrap();
@@ -41,7 +41,7 @@ async fn the_node_op_of_an_upgrade_never_starts_without_its_owner() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_operation_runs_again_only_for_another_request() {
+async fn restored_operation_reruns_only_if_changed() {
     for (command, runs) in [("true", false), ("other", true)] {
         let spec = json!({"command": ["true"], "includeNewNodes": true});
         let mut world = World::new(&spec, &["a"]);
@@ -64,7 +64,7 @@ async fn a_restored_operation_runs_again_only_for_another_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_record_of_the_end_is_written_again_and_does_not_stop_a_copy() {
+async fn end_record_is_rewritten_and_ignored_by_copies() {
     let mut world = World::new(&plain(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");

@@ -7,7 +7,7 @@ use super::*;
 use crate::annotations::marks;
 
 #[tokio::test(start_paused = true)]
-async fn a_cancelled_upgrade_marks_the_next_boot_until_the_node_reboots() {
+async fn cancelled_upgrade_marks_next_boot_until_reboot() {
     for (step, expected) in [
         (NodeStep::Running, Installation::Interrupted),
         (NodeStep::AwaitingReboot, Installation::Finished),
@@ -64,7 +64,7 @@ fn marked(claim: Option<&str>) -> (World, NodeOp, Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_boot_is_marked_only_on_a_claimed_node_that_has_not_rebooted() {
+async fn next_boot_mark_needs_claim_and_same_boot() {
     let ours = Some("shop/rollout@uid-1");
     for (claim, step, boot, expected) in [
         (ours, "Rebooting", "boot-1", true),
@@ -84,7 +84,7 @@ async fn the_next_boot_is_marked_only_on_a_claimed_node_that_has_not_rebooted() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_an_upgrade_heeds_and_removes_the_mark_of_an_unverified_node() {
+async fn only_upgrades_heed_and_clear_unverified_mark() {
     for is_upgrade in [true, false] {
         let (world, mut node_op, node) = marked(None);
         if !is_upgrade {
@@ -109,7 +109,7 @@ async fn only_an_upgrade_heeds_and_removes_the_mark_of_an_unverified_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recheck_removes_a_mark_that_the_cache_does_not_show_yet() {
+async fn recheck_clears_uncached_mark() {
     let (world, node_op, mut cached) = marked(None);
     cached.metadata.annotations = None;
     let entry = parse(&json!({"phase": "Running", "recheck": "AfterFailure"}));

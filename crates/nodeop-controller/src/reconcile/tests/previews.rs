@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_and_the_status_say_that_the_cluster_is_a_node_short() {
+async fn warns_of_other_unready_nodes() {
     let mut world = rolling(
         &["a", "b", "c"],
         &json!({"paused": true, "excludeNodes": ["c"]}),
@@ -20,7 +20,7 @@ async fn the_preview_and_the_status_say_that_the_cluster_is_a_node_short() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_names_workloads_that_will_have_no_ready_pod_but_not_as_blockers() {
+async fn warns_of_workloads_without_ready_pod() {
     let mut world = rolling(&["a", "b"], &json!({"paused": true}));
     deploy(&world, "StatefulSet", "db", &["a"], &pinned());
     deploy(&world, "StatefulSet", "queue", &["a", "x"], &empty_dir());
@@ -45,7 +45,7 @@ async fn the_preview_names_workloads_that_will_have_no_ready_pod_but_not_as_bloc
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_names_each_such_workload_even_if_only_its_template_binds_it() {
+async fn names_every_workload_bound_by_template() {
     let mut world = rolling(&["a", "b"], &json!({"paused": true}));
     let bound = json!({"spec": {"template": {"spec": {"nodeName": "a"}}}});
     let apps: Vec<String> = (0..12).map(|index| format!("camera{index}")).collect();
@@ -61,7 +61,7 @@ async fn the_preview_names_each_such_workload_even_if_only_its_template_binds_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
+async fn names_pdbs_that_drain_would_await() {
     for (changes, list, expected) in [
         (
             json!({}),
@@ -84,7 +84,7 @@ async fn the_preview_names_the_pdbs_that_a_drain_would_wait_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_names_a_missing_permission_to_evict_and_a_full_disk() {
+async fn names_missing_eviction_permission_and_full_disk() {
     let mut world = rolling(&["a", "b"], &json!({"paused": true}));
     deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
     world.reject("/eviction", 403);
@@ -100,7 +100,7 @@ async fn the_preview_names_a_missing_permission_to_evict_and_a_full_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_counts_single_replicas_and_names_a_node_that_an_administrator_has_cordoned() {
+async fn warns_of_single_replicas_and_manual_cordons() {
     let mut world = rolling(&["a", "b", "c"], &json!({"paused": true}));
     for index in 0..6 {
         let app = format!("app{index}");
@@ -117,7 +117,7 @@ async fn the_preview_counts_single_replicas_and_names_a_node_that_an_administrat
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_warns_of_a_pdb_that_an_operator_lifts_and_guesses_no_cause() {
+async fn warns_of_operator_pdb_without_guessing_cause() {
     let mut world = rolling(&["a", "b"], &json!({"paused": true}));
     deploy_managed(&world, "engine", "a");
     world.reconcile().await.unwrap();
@@ -128,7 +128,7 @@ async fn the_preview_warns_of_a_pdb_that_an_operator_lifts_and_guesses_no_cause(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
+async fn names_image_that_reboot_would_start() {
     for reboots in [true, false] {
         let spec = json!({"command": ["true"], "paused": true, "rebootOnSuccess": reboots});
         let mut world = World::new(&spec, &["a"]);
@@ -149,7 +149,7 @@ async fn the_preview_of_a_reboot_names_the_image_that_it_would_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_does_not_warn_about_our_own_controllers() {
+async fn does_not_warn_of_own_controllers() {
     for (namespace, warnings) in [("kairos-operator", 0), ("tenant", 1)] {
         let mut world = rolling(&["a", "b"], &json!({"paused": true}));
         let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment",
@@ -163,7 +163,7 @@ async fn the_preview_does_not_warn_about_our_own_controllers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_of_the_only_node_names_our_own_controllers_and_its_preview_does_not() {
+async fn own_controllers_appear_in_status_only() {
     for (namespace, app, is_foreign) in [
         ("kairos-operator", "upgrade-controller", false),
         ("kairos-operator", "artifact-controller", false),
@@ -188,7 +188,7 @@ async fn the_status_of_the_only_node_names_our_own_controllers_and_its_preview_d
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_warning_about_kept_pods_names_applications_before_our_own_controllers() {
+async fn kept_pods_list_applications_first() {
     let mut world = rolling(&["a"], &json!({}));
     let ours = json!({"metadata": {"labels": {"app.kubernetes.io/name": "node-labeller"}}});
     deploy(&world, "ReplicaSet", "ours", &["a"], &ours);
@@ -201,7 +201,7 @@ async fn the_warning_about_kept_pods_names_applications_before_our_own_controlle
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_of_an_upgrade_names_a_control_plane_without_nodes() {
+async fn warns_of_control_plane_without_nodes() {
     let paused = json!({"command": ["true"], "paused": true, "excludeNodes": ["cp-1"]});
     for (mut world, is_named) in [
         (upgrade(paused.clone(), &["a"]), true),
@@ -222,4 +222,38 @@ async fn the_preview_of_an_upgrade_names_a_control_plane_without_nodes() {
                 .all(|path| world.get(path)["reason"] != reason)
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_closed_window_and_blocking_pdb() {
+    let mut spec = drain();
+    spec["paused"] = json!(true);
+    spec["maintenanceWindows"] = json!([{"schedule": "0 20 * * *", "duration": "1h"}]);
+    let mut world = World::new(&spec, &["a", "b"]);
+    add_workload(&world, "a", &json!([]));
+    world.reconcile().await.unwrap();
+    let preview = world.status().preview.unwrap();
+    let found: Vec<&str> = preview
+        .blockers
+        .iter()
+        .map(|blocker| &*blocker.reason)
+        .collect();
+    assert_eq!(found, ["WindowClosed", "DrainBlocked"]);
+    assert_progressing(&world, Reason::Paused, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_rejected_pod_and_missing_cron_job() {
+    let fields = json!({"paused": true, "beforeFirstNode": {"cronJob": "backup"}});
+    let mut world = World::new(&with(cordon(), &fields), &["a"]);
+    world.reject("POST /api/v1/namespaces/shop/pods", 403);
+    world.reconcile().await.unwrap();
+    let preview = world.status().preview.unwrap();
+    let found: Vec<&str> = preview
+        .blockers
+        .iter()
+        .map(|blocker| &*blocker.reason)
+        .collect();
+    let expected = ["PodRejected", "BeforeFirstNodeFailed"];
+    assert_eq!(found, expected);
 }

@@ -1,9 +1,9 @@
-//! G6: every wait ends, and a deletion finishes.
+//! G6: every wait ends.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_was_given_up_on_a_dead_node_does_not_hold_later_operations() {
+async fn abandoned_job_does_not_hold_later_operations() {
     let mut world = World::new(&cordon(), &["a"]);
     add_other_operation(&world, &plain());
     advance_other_operation(&mut world).await;
@@ -17,7 +17,7 @@ async fn a_job_that_was_given_up_on_a_dead_node_does_not_hold_later_operations()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_stays_rejected_during_a_drain_times_out() {
+async fn rejected_request_during_drain_times_out() {
     let mut world = blocked_drain(&drain()).await;
     world.reject("/poddisruptionbudgets", 403);
     world.reconcile().await.unwrap();
@@ -27,7 +27,7 @@ async fn a_request_that_stays_rejected_during_a_drain_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_reboot_pod_is_withdrawn_if_its_check_fails_and_the_node_times_out() {
+async fn failed_check_withdraws_late_reboot_pod() {
     let mut world = World::new(&drain_and_reboot(), &["a", "b"]);
     world.reach("a", NodeStep::Rebooting).await;
     let pod = world.paths("-reboot").remove(0);
@@ -44,7 +44,7 @@ async fn a_late_reboot_pod_is_withdrawn_if_its_check_fails_and_the_node_times_ou
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_stays_rejected_during_a_check_times_out() {
+async fn rejected_request_during_check_times_out() {
     for step in [NodeStep::Preflight, NodeStep::Verifying] {
         let mut world = World::new(&reboot(), &["a"]);
         world.reach("a", step).await;
@@ -56,20 +56,7 @@ async fn a_request_that_stays_rejected_during_a_check_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_that_waits_says_so_in_the_status() {
-    let mut world = World::new(&reboot(), &CONTROL_PLANE);
-    world.reach("cp-1", NodeStep::Rebooting).await;
-    delete_operation(&world);
-    world.reconcile().await.unwrap();
-    let message = world.status().message.unwrap();
-    assert!(
-        message.starts_with("The deletion waits on cp-1 for"),
-        "{message}"
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_pod_without_a_network_is_explained_by_its_event() {
+async fn event_explains_pod_without_network() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Verifying).await;
     let pod = world.get(&world.paths("-verify")[0]);
@@ -91,7 +78,7 @@ async fn a_pod_without_a_network_is_explained_by_its_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_late_pods_are_explained_by_one_list_of_events() {
+async fn one_event_list_explains_all_late_pods() {
     let mut world = World::new(&reboot(), &["a", "b", "c"]);
     world.reconcile().await.unwrap();
     // The Events are listed by name, which is not their order in time.
@@ -136,7 +123,7 @@ async fn all_late_pods_are_explained_by_one_list_of_events() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_of_events_that_fails_is_not_repeated_for_each_late_pod() {
+async fn failed_event_list_is_not_repeated() {
     const EVENTS: &str = "/api/v1/namespaces/shop/events";
     let mut world = World::new(&reboot(), &["a", "b", "c"]);
     world.reconcile().await.unwrap();
@@ -153,7 +140,7 @@ async fn a_list_of_events_that_fails_is_not_repeated_for_each_late_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn evictions_wait_as_long_as_the_api_server_asks() {
+async fn evictions_honor_retry_after() {
     let mut world = blocked_drain(&drain()).await;
     world.allow_all();
     world.reject("/eviction", THROTTLED);
@@ -167,7 +154,7 @@ async fn evictions_wait_as_long_as_the_api_server_asks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_errors_is_retried_with_exponential_backoff() {
+async fn node_errors_back_off_exponentially() {
     let mut world = blocked_drain(&drain()).await;
     world.reject("GET /api/v1/nodes/a", 500);
     for limit in [1.0, 2.0, 4.0, 8.0] {
@@ -180,7 +167,7 @@ async fn a_node_with_errors_is_retried_with_exponential_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_finished_job_of_a_plain_command_causes_no_further_pass() {
+async fn finished_plain_job_causes_no_further_pass() {
     let mut world = World::new(&plain(), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     let before = world.status();
@@ -192,7 +179,7 @@ async fn a_finished_job_of_a_plain_command_causes_no_further_pass() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_dies_while_it_waits_for_its_slot_times_out() {
+async fn node_dying_while_queued_times_out() {
     let mut world = World::new(&cordon(), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     assert_eq!(world.entry("b").step, Some(NodeStep::Waiting));
@@ -204,7 +191,7 @@ async fn a_node_that_dies_while_it_waits_for_its_slot_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_flaps_while_it_soaks_times_out() {
+async fn node_flapping_during_soak_times_out() {
     let fields = json!({"minReadySeconds": 60, "nodeReadyTimeoutSeconds": 100});
     for is_observed in [true, false] {
         let mut world = World::new(&with(plain(), &fields), &["a"]);
@@ -222,7 +209,7 @@ async fn a_node_that_flaps_while_it_soaks_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn soaking_does_not_depend_on_the_clock_of_the_node() {
+async fn soak_ignores_node_clock() {
     let mut world = World::new(&with(plain(), &json!({"minReadySeconds": 60})), &["a"]);
     let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": at(1_000_000)});
     world.patch(&node_path("a"), json!({"status": {"conditions": [ready]}}));
@@ -232,7 +219,7 @@ async fn soaking_does_not_depend_on_the_clock_of_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_api_server_outage_does_not_count_against_a_timeout() {
+async fn api_server_outage_pauses_timeouts() {
     let spec = with(reboot(), &json!({"rebootTimeoutSeconds": 60}));
     let mut world = World::new(&spec, &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
@@ -248,7 +235,7 @@ async fn an_api_server_outage_does_not_count_against_a_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_of_the_controller_does_not_restart_a_timeout() {
+async fn controller_restart_keeps_timeouts() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Verifying).await;
     world.reconcile_after(240).await;
@@ -258,94 +245,7 @@ async fn a_restart_of_the_controller_does_not_restart_a_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_releases_each_node_when_nothing_can_run_there() {
-    let spec = with(cordon(), &json!({"concurrency": 2}));
-    let mut world = World::new(&spec, &["a", "b", "c"]);
-    world.reach("b", NodeStep::Running).await;
-    add_pod_of_job(&world, &json!({"phase": "Running"}));
-    // The kubelets of `a` and `c` are dead, so nothing finishes the deletion of their Pods.
-    let job = world.paths("/jobs/").remove(0);
-    let preflight = world.paths("rollout-c-").remove(0);
-    for path in [&job, JOB_POD, &preflight] {
-        world.patch(path, json!({"metadata": {"finalizers": ["kubelet"]}}));
-    }
-    delete_operation(&world);
-    world.reconcile().await.unwrap();
-    world.reconcile().await.unwrap();
-    assert_eq!(world.claim_and_cordon("a"), (true, true));
-    assert_eq!(world.claim_and_cordon("b"), (false, false));
-    world.reconcile_after(300).await;
-    assert_eq!(world.claim_and_cordon("a"), (false, false));
-    assert!(world.get(NODE_OP).is_null());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rejected_node_patch_holds_neither_other_nodes_nor_the_deletion() {
-    let mut world = World::new(&with(cordon(), &json!({"concurrency": 2})), &["a", "b"]);
-    world.reach("b", NodeStep::Running).await;
-    world.reject("PATCH /api/v1/nodes/a", 403);
-    delete_operation(&world);
-    drop(world.reconcile().await);
-    drop(world.reconcile().await);
-    assert_eq!(world.claim_and_cordon("b"), (false, false));
-    assert_eq!(event_type(&world, "ReleaseFailed").unwrap(), "Warning");
-    world.reconcile_after(600).await;
-    assert!(world.get(NODE_OP).is_null());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_spec_of_a_deleted_node_op_is_replaced_if_the_crd_rejects_it() {
-    let mut world = World::new(&plain(), &["a"]);
-    let invalid = json!({"metadata": {"finalizers": [FINALIZER_NODEOP]},
-        "spec": {"backoffLimit": "many"}});
-    world.patch(NODE_OP, invalid);
-    delete_operation(&world);
-    // The end of a patch that leaves the spec as it is.
-    world.reject_body(r#""uid":"uid-1"}}$"#, 422);
-    world.reconcile().await.unwrap();
-    assert!(world.get(NODE_OP).is_null());
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_injected_sidecar_does_not_keep_a_command_from_finishing() {
-    for (code, phase) in [(0, NodePhase::Completed), (3, NodePhase::Failed)] {
-        let mut world = World::new(&plain(), &["a"]);
-        world.reach("a", NodeStep::Running).await;
-        let containers = [
-            container("nodeop", &json!({"terminated": {"exitCode": code}})),
-            container("proxy", &json!({"running": {}})),
-        ];
-        let status = json!({"phase": "Running", "containerStatuses": containers});
-        add_pod_of_job(&world, &status);
-        world.reconcile().await.unwrap();
-        assert!(message(&world, "a").contains("proxy"));
-        world.reconcile_after(60).await;
-        let job = world.get(&world.paths("/jobs/")[0]);
-        assert_eq!(job["spec"]["activeDeadlineSeconds"], 1);
-        world.remove(JOB_POD);
-        world.end_jobs("Failed");
-        world.reconcile().await.unwrap();
-        assert_eq!(world.entry("a").phase, phase);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_deleted_job_pod_that_does_not_terminate_is_reported_and_times_out() {
-    let mut world = World::new(&plain(), &["a"]);
-    world.reach("a", NodeStep::Running).await;
-    let containers = [container("nodeop", &json!({"running": {}}))];
-    let status = json!({"phase": "Running", "containerStatuses": containers});
-    add_pod_of_job(&world, &status);
-    let deleted = json!({"deletionTimestamp": world.now(), "finalizers": ["kubelet"]});
-    world.patch(JOB_POD, json!({"metadata": deleted}));
-    world.reconcile_after(61).await;
-    assert!(message(&world, "a").contains("does not terminate"));
-    world.reconcile_after(600).await;
-    assert_eq!(world.entry("a").phase, NodePhase::Failed);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_check_that_a_reboot_or_the_runtime_has_broken_runs_again() {
+async fn check_broken_by_reboot_or_runtime_reruns() {
     for (step, pod) in [
         (NodeStep::Preflight, "-preflight"),
         (NodeStep::Verifying, "-verify"),
@@ -364,7 +264,7 @@ async fn a_check_that_a_reboot_or_the_runtime_has_broken_runs_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registry_outage_fails_only_a_node_that_could_start() {
+async fn registry_outage_fails_only_due_node() {
     let mut world = World::new(&with(cordon(), &closed_window()), &["a", "b"]);
     world.reconcile().await.unwrap();
     set_state(&world, "rollout-a-", "Pending", &pull_fails());
@@ -385,7 +285,7 @@ async fn a_registry_outage_fails_only_a_node_that_could_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_time_in_which_the_verify_pod_is_rejected_is_not_the_time_of_the_check() {
+async fn rejected_verify_pod_does_not_use_up_deadline() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Rebooting).await;
     world.reject_body("-verify", 403);
@@ -397,34 +297,13 @@ async fn the_time_in_which_the_verify_pod_is_rejected_is_not_the_time_of_the_che
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_removes_a_job_with_its_pods_and_does_not_wait_for_a_check() {
-    let spec = with(cordon(), &json!({"verify": {"command": ["check"]}}));
-    let mut world = World::new(&spec, &["a"]);
-    world.reach("a", NodeStep::Verifying).await;
-    delete_operation(&world);
+async fn request_timeouts_during_drain_have_deadline() {
+    let mut world = blocked_drain(&drain()).await;
+    world.reject("/poddisruptionbudgets", 0);
     world.reconcile().await.unwrap();
-    assert!(world.get(NODE_OP).is_null());
-    let deletion = world
-        .server
-        .requests()
-        .into_iter()
-        .find(|call| call.method == "DELETE" && call.path.contains("/jobs/"));
-    assert_eq!(deletion.unwrap().body["propagationPolicy"], "Foreground");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_deletion_leaves_the_spec_alone_after_other_errors_than_an_invalid_one() {
-    let mut world = World::new(&cordon(), &["a"]);
-    world.reach("a", NodeStep::Running).await;
-    world.end_jobs("Complete");
-    delete_operation(&world);
-    world.reject(&format!("PATCH {NODE_OP}"), 500);
-    world.reconcile().await.unwrap_err();
-    assert!(
-        !world
-            .server
-            .requests()
-            .into_iter()
-            .any(|call| call.path == NODE_OP && call.body["spec"].is_object())
-    );
+    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    assert_eq!(world.claim_and_cordon("a"), (true, true));
+    world.reconcile_after(600).await;
+    assert_failed(&world, "a", NodeReason::RequestRejected, "no answer");
+    assert_eq!(world.claim_and_cordon("a"), (false, false));
 }

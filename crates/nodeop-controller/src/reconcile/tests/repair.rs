@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn the_mark_of_an_upgrade_does_not_lift_the_health_checks_of_other_operations() {
+async fn unverified_mark_does_not_skip_health_checks() {
     let check =
         json!({"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster", "expression": "true"});
     let mut world = rolling(&["a"], &json!({"healthChecks": [check]}));
@@ -14,7 +14,7 @@ async fn the_mark_of_an_upgrade_does_not_lift_the_health_checks_of_other_operati
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repair_that_needs_a_newer_control_plane_waits_for_it_instead_of_failing() {
+async fn repair_waits_for_newer_control_plane() {
     let mut world = draining_upgrade(&["cp-1", "a"], &json!({}));
     world.patch(&node_path("a"), cordoned_by("shop/rollout@0"));
     deploy_managed(&world, "engine", "cp-1");
@@ -34,7 +34,7 @@ async fn a_repair_that_needs_a_newer_control_plane_waits_for_it_instead_of_faili
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failing_health_check_holds_back_every_node_but_one_that_needs_repair() {
+async fn failing_health_check_admits_only_repairs() {
     let check =
         json!({"apiVersion": "longhorn.io/v1beta2", "kind": "Volume", "expression": "true"});
     let unverified = json!({"metadata": {"annotations": left_by_failure()}});
@@ -56,7 +56,7 @@ async fn a_failing_health_check_holds_back_every_node_but_one_that_needs_repair(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_needs_repair_follows_the_control_plane_and_precedes_other_workers() {
+async fn repair_follows_control_plane_and_precedes_workers() {
     let mut world = draining_upgrade(&["cp-1", "a", "b"], &json!({}));
     annotate(&world, "b", &left_by_failure());
     world.reach("cp-1", NodeStep::Verifying).await;
@@ -67,7 +67,7 @@ async fn a_worker_that_needs_repair_follows_the_control_plane_and_precedes_other
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_workers_that_need_repair_the_cordoned_one_goes_first() {
+async fn cordoned_repair_goes_first() {
     let mut world = draining_upgrade(&["a", "b"], &json!({}));
     annotate(&world, "a", &left_by_failure());
     world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
@@ -77,7 +77,7 @@ async fn of_two_workers_that_need_repair_the_cordoned_one_goes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_control_plane_drain_that_waits_for_the_replica_of_a_failed_worker_lets_it_go_first() {
+async fn stalled_control_plane_drain_yields_to_repair() {
     let mut world = draining_upgrade(&["cp-1", "a", "b"], &json!({}));
     world.patch(&node_path("b"), cordoned_by("shop/rollout@0"));
     deploy(&world, "StatefulSet", "db", &["cp-1", "a"], &pinned());
@@ -124,7 +124,7 @@ async fn skips_health_check(world: &mut World) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_rolled_back_waits_for_health_checks() {
+async fn rolled_back_node_waits_for_health_checks() {
     let mut world = failed_without_cordon().await;
     next_attempt(&world, &rollback_of(&["a"]));
     reboot_again(&mut world, "a").await;
@@ -135,14 +135,14 @@ async fn a_node_that_was_rolled_back_waits_for_health_checks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_only_power_cycled_gets_the_fix_in_spite_of_degraded_storage() {
+async fn power_cycled_node_skips_health_checks() {
     let mut world = failed_without_cordon().await;
     world.boot("a", "boot-3");
     assert!(skips_health_check(&mut world).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_fell_back_skips_health_checks_only_while_it_is_cordoned() {
+async fn fallback_skips_health_checks_only_while_cordoned() {
     let mut world = failed_verification("FellBack v1", &json!({})).await;
     assert!(skips_health_check(&mut world).await);
 
@@ -155,7 +155,7 @@ async fn a_node_that_fell_back_skips_health_checks_only_while_it_is_cordoned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_uncordon_by_hand_ends_a_repair_but_the_deletion_of_the_upgrade_does_not() {
+async fn manual_uncordon_ends_repair_but_deletion_does_not() {
     for is_by_hand in [true, false] {
         let mut world = failed_verification("NoNetwork v2", &json!({})).await;
         let upgrade = world.get(UPGRADE);
@@ -173,7 +173,7 @@ async fn an_uncordon_by_hand_ends_a_repair_but_the_deletion_of_the_upgrade_does_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_fell_back_stays_visible_in_later_attempts_and_previews() {
+async fn fallback_stays_visible_in_later_attempts() {
     let mut world = failed_verification("FellBack v1", &json!({})).await;
     let warning = "Do not reboot nodes that have fallen back: a";
     next_attempt(&world, &json!({"spec": {"image": "os:typo"}}));
@@ -224,7 +224,7 @@ async fn first_of_two_repairs(operation: &Value) -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fix_and_a_rollback_reach_the_broken_database_of_pods_on_the_first_node() {
+async fn second_repair_runs_before_first_is_evaluated() {
     for operation in [
         json!({"spec": {"image": "os:v3"}}),
         rollback_of(&["a", "b"]),
@@ -241,8 +241,9 @@ async fn a_fix_and_a_rollback_reach_the_broken_database_of_pods_on_the_first_nod
     }
 }
 
+// The Pods that do not start on the control-plane node may need the broken worker.
 #[tokio::test(start_paused = true)]
-async fn a_broken_worker_is_repaired_before_a_server_fails_for_pods_that_may_need_it() {
+async fn worker_is_repaired_before_control_plane_fails() {
     let mut world = draining_upgrade(&["cp-1", "cp-2", "a"], &json!({}));
     annotate(&world, "a", &left_by_failure());
     deploy(&world, "ReplicaSet", "web", &["cp-2"], &json!({}));

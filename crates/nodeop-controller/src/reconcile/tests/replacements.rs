@@ -37,7 +37,7 @@ async fn failing_replacement(fields: &Value, prepare: fn(&World)) -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_that_node() {
+async fn unready_pod_fails_completed_node() {
     // A retry excludes the nodes that have completed.
     for fields in [json!({}), json!({"excludeNodes": ["a"]})] {
         let mut world = draining_upgrade(&["a", "b", "c"], &fields);
@@ -59,7 +59,7 @@ async fn a_pod_that_does_not_start_on_a_node_that_has_completed_fails_that_node(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_that_does_not_start_on_an_upgraded_node_ends_the_drain_and_its_retry() {
+async fn unready_replacement_ends_drain_and_retry() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
     settle(&mut world).await;
@@ -83,7 +83,7 @@ async fn a_replacement_that_does_not_start_on_an_upgraded_node_ends_the_drain_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_completed_nodes_on_which_replacements_do_not_start_fail_but_at_most_three() {
+async fn at_most_three_completed_nodes_fail() {
     let upgraded = ["a", "b", "c", "d"];
     let mut world = draining_upgrade(
         &["a", "b", "c", "d", "e"],
@@ -105,7 +105,7 @@ async fn the_completed_nodes_on_which_replacements_do_not_start_fail_but_at_most
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_ready_pod_stays_for_a_failing_replacement_that_was_created_late() {
+async fn last_ready_pod_stays_for_late_failing_replacement() {
     let mut world = second_node_is_next();
     deploy(&world, "StatefulSet", "db", &["b", "b"], &json!({}));
     settle(&mut world).await;
@@ -117,7 +117,7 @@ async fn the_last_ready_pod_stays_for_a_failing_replacement_that_was_created_lat
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_that_is_briefly_ready_at_each_restart_ends_the_drain() {
+async fn flapping_replacement_ends_drain() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
     settle(&mut world).await;
@@ -132,7 +132,7 @@ async fn a_replacement_that_is_briefly_ready_at_each_restart_ends_the_drain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_without_a_readiness_probe_has_to_survive_its_start() {
+async fn replacement_without_probe_must_survive_start() {
     let probe = json!({"httpGet": {"path": "/healthz", "port": 8080}});
     for (probe, crashes) in [(&probe, false), (&Value::Null, false), (&Value::Null, true)] {
         let mut world = failing_replacement(&json!({}), |_| {}).await;
@@ -159,7 +159,7 @@ async fn a_replacement_without_a_readiness_probe_has_to_survive_its_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_drain_outlasts_a_missed_probe_on_a_completed_node() {
+async fn long_drain_tolerates_missed_probe() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "web", &["a", "b", "b"], &json!({}));
     set_pdb(&world, "web", Pdb::with_pods(3).requiring(2).healthy(2));
@@ -170,7 +170,7 @@ async fn a_long_drain_outlasts_a_missed_probe_on_a_completed_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_drain_that_advances_ignores_a_pod_that_was_broken_before() {
+async fn advancing_drain_ignores_previously_broken_pod() {
     let mut world = second_node_is_next();
     deploy(&world, "StatefulSet", "db", &["a", "b", "b"], &json!({}));
     set_pod_ready(&world, "db-0", false);
@@ -185,7 +185,7 @@ async fn a_long_drain_that_advances_ignores_a_pod_that_was_broken_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_image_that_breaks_ordinary_pods_reaches_one_node_also_in_a_retry() {
+async fn bad_image_reaches_one_node_even_in_retry() {
     let mut world = failing_replacement(&json!({}), |_| {}).await;
     set_state(
         &world,
@@ -210,7 +210,7 @@ async fn an_image_that_breaks_ordinary_pods_reaches_one_node_also_in_a_retry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_is_advised_only_where_the_upgrade_has_written() {
+async fn rollback_is_advised_only_for_upgraded_nodes() {
     let written = json!({"phase": "Completed", "rebootStatus": "completed"});
     let skipped = json!({"phase": "Completed", "reason": "Skipped", "report": "UpToDate v2"});
     for (earlier, expected) in [(written, true), (skipped, false)] {
@@ -226,7 +226,7 @@ async fn a_rollback_is_advised_only_where_the_upgrade_has_written() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_released_node_goes_on_if_the_limits_allow_the_failure() {
+async fn released_node_continues_if_failure_is_tolerated() {
     for max_failures in [None, Some(1)] {
         let fields = json!({"stopOnFailure": false, "maxFailures": max_failures});
         let mut world = failing_replacement(&fields, |_| {}).await;
@@ -237,7 +237,7 @@ async fn the_released_node_goes_on_if_the_limits_allow_the_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_drained_node_is_released_when_an_upgraded_one_fails() {
+async fn failure_releases_every_drained_node() {
     let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a"]}));
     deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
     deploy(&world, "ReplicaSet", "api", &["c"], &json!({}));
@@ -252,7 +252,7 @@ async fn every_drained_node_is_released_when_an_upgraded_one_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_window_still_waits_for_a_single_replica_that_was_evicted_in_the_last() {
+async fn next_window_still_awaits_evicted_replica() {
     let mut world = failing_replacement(&json!({}), |_| {}).await;
     run_for(&mut world, 100).await;
     world.patch(NODE_OP, json!({"spec": closed_window()}));
@@ -264,7 +264,7 @@ async fn the_next_window_still_waits_for_a_single_replica_that_was_evicted_in_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_wait_for_a_replacement_is_no_stall_and_outlasts_the_drain_timeout() {
+async fn replacement_wait_outlasts_drain_timeout() {
     let fields = json!({"drainOptions": {"timeoutSeconds": 300}});
     let mut world = failing_replacement(&fields, |_| {}).await;
     run_for(&mut world, 360).await;
@@ -275,7 +275,7 @@ async fn the_wait_for_a_replacement_is_no_stall_and_outlasts_the_drain_timeout()
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_replica_that_a_pdb_lets_go_has_the_whole_timeout() {
+async fn each_evicted_replica_gets_whole_timeout() {
     let fields = json!({"excludeNodes": ["a"], "drainOptions": {"timeoutSeconds": 300}});
     let mut world = draining_upgrade(&["a", "b"], &fields);
     deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
@@ -293,7 +293,7 @@ async fn each_replica_that_a_pdb_lets_go_has_the_whole_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_node_waits_for_the_clients_of_a_database_that_is_down_until_its_uncordon() {
+async fn clients_of_unschedulable_database_are_not_awaited() {
     let mut world = failing_replacement(&json!({}), |world| {
         deploy(world, "ReplicaSet", "db", &["b"], &json!({}));
     })
@@ -306,7 +306,7 @@ async fn no_node_waits_for_the_clients_of_a_database_that_is_down_until_its_unco
 /// Each monitor and OSD of Rook is a Deployment. Their PDB is closed at the claim, and may be gone
 /// after the eviction.
 #[tokio::test(start_paused = true)]
-async fn a_single_replica_that_its_pdb_has_let_go_is_no_outage() {
+async fn single_replica_released_by_pdb_is_no_outage() {
     let mut world = failing_replacement(&json!({}), |world| {
         deploy(world, "ReplicaSet", "mon", &["b"], &pinned());
         set_pdb(world, "mon", Pdb::with_pods(3).requiring(2).healthy(2));
@@ -321,7 +321,7 @@ async fn a_single_replica_that_its_pdb_has_let_go_is_no_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_ready_pod_of_a_webhook_stays_in_spite_of_an_outage() {
+async fn last_webhook_pod_stays_despite_outage() {
     let mut world = failing_replacement(&json!({}), |world| {
         deploy(world, "ReplicaSet", "db", &["b"], &json!({}));
         deploy(world, "ReplicaSet", "webhook", &["b", "b"], &json!({}));
@@ -335,7 +335,7 @@ async fn the_last_ready_pod_of_a_webhook_stays_in_spite_of_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_that_waits_for_a_broken_operator_or_webhook_fails_the_node_of_that_pod() {
+async fn broken_operator_or_webhook_fails_its_node() {
     let mut world = failing_replacement(&json!({}), |world| deploy_managed(world, "db", "b")).await;
     run_for(&mut world, 650).await;
     assert_only_first_node_failed(&world, "web-1 on a");
@@ -347,7 +347,7 @@ async fn a_drain_that_waits_for_a_broken_operator_or_webhook_fails_the_node_of_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_was_unready_before_the_drain_is_no_replacement() {
+async fn previously_unready_replica_is_no_replacement() {
     let mut world = second_node_is_next();
     deploy(&world, "ReplicaSet", "db", &["a", "b", "x"], &json!({}));
     set_pod_ready(&world, "db-0", false);
@@ -358,7 +358,7 @@ async fn a_replica_that_was_unready_before_the_drain_is_no_replacement() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_has_its_whole_timeout_after_another_node_is_back() {
+async fn timeout_restarts_when_other_node_returns() {
     let fields = json!({"excludeNodes": ["a"], "concurrency": 2});
     let mut world = draining_upgrade(&["a", "b", "c"], &fields);
     deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
@@ -373,7 +373,7 @@ async fn a_replacement_has_its_whole_timeout_after_another_node_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_joins_after_the_end_neither_waits_for_the_others_nor_fails_them() {
+async fn late_node_neither_awaits_nor_fails_others() {
     let mut world = draining_upgrade(&["a"], &json!({"includeNewNodes": true}));
     complete(&mut world, "a").await;
     world.put(&node_path("b"), json!(*node("b", &json!({}))));
@@ -385,8 +385,9 @@ async fn a_node_that_joins_after_the_end_neither_waits_for_the_others_nor_fails_
     assert_eq!(world.status().phase, Some(Phase::Completed));
 }
 
+// A Pod in which one container has succeeded counts as ended too.
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_never_restarts_is_awaited_unless_it_has_ended_or_partly_succeeded() {
+async fn run_once_pod_is_awaited_until_it_ends() {
     let exited = |code| container("step", &json!({"terminated": {"exitCode": code}}));
     let running = container("compute", &json!({"running": {}}));
     for (kind, phase, containers, stops) in [
@@ -429,7 +430,7 @@ async fn a_pod_that_never_restarts_is_awaited_unless_it_has_ended_or_partly_succ
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_wait_for_ten_replacements_needs_at_most_20_requests_a_minute() {
+async fn ten_replacements_need_20_requests_per_minute() {
     let mut world = second_node_is_next();
     for index in 0..10 {
         deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_has_a_message_and_its_deadline() {
+async fn wait_has_message_and_deadline() {
     let mut world = World::new(&reboot(), &["a", "b"]);
     world.reach("a", NodeStep::Rebooting).await;
     let deadline = json!(at(world.now().as_second() - at(0).as_second() + 1800));
@@ -16,7 +16,7 @@ async fn a_wait_has_a_message_and_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reboot_timeout_says_whether_the_node_is_down_or_has_never_rebooted() {
+async fn reboot_timeout_distinguishes_down_from_not_rebooted() {
     for (is_ready, state, text) in [
         (true, "NotRebooted", "has not rebooted"),
         (false, "Down", "console"),
@@ -31,7 +31,7 @@ async fn a_reboot_timeout_says_whether_the_node_is_down_or_has_never_rebooted() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_cannot_start_pods_after_its_reboot_names_the_cause_and_a_rollback() {
+async fn sandbox_failure_names_cause_and_rollback() {
     let mut world = World::new(&reboot(), &["a", "b"]);
     world.reach("a", NodeStep::Verifying).await;
     let cause = format!(
@@ -48,7 +48,7 @@ async fn a_node_that_cannot_start_pods_after_its_reboot_names_the_cause_and_a_ro
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_preflight_and_a_failed_command_set_the_report() {
+async fn preflight_and_failed_command_set_report() {
     for (code, output, report) in [
         (0, "UpToDate v2; x", "UpToDate v2"),
         (1, "NoSpace; x", "NoSpace"),
@@ -70,7 +70,7 @@ async fn a_preflight_and_a_failed_command_set_the_report() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_message_of_a_node_has_one_line() {
+async fn node_message_has_one_line() {
     let mut world = World::new(&with_preflight(plain()), &["a"]);
     world.reconcile().await.unwrap();
     world.end_pods("-preflight", 1, "first\nsecond");
@@ -82,23 +82,7 @@ async fn the_message_of_a_node_has_one_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_preview_names_rejected_pods_and_a_missing_cron_job() {
-    let fields = json!({"paused": true, "beforeFirstNode": {"cronJob": "backup"}});
-    let mut world = World::new(&with(cordon(), &fields), &["a"]);
-    world.reject("POST /api/v1/namespaces/shop/pods", 403);
-    world.reconcile().await.unwrap();
-    let preview = world.status().preview.unwrap();
-    let found: Vec<&str> = preview
-        .blockers
-        .iter()
-        .map(|blocker| &*blocker.reason)
-        .collect();
-    let expected = ["PodRejected", "BeforeFirstNodeFailed"];
-    assert_eq!(found, expected);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_reboot_that_the_operation_did_not_request_is_a_warning() {
+async fn unrequested_reboot_is_warning() {
     let mut world = World::new(&reboot(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.boot("a", "boot-2");
@@ -107,19 +91,7 @@ async fn a_reboot_that_the_operation_did_not_request_is_a_warning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_restarts_by_itself_while_its_reboot_is_held_is_verified() {
-    let mut world = World::new(&reboot(), &["a"]);
-    world.reach("a", NodeStep::Running).await;
-    world.patch(NODE_OP, json!({"spec": {"paused": true}}));
-    world.reach("a", NodeStep::AwaitingReboot).await;
-    world.boot("a", "boot-2");
-    world.reconcile().await.unwrap();
-    assert_eq!(world.entry("a").step, Some(NodeStep::Verifying));
-    assert_eq!(count(&world, "-reboot"), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_script_fails_its_node_with_a_plain_message_even_if_that_mentions_a_code() {
+async fn code_inside_script_output_is_plain_text() {
     let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
     let mut world = World::new(&spec, &["a"]);
     world.reconcile().await.unwrap();
@@ -130,7 +102,7 @@ async fn a_script_fails_its_node_with_a_plain_message_even_if_that_mentions_a_co
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_skipped_node_keeps_the_warning_of_its_preflight() {
+async fn skipped_node_keeps_preflight_warning() {
     let mut world = World::new(&with_preflight(cordon()), &["a"]);
     world.reconcile().await.unwrap();
     world.end_pods(
@@ -146,7 +118,7 @@ async fn a_skipped_node_keeps_the_warning_of_its_preflight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_result_keeps_its_first_cause_and_its_next_step() {
+async fn long_result_keeps_cause_and_next_step() {
     let spec = json!({"command": ["true"], "preflight": {"command": ["check"]}});
     let mut world = World::new(&spec, &["a"]);
     world.reconcile().await.unwrap();
@@ -162,7 +134,7 @@ async fn a_long_result_keeps_its_first_cause_and_its_next_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_that_ends_outside_its_window_names_no_next_one() {
+async fn finished_operation_names_no_next_window() {
     let mut world = World::new(&plain(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"spec": closed_window()}));
@@ -173,7 +145,7 @@ async fn an_operation_that_ends_outside_its_window_names_no_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_node_names_its_kept_pods_only_if_it_may_have_rebooted() {
+async fn failed_node_names_kept_pods_only_after_reboot() {
     for (step, names_them) in [(NodeStep::Running, false), (NodeStep::Rebooting, true)] {
         let mut world = World::new(&drain_and_reboot(), &["a"]);
         add_workload(&world, "a", &json!([]));
@@ -189,7 +161,7 @@ async fn a_failed_node_names_its_kept_pods_only_if_it_may_have_rebooted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_the_next_operation_takes_over_gets_no_advice() {
+async fn replaced_node_gets_no_advice() {
     let mut world = World::new(&reboot(), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     let replaced = json!({"metadata": {"annotations": {ANNOTATION_REPLACED: "true"}}});
@@ -201,7 +173,7 @@ async fn a_node_that_the_next_operation_takes_over_gets_no_advice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_injected_init_container_that_fails_fails_the_preflight() {
+async fn failing_injected_init_container_fails_preflight() {
     let mut world = rolling(&["a"], &json!({}));
     world.reconcile().await.unwrap();
     let injected = container("istio-init", &json!({"terminated": {"exitCode": 3}}));
@@ -212,7 +184,7 @@ async fn an_injected_init_container_that_fails_fails_the_preflight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kubelet_that_does_not_have_the_version_of_the_image_is_a_warning() {
+async fn kubelet_version_mismatch_is_warning() {
     for (report, warns) in [
         ("Upgraded v4.1.2-k3sv1.37.1+k3s1", true),
         ("Upgraded v4.1.2-k3sv1.36.4+k3s1", false),
@@ -231,7 +203,7 @@ async fn a_kubelet_that_does_not_have_the_version_of_the_image_is_a_warning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_rejoins_under_another_name_is_named() {
+async fn machine_rejoining_under_new_name_is_named() {
     let mut world = rolling(&["a", "clone"], &json!({}));
     let machine = json!({"status": {"nodeInfo": {"systemUUID": "4c4c4544"}}});
     for name in ["a", "clone"] {
@@ -245,4 +217,56 @@ async fn a_machine_that_rejoins_under_another_name_is_named() {
     world.put(&node_path("kairos-7f3a"), rejoined);
     world.reconcile_after(1800).await;
     assert_failed(&world, "a", NodeReason::RebootTimedOut, "Node kairos-7f3a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_request_appears_in_status() {
+    let mut world = World::new(&cordon(), &["cp-1"]);
+    world.reject("GET /apis/coordination.k8s.io", 403);
+    world.reconcile().await.unwrap();
+    world.end_pods("-preflight", 0, "");
+    world.reconcile().await.unwrap_err();
+    assert_progressing(&world, Reason::ReconcileFailed, "failed to get lease");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unanswered_events_cost_one_request_timeout() {
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+    let mut world = World::new(&plain(), &names);
+    world.reach("l", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reject("POST /apis/events", 0);
+    let started_at = tokio::time::Instant::now();
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("l").phase, NodePhase::Completed);
+    let waited = started_at.elapsed().as_secs();
+    assert!((5..10).contains(&waited), "{waited} s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unexamined_node_appears_in_preview_and_result() {
+    let managed = json!({"kairos.io/managed": "true"});
+    let mut spec = plain();
+    spec["paused"] = json!(true);
+    spec["nodeSelector"] = json!({"matchLabels": managed});
+    let mut world = World::new(&spec, &["a", "pi"]);
+    world.patch(&node_path("a"), json!({"metadata": {"labels": managed}}));
+    let failed = json!({"operator.kairos.io/detected": r#"{"result":"Failed"}"#});
+    world.patch(
+        &node_path("pi"),
+        json!({"metadata": {"annotations": failed}}),
+    );
+    let note = "could not examine them (see their Events): pi.";
+    world.reconcile().await.unwrap();
+    let warnings = world.status().preview.unwrap().warnings;
+    assert_eq!(warnings[0].reason, Reason::NodesNotExamined);
+    assert!(warnings[0].message.ends_with(note), "{warnings:?}");
+
+    world.patch(NODE_OP, json!({"spec": {"paused": false}}));
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    world.reconcile().await.unwrap();
+    let status = world.status();
+    assert_eq!(status.phase, Some(Phase::Completed));
+    assert!(status.message.unwrap().contains(note));
 }

@@ -14,7 +14,7 @@ async fn two_primaries(nodes: &[&str], concurrency: u32) -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_stalled_drains_the_later_one_gives_up_its_slot_until_the_first_is_back() {
+async fn later_stalled_drain_yields_to_first() {
     let mut world = two_primaries(&["a", "b", "c", "d"], 2).await;
     run_for(&mut world, 120).await;
     for _ in 0..10 {
@@ -33,7 +33,7 @@ async fn of_two_stalled_drains_the_later_one_gives_up_its_slot_until_the_first_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_drains_keep_their_slots_while_another_node_is_about_to_come_back() {
+async fn stalled_drains_wait_for_returning_node() {
     let mut world = two_primaries(&["a", "b", "c"], 3).await;
     for job in world.paths("/jobs/") {
         world.patch(&job, json!({"status": {"active": 1}}));
@@ -43,14 +43,14 @@ async fn stalled_drains_keep_their_slots_while_another_node_is_about_to_come_bac
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_job_gets_no_pod_is_not_about_to_come_back() {
+async fn node_without_job_pod_is_not_returning() {
     let mut world = two_primaries(&["a", "b", "c"], 3).await;
     run_for(&mut world, 200).await;
     assert_eq!(world.claim_and_cordon("b"), (false, false));
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_drains_that_leave_no_node_for_an_admission_webhook_do_not_wait_for_each_other() {
+async fn drains_that_displace_webhook_do_not_deadlock() {
     let mut world = two_primaries(&["a", "b"], 2).await;
     world.allow_all();
     world.reconcile().await.unwrap();
@@ -61,7 +61,7 @@ async fn two_drains_that_leave_no_node_for_an_admission_webhook_do_not_wait_for_
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_ready_pod_does_not_wait_for_a_replacement_that_no_other_node_has_room_for() {
+async fn last_ready_pod_skips_unschedulable_replacement() {
     for is_other_node_up in [true, false] {
         let mut world = rolling(&["a", "b"], &json!({}));
         deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
@@ -74,7 +74,7 @@ async fn the_last_ready_pod_does_not_wait_for_a_replacement_that_no_other_node_h
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_uncordoned_before_its_verification_only_if_pods_can_run_nowhere_else() {
+async fn early_uncordon_only_without_substitute() {
     for (nodes, is_cordoned) in [(&["a"][..], false), (&["a", "b"], true)] {
         let mut world = rolling(nodes, &json!({}));
         world.reach("a", NodeStep::Verifying).await;
@@ -83,7 +83,7 @@ async fn a_node_is_uncordoned_before_its_verification_only_if_pods_can_run_nowhe
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pinned_webhook_that_the_shutdown_has_ended_can_start_before_the_verification() {
+async fn pinned_webhook_can_start_before_verification() {
     let mut world = rolling(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "webhook", &["a"], &pinned());
     world.reach("a", NodeStep::Rebooting).await;

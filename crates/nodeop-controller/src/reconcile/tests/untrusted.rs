@@ -50,7 +50,7 @@ async fn is_quoted_safely(world: &mut World, field: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn text_in_nodes_pods_and_budgets_becomes_one_bounded_line() {
+async fn object_text_becomes_one_bounded_line() {
     let text = hostile();
     let node = node_path("a");
     let owner = |field: &str| {
@@ -107,7 +107,7 @@ async fn text_in_nodes_pods_and_budgets_becomes_one_bounded_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_kubelet_reports_about_our_pods_becomes_one_bounded_line() {
+async fn kubelet_text_becomes_one_bounded_line() {
     let text = hostile();
     let container_status = |phase: &str, state: Value| {
         let reported = json!({"image": text, "imageID": text});
@@ -154,7 +154,7 @@ async fn what_a_kubelet_reports_about_our_pods_becomes_one_bounded_line() {
 
 /// NodeRestriction lets a kubelet write all annotations of its Node, and these labels.
 #[tokio::test(start_paused = true)]
-async fn a_worker_cannot_make_itself_a_control_plane_node() {
+async fn worker_cannot_promote_itself_to_control_plane() {
     for metadata in [
         json!({"annotations": {"operator.kairos.io/control-plane": "true"}}),
         json!({"annotations": {"node-role.kubernetes.io/control-plane": "true"}}),
@@ -170,7 +170,7 @@ async fn a_worker_cannot_make_itself_a_control_plane_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_operation_has_finished_between_1970_and_now() {
+async fn restored_completion_time_is_clamped() {
     for time in ["9999-01-01T00:00:00Z", "-000001-01-01T00:00:00Z"] {
         let mut world = World::new(&plain(), &["a"]);
         world.reach("a", NodeStep::Running).await;
@@ -195,7 +195,7 @@ async fn a_restored_operation_has_finished_between_1970_and_now() {
 
 /// k0s adds no standard role label to a controller that already has another role.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_only_claims_to_run_the_control_plane_is_not_rebooted_as_a_worker() {
+async fn unconfirmed_control_plane_is_not_rebooted_as_worker() {
     for (role, expected) in [
         ("worker", NodePhase::Failed),
         ("control-plane", NodePhase::Running),

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_falls_back_while_it_soaks_fails() {
+async fn fallback_during_soak_fails_node() {
     let mut world = upgrade(json!({"minReadySeconds": 300}), &["a", "b"]);
     world.reach("a", NodeStep::Soaking).await;
     world.boot("a", "boot-3");
@@ -14,7 +14,7 @@ async fn a_node_that_falls_back_while_it_soaks_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_verification_does_not_count_for_a_boot_that_the_cache_does_not_show_yet() {
+async fn uncached_boot_invalidates_verification() {
     let mut world = upgrade(json!({}), &["a"]);
     world.reach("a", NodeStep::Verifying).await;
     world.end_pods("-verify", 0, "Upgraded v2");
@@ -26,7 +26,7 @@ async fn a_verification_does_not_count_for_a_boot_that_the_cache_does_not_show_y
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_keeps_rebooting_while_it_soaks_fails_in_the_end() {
+async fn reboot_loop_during_soak_fails_node() {
     let mut world = upgrade(json!({"minReadySeconds": 3000}), &["a"]);
     world.reach("a", NodeStep::Soaking).await;
     for boot in 3..9 {
@@ -40,7 +40,7 @@ async fn a_node_that_keeps_rebooting_while_it_soaks_fails_in_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_dies_after_its_success_stops_the_rollout() {
+async fn outage_after_success_stops_rollout() {
     let mut world = upgrade(json!({}), &["a", "b", "c"]);
     complete(&mut world, "a").await;
     world.set_ready("a", false);
@@ -57,7 +57,7 @@ async fn a_node_that_dies_after_its_success_stops_the_rollout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_draining_node_takes_pods_again_while_an_earlier_one_is_down() {
+async fn earlier_outage_releases_draining_node() {
     let fields = json!({"drainOptions": {"enabled": true}, "concurrency": 2});
     let mut world = upgrade(fields, &["a", "b", "c", "d"]);
     add_workload(&world, "b", &json!([]));
@@ -76,7 +76,7 @@ async fn a_draining_node_takes_pods_again_while_an_earlier_one_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_reboots_after_its_success_is_verified_again() {
+async fn reboot_after_success_is_verified_again() {
     for (code, phase) in [(0, NodePhase::Completed), (1, NodePhase::Failed)] {
         let mut world = upgrade(json!({}), &["a", "b"]);
         complete(&mut world, "a").await;
@@ -87,7 +87,7 @@ async fn a_node_that_reboots_after_its_success_is_verified_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_watch_ends_after_an_hour_or_with_another_claim_or_with_the_node() {
+async fn watch_ends_with_timeout_claim_or_deletion() {
     for end in ["hour", "claim", "deletion"] {
         let mut world = upgrade(json!({}), &["a", "b"]);
         complete(&mut world, "a").await;
@@ -108,7 +108,7 @@ async fn the_watch_ends_after_an_hour_or_with_another_claim_or_with_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_pre_rollout_job_runs_again_in_spite_of_inherited_results() {
+async fn pre_rollout_job_reruns_despite_inherited_results() {
     let mut world = upgrade(json!({"stopOnFailure": false}), &["a", "b"]);
     let watched = json!({"phase": "Completed", "watchedUntil": "2020-01-01T00:00:00Z"});
     world.patch(UPGRADE, json!({"status": {"nodeStatuses": {"a": watched}}}));
@@ -128,7 +128,7 @@ async fn the_pre_rollout_job_runs_again_in_spite_of_inherited_results() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_watch_outlives_the_node_op() {
+async fn watch_outlives_node_op() {
     let mut world = upgrade(json!({}), &["a", "b"]);
     world.reach("a", NodeStep::Verifying).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
@@ -145,7 +145,7 @@ async fn the_watch_outlives_the_node_op() {
 
 /// The only node of a cluster has no cordon that would show its failure.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_failed_succeeds_only_by_a_new_verification() {
+async fn failed_node_needs_new_verification() {
     for (nodes, code, phase) in [
         (&["a", "b"][..], 1, NodePhase::Failed),
         (&["a"][..], 1, NodePhase::Failed),
@@ -170,26 +170,7 @@ async fn a_node_that_has_failed_succeeds_only_by_a_new_verification() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_limit_of_a_reboot_pod_is_on_the_clock_of_a_node_that_is_ahead() {
-    for (offset, added) in [(3600, 3600), (-3600, 0)] {
-        let mut world = World::new(&reboot(), &["a"]);
-        world.reach("a", NodeStep::Running).await;
-        let renewed = at(world.now().as_second() - at(0).as_second() + 1 + offset);
-        let lease = json!({"metadata": {"name": "a", "namespace": "kube-node-lease"},
-            "spec": {"renewTime": renewed.to_string().replace('Z', ".000000Z")}});
-        let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-        world.put(&format!("{leases}/a"), lease);
-        world.end_jobs("Complete");
-        world.reconcile().await.unwrap();
-        let not_after = world.entry("a").reboot_not_after.unwrap().0.as_second() + added;
-        let pod = world.get(&world.paths("-reboot")[0]);
-        let arguments = &pod["spec"]["containers"][0]["args"];
-        assert_eq!(arguments[3], format!("--not-after={not_after}"));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_keeps_the_output_of_its_verification_through_the_soak() {
+async fn verify_output_survives_soak() {
     let spec = json!({"command": ["true"], "verify": {"command": ["true"]}, "minReadySeconds": 5});
     let mut world = World::new(&spec, &["a"]);
     world.reach("a", NodeStep::Verifying).await;
@@ -200,7 +181,7 @@ async fn a_node_keeps_the_output_of_its_verification_through_the_soak() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cordon_of_ours_that_returns_during_the_soak_is_removed() {
+async fn own_cordon_returning_during_soak_is_removed() {
     let mut world = upgrade(json!({"minReadySeconds": 300}), &["a", "b"]);
     world.reach("a", NodeStep::Soaking).await;
     world.reconcile().await.unwrap();
@@ -210,7 +191,7 @@ async fn a_cordon_of_ours_that_returns_during_the_soak_is_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ordinary_failure_does_not_hold_the_reboot_of_a_node_in_progress() {
+async fn ordinary_failure_does_not_hold_other_reboots() {
     let mut world = upgrade(json!({"concurrency": 2}), &["a", "b"]);
     world.reach("b", NodeStep::Running).await;
     world.reach("a", NodeStep::Running).await;
@@ -225,7 +206,7 @@ async fn an_ordinary_failure_does_not_hold_the_reboot_of_a_node_in_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_not_rebooted_is_not_watched() {
+async fn node_without_reboot_is_not_watched() {
     let mut world = World::new(&plain(), &["a"]);
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
@@ -234,7 +215,7 @@ async fn a_node_that_has_not_rebooted_is_not_watched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_node_of_the_same_name_is_not_watched() {
+async fn replaced_node_is_not_watched() {
     let mut world = upgrade(json!({}), &["a", "b"]);
     complete(&mut world, "a").await;
     world.set_ready("a", false);
@@ -246,7 +227,7 @@ async fn a_new_node_of_the_same_name_is_not_watched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_results_of_an_upgrade_that_cannot_be_read_still_count() {
+async fn results_of_unreadable_upgrade_still_count() {
     let mut world = upgrade(json!({}), &["a", "b"]);
     let watched = json!({"phase": "Completed", "watchedUntil": world.now()});
     let unreadable = json!({"spec": {"image": 5}, "status": {"nodeStatuses": {"a": watched}}});
@@ -257,7 +238,7 @@ async fn the_results_of_an_upgrade_that_cannot_be_read_still_count() {
 
 /// The node agent then expects the control-plane components from before the failure.
 #[tokio::test(start_paused = true)]
-async fn the_command_is_told_that_an_earlier_image_was_not_verified() {
+async fn command_learns_of_unverified_image() {
     for code in [0, 1] {
         let mut world = upgrade(json!({}), &["a"]);
         world.reach("a", NodeStep::Verifying).await;
@@ -272,7 +253,7 @@ async fn the_command_is_told_that_an_earlier_image_was_not_verified() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_warning_of_a_verification_is_in_the_status() {
+async fn verification_warning_appears_in_status() {
     let mut world = upgrade(json!({}), &["a"]);
     world.reach("a", NodeStep::Verifying).await;
     verify(&mut world, "a", 0, "Upgraded v2\nwarning: Not checked.").await;
@@ -284,4 +265,16 @@ async fn the_warning_of_a_verification_is_in_the_status() {
             .iter()
             .any(|warning| warning.message == "Not checked.")
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn completion_waits_for_min_ready_seconds() {
+    let mut spec = plain();
+    spec["minReadySeconds"] = json!(60);
+    let mut world = World::new(&spec, &["a"]);
+    world.reach("a", NodeStep::Soaking).await;
+    world.reconcile_after(50).await;
+    assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
+    world.reconcile_after(10).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
 }

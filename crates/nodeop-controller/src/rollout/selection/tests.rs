@@ -133,14 +133,14 @@ fn reason(choice: &Selection) -> String {
 }
 
 #[test]
-fn the_control_plane_comes_first_then_cordons_of_an_earlier_operation_and_the_own_node_last() {
+fn orders_control_plane_repairs_workers_own_node() {
     let mut case = Case::new(&cordon(), &["a", "b", "c", "s1", "s2"]);
     case.cordon_by("c", "shop/rollout@uid-0");
     assert_eq!(case.order(Some("a")), ["s1", "s2", "c", "b", "a"]);
 }
 
 #[test]
-fn labels_select_the_nodes_besides_those_that_are_named() {
+fn selector_combines_with_named_nodes() {
     let mut spec = plain();
     spec["nodeSelector"] =
         json!({"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a", "b"]}]});
@@ -151,7 +151,7 @@ fn labels_select_the_nodes_besides_those_that_are_named() {
 }
 
 #[test]
-fn nodes_that_are_newer_than_the_start_are_not_part_of_the_operation_but_of_the_next_one() {
+fn nodes_created_after_start_are_excluded() {
     let mut case = Case::new(&plain(), &["a", "b"]);
     case.change("b", |node| {
         node.metadata.creation_timestamp = Some(Time(at(10)));
@@ -165,7 +165,7 @@ fn nodes_that_are_newer_than_the_start_are_not_part_of_the_operation_but_of_the_
 }
 
 #[test]
-fn concurrency_limits_the_nodes_in_progress_and_one_control_plane_node_is_disrupted_at_a_time() {
+fn concurrency_limits_nodes_and_serializes_control_plane() {
     for (spec, started) in [
         (plain(), &["s1", "s2", "a", "b"][..]),
         (json!({"command": ["true"], "concurrency": 1}), &["s1"]),
@@ -192,8 +192,9 @@ fn concurrency_limits_the_nodes_in_progress_and_one_control_plane_node_is_disrup
     assert_eq!(case.choose().start, ["b"]);
 }
 
+// The deleted node may have been a control-plane node.
 #[test]
-fn no_control_plane_node_starts_while_a_node_in_progress_is_gone_because_it_may_be_one() {
+fn deleted_node_in_progress_holds_control_plane() {
     let mut case = Case::new(
         &json!({"command": ["true"], "cordon": true, "concurrency": 3}),
         &["s1", "s2"],
@@ -204,7 +205,7 @@ fn no_control_plane_node_starts_while_a_node_in_progress_is_gone_because_it_may_
 }
 
 #[test]
-fn a_protected_node_is_left_out_by_operations_that_disrupt() {
+fn disruptive_operation_leaves_out_protected_node() {
     for (spec, started, protected) in [(plain(), &["a", "b"][..], 0), (cordon(), &["b"], 1)] {
         let mut case = Case::new(&spec, &["a", "b"]);
         case.annotate("a", ANNOTATION_DO_NOT_DISRUPT, "true");
@@ -215,7 +216,7 @@ fn a_protected_node_is_left_out_by_operations_that_disrupt() {
 }
 
 #[test]
-fn a_node_that_is_not_ready_waits_while_the_next_one_starts() {
+fn unready_node_lets_next_one_start() {
     let mut case = Case::new(&cordon(), &["a", "b"]);
     case.change("a", |node| node.status = None);
     let choice = case.choose();
@@ -224,7 +225,7 @@ fn a_node_that_is_not_ready_waits_while_the_next_one_starts() {
 }
 
 #[test]
-fn a_node_without_linux_is_skipped() {
+fn non_linux_node_is_skipped() {
     let mut case = Case::new(&plain(), &["a", "b"]);
     case.change("a", |node| {
         let info = node.status.as_mut().unwrap().node_info.as_mut().unwrap();
@@ -239,7 +240,7 @@ fn a_node_without_linux_is_skipped() {
 }
 
 #[test]
-fn failures_stop_the_operation_at_their_limit() {
+fn failures_stop_operation_at_limit() {
     let limited = |max: Value| json!({"command": ["true"], "cordon": true, "maxFailures": max});
     let failed = Some(NodeReason::CommandFailed);
     let down = Some(NodeReason::NodeNotReady);
@@ -283,7 +284,7 @@ fn failures_stop_the_operation_at_their_limit() {
 }
 
 #[test]
-fn no_worker_reboots_after_a_control_plane_node_has_failed() {
+fn control_plane_failure_stops_worker_reboots() {
     let reboot = json!({"command": ["true"], "rebootOnSuccess": true});
     let stop = Some(Stop::ControlPlane("s1".to_owned()));
     for (spec, expected) in [(reboot, stop), (cordon(), None)] {
@@ -294,7 +295,7 @@ fn no_worker_reboots_after_a_control_plane_node_has_failed() {
 }
 
 #[test]
-fn an_upgrade_leaves_workers_alone_if_a_control_plane_node_is_protected() {
+fn protected_control_plane_stops_upgrade_of_workers() {
     let mut case = Case::new(
         &json!({"command": ["true"], "rebootOnSuccess": true}),
         &["a", "s1"],
@@ -309,7 +310,7 @@ fn an_upgrade_leaves_workers_alone_if_a_control_plane_node_is_protected() {
 }
 
 #[test]
-fn ten_nodes_prepare_ahead_of_their_slot_also_before_a_window_opens_but_not_in_a_pause() {
+fn ten_preflights_run_ahead_unless_paused() {
     let names: Vec<String> = (10..30).map(|number| format!("n{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut case = Case::new(&cordon(), &names);
@@ -335,7 +336,7 @@ fn ten_nodes_prepare_ahead_of_their_slot_also_before_a_window_opens_but_not_in_a
 }
 
 #[test]
-fn workers_do_not_prepare_before_the_control_plane_is_done() {
+fn worker_preflights_wait_for_control_plane() {
     let mut case = Case::new(&cordon(), &["a", "s1", "s2"]);
     case.entries.clear();
     assert_eq!(case.choose().preflight, ["s1", "s2"]);
@@ -345,7 +346,7 @@ fn workers_do_not_prepare_before_the_control_plane_is_done() {
 }
 
 #[test]
-fn only_unfinished_nodes_inherit_a_cordon_and_only_from_an_operation_of_the_same_name() {
+fn unfinished_nodes_inherit_cordon_from_same_name() {
     let mut case = Case::new(&cordon(), &["a", "b", "c", "d", "e"]);
     case.cordon_by("a", "shop/rollout@uid-0");
     case.cordon_by("b", "shop/rollout@uid-0");
@@ -356,7 +357,7 @@ fn only_unfinished_nodes_inherit_a_cordon_and_only_from_an_operation_of_the_same
 }
 
 #[test]
-fn the_nodes_that_are_due_are_the_first_available_ones_that_fit_into_the_free_slots() {
+fn due_nodes_are_first_available_for_free_slots() {
     let spec = json!({"command": ["true"], "cordon": true, "concurrency": 3});
     let mut case = Case::new(&spec, &["a", "b", "c", "d", "e", "f", "g"]);
     case.end("a", None);
@@ -370,7 +371,7 @@ fn the_nodes_that_are_due_are_the_first_available_ones_that_fit_into_the_free_sl
 }
 
 #[test]
-fn a_deferred_node_loses_its_slot_but_keeps_its_entry_until_the_operation_stops() {
+fn deferred_node_loses_slot_but_keeps_entry() {
     let case = Case::new(&plain(), &["a", "b"]);
     let mut choice = case.choose();
     choice.preflight.push("c".to_owned());
@@ -390,7 +391,7 @@ fn a_deferred_node_loses_its_slot_but_keeps_its_entry_until_the_operation_stops(
 }
 
 #[test]
-fn a_control_plane_that_is_not_whole_stops_an_operation_without_a_failure_limit() {
+fn degraded_control_plane_always_stops_operation() {
     let name = || "s1".to_owned();
     for (reason, stop) in [
         (NodeReason::ControlPlaneNotReady, Stop::ControlPlane(name())),
@@ -406,7 +407,7 @@ fn a_control_plane_that_is_not_whole_stops_an_operation_without_a_failure_limit(
 }
 
 #[test]
-fn a_worker_that_goes_down_after_its_start_counts_as_a_failure() {
+fn worker_outage_after_start_counts_as_failure() {
     let spec = json!({"command": ["true"], "stopOnFailure": true});
     let mut case = Case::new(&spec, &["a", "b"]);
     case.end("a", Some(NodeReason::NodeNotReady));
@@ -415,7 +416,7 @@ fn a_worker_that_goes_down_after_its_start_counts_as_a_failure() {
 }
 
 #[test]
-fn the_workers_of_a_plain_command_wait_for_the_control_plane_if_its_result_matters() {
+fn plain_workers_await_control_plane_if_it_matters() {
     for spec in [
         json!({"command": ["true"], "stopOnFailure": true}),
         json!({"command": ["true"], "maxFailures": 1}),
@@ -428,7 +429,7 @@ fn the_workers_of_a_plain_command_wait_for_the_control_plane_if_its_result_matte
 }
 
 #[test]
-fn a_node_that_is_not_ready_gets_one_entry_and_none_while_a_gate_is_closed() {
+fn unready_node_gets_entry_unless_gate_is_closed() {
     let mut case = Case::new(&cordon(), &["a"]);
     case.change("a", |node| node.status = None);
     assert_eq!(case.choose().preflight, [""; 0]);
@@ -439,7 +440,7 @@ fn a_node_that_is_not_ready_gets_one_entry_and_none_while_a_gate_is_closed() {
 }
 
 #[test]
-fn a_preflight_holds_later_nodes_from_its_start_and_for_five_minutes() {
+fn preflight_holds_order_for_five_minutes() {
     let mut case = Case::new(&cordon(), &["a", "b"]);
     case.entries.remove("a");
     assert_eq!(case.choose().start, [""; 0]);

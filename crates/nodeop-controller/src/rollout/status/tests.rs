@@ -115,7 +115,7 @@ fn each_selected_node_is_counted_once() {
 }
 
 #[test]
-fn conditions_say_for_programs_whether_the_operation_continues() {
+fn conditions_show_whether_operation_continues() {
     let holds = |status: &NodeOpStatus| {
         status
             .conditions
@@ -149,7 +149,7 @@ fn conditions_say_for_programs_whether_the_operation_continues() {
 }
 
 #[test]
-fn an_operation_completes_when_all_nodes_are_done() {
+fn completes_when_all_nodes_are_done() {
     let none = Selection::default();
     let two = status(&[("a", done()), ("b", done())], &none);
     assert_eq!(said(&two), "Completed, Completed: All 2 nodes completed.");
@@ -166,7 +166,7 @@ fn an_operation_completes_when_all_nodes_are_done() {
 }
 
 #[test]
-fn a_failed_operation_says_what_failed_what_did_not_start_and_how_to_continue() {
+fn failure_message_has_cause_remainder_and_retry() {
     let server = Some(Stop::ControlPlane("s".to_owned()));
     let old = ", because control-plane node s was not changed, and no kubelet may be newer than \
                its API server";
@@ -188,7 +188,7 @@ fn a_failed_operation_says_what_failed_what_did_not_start_and_how_to_continue() 
 }
 
 #[test]
-fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
+fn replaced_operation_fails_unless_all_nodes_completed() {
     let mut node_op = node_op(&json!({"command": ["true"]}));
     let annotations = node_op.annotations_mut();
     annotations.insert(ANNOTATION_REPLACED.to_owned(), VALUE_TRUE.to_owned());
@@ -209,7 +209,7 @@ fn a_replaced_operation_fails_with_this_reason_unless_all_nodes_are_done() {
 }
 
 #[test]
-fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_there() {
+fn empty_operation_waits_unless_named_or_started() {
     let none = Selection::default();
     let waits = said(&status(&[], &none));
     assert!(waits.starts_with("Pending, NoMatchingNodes: "), "{waits}");
@@ -225,7 +225,7 @@ fn an_operation_without_nodes_waits_for_one_unless_its_nodes_are_named_or_were_t
 }
 
 #[test]
-fn why_no_node_starts_is_said_when_none_is_in_progress() {
+fn blocker_is_shown_only_when_idle() {
     let choice = Selection {
         blocker: Some(Blocker::new(Reason::WindowClosed, "closed")),
         ..left(&["a", "b"])
@@ -241,7 +241,7 @@ fn why_no_node_starts_is_said_when_none_is_in_progress() {
 }
 
 #[test]
-fn what_all_nodes_in_progress_wait_for_is_said_in_the_message_of_the_operation() {
+fn message_shows_wait_if_all_nodes_wait() {
     let blocked = at_work(NodeStep::Draining, Some(NodeReason::DrainBlocked), "1 Pod.");
     let message = |entries: &[_]| status(entries, &Selection::default()).message.unwrap();
     let one = message(&[("a", blocked.clone())]);
@@ -253,7 +253,7 @@ fn what_all_nodes_in_progress_wait_for_is_said_in_the_message_of_the_operation()
 }
 
 #[test]
-fn the_start_is_recorded_once_and_only_when_a_node_has_started() {
+fn start_time_is_recorded_once_at_first_node() {
     let mut node_op = node_op(&json!({"command": ["true"]}));
     let skipped = NodeStatus {
         node_uid: None,
@@ -275,7 +275,7 @@ fn the_start_is_recorded_once_and_only_when_a_node_has_started() {
 }
 
 #[test]
-fn a_large_status_keeps_results_and_fits_into_an_object() {
+fn large_status_fits_and_keeps_results() {
     let names: Vec<String> = (0..5000).map(|number| format!("node-{number}")).collect();
     let failed = failed(&"x".repeat(1000));
     let all: Vec<_> = names
@@ -307,7 +307,7 @@ fn events(before: &NodeOpStatus, after: &NodeOpStatus) -> Vec<String> {
 }
 
 #[test]
-fn each_result_and_each_new_cause_is_one_event() {
+fn each_result_and_new_cause_is_one_event() {
     let one = |entry| status(&[("a", entry)], &Selection::default());
     let blocked = |pod| {
         one(at_work(
@@ -341,7 +341,7 @@ fn each_result_and_each_new_cause_is_one_event() {
 }
 
 #[test]
-fn a_plain_command_has_events_only_for_failures_and_its_own_phases() {
+fn plain_command_publishes_only_failures_and_phases() {
     let spec = node_op(&json!({"command": ["true"]})).spec;
     let entries = [("a", done()), ("b", running()), ("c", failed("broken"))];
     let after = status(&entries, &Selection::default());
@@ -351,7 +351,7 @@ fn a_plain_command_has_events_only_for_failures_and_its_own_phases() {
 }
 
 #[test]
-fn a_compacted_status_does_not_change_by_itself() {
+fn compacted_status_is_stable() {
     let mut node_op = node_op(&json!({"command": ["true"]}));
     let running = at_work(NodeStep::Running, None, &"x".repeat(1000));
     let names = (0..600).map(|number| format!("node-{number}"));
@@ -376,7 +376,7 @@ fn a_compacted_status_does_not_change_by_itself() {
 }
 
 #[test]
-fn every_condition_keeps_the_cause_at_the_end_of_a_long_message() {
+fn conditions_keep_end_of_long_message() {
     let cause = format!("{}: not found", "x".repeat(2000));
     let status = status(&[("a", failed(&cause))], &Selection::default());
     assert_eq!(status.conditions.len(), 5);
@@ -388,7 +388,7 @@ fn every_condition_keeps_the_cause_at_the_end_of_a_long_message() {
 }
 
 #[test]
-fn nodes_have_a_common_version_only_if_all_were_up_to_date() {
+fn common_version_needs_all_nodes_up_to_date() {
     let skipped = |report| serde_json::json!({"reason": "Skipped", "report": report});
     for (first, second, expected) in [
         ("UpToDate v2", "UpToDate v2", Some("v2")),

@@ -18,7 +18,7 @@ fn next_at(windows: &[Window], now: &str) -> Option<String> {
 }
 
 #[test]
-fn a_window_crosses_midnight_and_names_its_zone() {
+fn window_crosses_midnight_in_its_zone() {
     let windows = windows(&["{schedule: '0 22 * * 6', timeZone: Europe/Berlin, duration: 6h}"]);
     let saturday = "2026-12-26T22:00:00+01:00[Europe/Berlin]";
     for (now, next) in [
@@ -35,7 +35,7 @@ fn a_window_crosses_midnight_and_names_its_zone() {
 }
 
 #[test]
-fn a_window_opens_once_on_days_when_the_clock_changes() {
+fn window_opens_once_when_clock_changes() {
     let windows = windows(&["{schedule: '30 2 * * *', timeZone: Europe/Berlin, duration: 45m}"]);
     for (now, next) in [
         // There is no 02:30 on this day.
@@ -56,7 +56,7 @@ fn a_window_opens_once_on_days_when_the_clock_changes() {
 }
 
 #[test]
-fn nodes_may_start_while_any_window_is_open() {
+fn any_open_window_lets_nodes_start() {
     let windows = windows(&[
         "{schedule: '0 1 * * *', duration: 3h}",
         "{schedule: '0 3 * * *', duration: 2h}",
@@ -76,7 +76,7 @@ fn nodes_may_start_while_any_window_is_open() {
 }
 
 #[test]
-fn a_window_without_an_opening_in_the_next_years_is_closed() {
+fn window_without_upcoming_opening_is_closed() {
     // The year 2100 has no such day.
     let windows = windows(&["{schedule: '0 22 29 2 *', duration: 6h}"]);
     assert_eq!(next_at(&windows, "2096-02-29T23:00:00Z"), None);
@@ -84,7 +84,7 @@ fn a_window_without_an_opening_in_the_next_years_is_closed() {
 }
 
 #[test]
-fn days_of_the_month_and_weekdays_are_combined_as_in_a_cron_job() {
+fn days_and_weekdays_combine_as_in_cron_job() {
     // A Friday, a Saturday and a Sunday.
     let days = ["2026-12-25", "2026-12-26", "2026-12-27"];
     for (schedule, expected) in [
@@ -106,7 +106,7 @@ fn days_of_the_month_and_weekdays_are_combined_as_in_a_cron_job() {
 }
 
 #[test]
-fn each_cluster_opens_a_window_later_by_its_own_part_of_the_spread() {
+fn spread_delays_each_cluster_differently() {
     let window = parse("{schedule: '0 1 * * *', duration: 3h, spread: 30m}").unwrap();
     let start = |cluster: &str| {
         let now = "2026-12-26T00:00:00Z".parse().unwrap();
@@ -124,7 +124,7 @@ fn each_cluster_opens_a_window_later_by_its_own_part_of_the_spread() {
 }
 
 #[test]
-fn the_wrong_word_is_quoted() {
+fn error_quotes_invalid_token() {
     for (yaml, text) in [
         (
             "{schedule: '0 25 * * 6', duration: 6h}",
