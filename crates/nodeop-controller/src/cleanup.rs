@@ -23,21 +23,21 @@ use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::observed::{Progress, label, progress};
 
-/// Grace period of a reboot Pod. Once the host has accepted its request, it may force the reboot
-/// after five minutes, and it runs until then.
+/// Grace period of a reboot Pod. Once the host has accepted the reboot request, the Pod may force
+/// the reboot five minutes later, so it has to keep running until then.
 const REBOOT_GRACE_SECONDS: u32 = 330;
 
 /// What happens to the failed Pods of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailedPods {
-    /// Failed checks stay for their logs.
+    /// Failed preflight and verify Pods are kept for their logs.
     Keep,
     /// They are deleted like the others.
     Delete,
 }
 
 impl FailedPods {
-    /// A reboot Pod never stays, because the kubelet restarts its container.
+    /// A reboot Pod is never kept, because the kubelet would restart its container.
     fn keeps(self, pod: &Pod) -> bool {
         self == Self::Keep && !is_reboot_pod(pod) && matches!(progress(pod), Progress::Failed(_))
     }
@@ -101,7 +101,8 @@ async fn write_finalizers(
     Ok(unless_changed(written.await)?.is_some())
 }
 
-/// Deletes the operation's own Pods on one node. Those of its Job belong to the Job.
+/// Deletes the preflight, reboot and verify Pods of the operation on one node. The Pods of the
+/// command are left to their Job.
 pub(crate) async fn delete_node_pods(
     context: &Context,
     node_op: &NodeOp,
@@ -110,7 +111,7 @@ pub(crate) async fn delete_node_pods(
 ) -> Result<()> {
     let mut pods = context.pods_of(node_op);
     pods.retain(|pod| label(&**pod, LABEL_NODE) == Some(node) && !failed.keeps(pod));
-    // A node has at most three, and the next node waits for this.
+    // Delete them concurrently: there are at most three, and the next node is waiting.
     let results = join_all(pods.iter().map(|pod| delete_pod(context, pod))).await;
     results.into_iter().collect()
 }
@@ -136,7 +137,8 @@ pub(crate) async fn delete_pod(context: &Context, pod: &Pod) -> Result<()> {
 /// controller. Returns `false` if the NodeOp has changed since it was read.
 pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool> {
     let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
-    // The cache may not show the last reboot Pod yet. Without a finalizer, this was done before.
+    // List the Pods live, because the cache may not show the last reboot Pod yet. If the finalizer
+    // is gone, an earlier reconcile has done that, and the cache is enough.
     let pods = if has_finalizer(node_op) {
         let pods = list::<Pod>(context, &Owner::from_node_op(node_op)).await?;
         pods.into_iter().map(Arc::new).collect()
@@ -156,8 +158,8 @@ pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool
     remove_finalizers(context, node_op, None).await
 }
 
-/// Lists the Jobs or Pods that name an operation in their label. A cache may not show the last of
-/// them.
+/// Lists the Jobs or Pods with the label of an operation from the API server, because the cache may
+/// not show the newest ones yet.
 pub(crate) async fn list<K>(context: &Context, owner: &Owner) -> Result<Vec<K>>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Untrusted,

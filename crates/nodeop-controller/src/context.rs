@@ -58,13 +58,13 @@ pub(crate) struct Context {
     pub settings: BuildSettings,
     /// Seconds that a Pod may fail to start, for example because its image cannot be pulled.
     pub pod_start_seconds: i64,
-    /// Node that this controller runs on, if known. It comes last in its group.
+    /// The node that this controller runs on, if known. An operation takes it last in its group.
     pub own_node: Option<String>,
     /// Results of health checks.
     pub health: HealthChecks,
     /// When each operation needs its next reconcile.
     pub pacing: Pacing,
-    /// Copies of plain commands, which save reading them again.
+    /// Recently read NodeOps of plain commands, which need not be read again.
     pub recent_reads: RecentReads,
     /// Recent outages of the API server, which do not count against timeouts.
     pub outages: Outages,
@@ -76,7 +76,6 @@ pub(crate) struct Context {
     pub eviction_throttles: EvictionThrottles,
     /// Held from the check that a node's PDBs are not busy until its claim, which makes them busy.
     pub pdb_lock: Mutex<()>,
-    /// Metrics.
     pub metrics: Metrics,
     /// When this process became the leader. Earlier time does not count against timeouts.
     pub leads_since: Instant,

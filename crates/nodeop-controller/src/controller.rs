@@ -63,7 +63,7 @@ async fn watch_and_reconcile(runtime: Runtime, mut args: Args) -> anyhow::Result
     let mut node_changes = changes(node_watch.modify(trim_node), node_writer, facts_of_node);
     let requests = runtime.requests.clone();
     let lead = async {
-        // An error only says that the watch has ended.
+        // An error only means that the watch has ended, which the `select!` below reports.
         drop(nodes.wait_until_ready().await);
         runtime.readiness.reached("caches");
         requests.leadership.acquired().await;

@@ -1,5 +1,5 @@
-//! Forged objects must not count as those of an operation, and unreadable or countless ones must
-//! not hold it forever.
+//! Forged objects must not be mistaken for an operation's own. Unreadable objects and floods of
+//! objects must not block an operation forever.
 
 use api_types::names::{LABEL_NODE, LABEL_NODEOP};
 use api_types::nodeop::{CordonOwner, NodePhase, NodeReason, NodeStep, Phase};

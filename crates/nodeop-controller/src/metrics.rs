@@ -28,7 +28,6 @@ const EVICTIONS: [&str; 4] = ["accepted", "rejected", "gone", "failed"];
 pub(crate) struct Metrics {
     /// Duration and errors of reconciles, and status writes.
     pub reconciles: ReconcileMetrics,
-    /// Jobs created.
     pub jobs_created: Counter,
     /// The operations that this process has reconciled.
     pub operations: Operations,
@@ -95,7 +94,8 @@ impl Metrics {
             if !result.is_empty() {
                 self.node_results.get_or_create(&[("result", result)]).inc();
             }
-            // A node without a step fails after its success, or before it has started.
+            // A node that had no step has failed either after its success, or before it has
+            // started.
             let step = match previous.and_then(|previous| previous.step) {
                 Some(step) => step,
                 None if entry.has_failed_after_command() => NodeStep::Soaking,

@@ -1,7 +1,8 @@
 //! Reconciles a NodeOp.
 //!
-//! Each pass acts on what the status already says, decides on the next steps, and writes them to
-//! the status. So every action follows its record, and a crash repeats at most one pass.
+//! Each pass acts on the steps that the status has recorded, decides on the next steps, and writes
+//! them to the status. So every action is recorded before it is taken, and a crash repeats at most
+//! one pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -46,7 +47,8 @@ use crate::teardown::deletion;
 
 /// Number of nodes that are reconciled concurrently.
 const NODES_AT_ONCE: usize = 16;
-/// Maximum number of passes in one reconcile. The steps of a node follow each other without delay.
+/// Maximum number of passes in one reconcile. Several passes let a node go through consecutive
+/// steps without a requeue.
 const MAX_PASSES: usize = 12;
 /// Maximum number of entries that one pass prunes. Each takes a request.
 const MAX_PRUNED: usize = 50;
@@ -124,7 +126,8 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
         Err(error) => return block(context, node_op, Reason::InvalidSpec, error).await,
     };
 
-    // `kubectl replace` drops the finalizer, and a node that is only verified starts without one.
+    // Nodes can be in progress without the finalizer: `kubectl replace` drops it, and a node that
+    // is only verified starts without it.
     let is_disrupting =
         node_op.spec.disrupts() && before.node_statuses.values().any(is_in_progress);
     if is_disrupting && !cleanup::has_finalizer(node_op) {
@@ -307,8 +310,8 @@ async fn observe<'a>(
     })
 }
 
-/// Returns the node whose recheck holds back all commands and reboots. A failure that the limits
-/// allow holds back nothing.
+/// Returns the node whose recheck holds back all commands and reboots. A failed recheck does so
+/// only if it has stopped the operation.
 fn earlier_node(view: &View<'_>) -> Option<EarlierNode> {
     if let Some(name) = recheck::in_progress(view.entries) {
         return Some(EarlierNode::Unverified(name.clone()));
@@ -367,7 +370,8 @@ fn has_new_nodes(context: &Context, node_op: &NodeOp) -> bool {
 }
 
 /// Returns the status without the entries of deleted Nodes, if the operation includes new nodes and
-/// has such entries. One that has stopped keeps them, because they explain why.
+/// has such entries. An operation that has stopped keeps the entries, because they explain why it
+/// has stopped.
 async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<NodeOpStatus> {
     let candidates = with_new_nodes(context, node_op, |view| {
         let mut deleted = new_nodes::deleted_nodes(view);
@@ -383,7 +387,8 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
     let before = node_op.status.as_ref()?;
     let mut after = None;
     for name in candidates {
-        // A cache proves no absence, and without its entry a Node would get the command again.
+        // Confirm the deletion with the API server. A Node that still exists would get the command
+        // again if it lost its entry.
         let entry = before.node_statuses.get(&name)?;
         match claims::read_node(context, &name).await {
             Ok(Some(node)) if claims::is_same_node(&node, entry) => {}
@@ -476,7 +481,8 @@ async fn apply_selection(
     Ok(())
 }
 
-/// These Pods go only after the result is written, because a conflict would have run them again.
+/// Call this only after the status is written. If the Pods were deleted first and the write hit a
+/// conflict, the next pass would run them again.
 async fn delete_pods_of_completed_nodes(
     context: &Context,
     before: &NodeOpStatus,
@@ -498,8 +504,8 @@ async fn delete_pods_of_completed_nodes(
     Ok(())
 }
 
-/// Cleans up after a finished operation. Unless it includes new nodes, it is not reconciled again
-/// before an edit, which the status only acknowledges.
+/// Cleans up after a finished operation. Unless the operation includes new nodes, it is reconciled
+/// again only after an edit, and that only updates `observedGeneration`.
 async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     let uid = node_op.uid().unwrap_or_default();
     let generation = node_op.metadata.generation;
@@ -543,7 +549,8 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     Ok(AfterPass::Done(Outcome::Finished))
 }
 
-/// Writes only why the controller cannot work on the operation.
+/// Writes to the status why the controller cannot work on the operation, and leaves the entries
+/// unchanged.
 async fn block(
     context: &Context,
     node_op: &NodeOp,
@@ -603,7 +610,8 @@ async fn write_status(
         metrics.reconciles.status_conflicts.inc();
         return Ok(None);
     }
-    // Also after an error: the write may have taken effect, and then no later pass would report it.
+    // Report the changes even after an error. The write may have taken effect, and then no later
+    // pass would report them.
     audit::log_transitions(&before, &after);
     for report in audit::events(&node_op.spec, &before, &after) {
         let regarding = node_op.object_ref(&());

@@ -96,7 +96,7 @@ impl Pdb {
         Self { healthy, ..self }
     }
 
-    /// Returns it as the PDB of the Pods in namespace `shop` that have this label `app`.
+    /// Returns the PDB as JSON. It selects the Pods in namespace `shop` that have this label `app`.
     pub(crate) fn for_app(self, app: &str) -> Value {
         json!({
             "metadata": {"name": app, "namespace": "shop", "generation": 1},
@@ -241,7 +241,7 @@ pub(crate) struct World {
     rejections: Arc<Mutex<Vec<(Rejected, u16)>>>,
     context: Arc<Context>,
     watches: Watches,
-    /// If true, the caches keep showing what they show.
+    /// If `true`, the caches are no longer updated.
     pub(crate) are_caches_stale: bool,
 }
 
@@ -391,7 +391,8 @@ impl World {
         self.reconcile_with_stale(&watched).await
     }
 
-    /// Does the same while the watch of the `NodeOp` still shows an earlier object.
+    /// Like [`reconcile`](Self::reconcile), while the watch of the `NodeOp` still shows an earlier
+    /// object.
     pub(crate) async fn reconcile_with_stale(&mut self, watched: &Value) -> Result<Next> {
         sleep(Duration::from_secs(1)).await;
         self.fill_caches();

@@ -1,8 +1,42 @@
 //! Claims and cordons of nodes.
 //!
-//! One patch of a Node, with its UID and resourceVersion, names the operation that may disrupt it
-//! and cordons it. Only a cordon that an operation has set is ever removed. The cordon that an
-//! earlier failure has left keeps naming that operation until another command has run on the node.
+//! Several NodeOps may select the same node, and an administrator may cordon it at any time.
+//! Kubernetes offers only `spec.unschedulable`, which says neither who has set it nor whether
+//! anybody is working on the node. With only that field, two operations could reboot a node at
+//! once, and the first to finish would uncordon it under the other one, or undo the cordon of an
+//! administrator. So the controller keeps two annotations on the Node. Each names a NodeOp as
+//! `namespace/name@uid`:
+//!
+//! - `claimed-by` is a lock. Only this operation may disrupt the node, and all others wait.
+//! - `cordoned-by` names the operation that is responsible for the cordon. A cordon without this
+//!   annotation belongs to an administrator.
+//!
+//! There are two annotations because a cordon can outlive its claim. For example, the NodeOp `v2`
+//! fails on a worker, and the NodeOp `v3` repairs it:
+//!
+//! ```text
+//!                                     claimed-by   cordoned-by   unschedulable
+//! v2 claims and cordons the node      v2           v2            true
+//! the command of v2 fails             -            v2            true
+//! v3 claims the node                  v3           v2            true
+//!   if v3 fails before its command    -            v2            true
+//!   if the command of v3 fails        -            v3            true
+//!   if v3 succeeds                    -            -             false
+//! ```
+//!
+//! A cordon without a claim of the same operation is how `repair` recognizes a failed node. The
+//! caller of [`release`] decides what happens to the cordon, by passing a [`Cordon`].
+//!
+//! What must stay true:
+//!
+//! - One patch sets the claim and the cordon, so a crash cannot leave a cordon without an owner.
+//! - Every patch in this module contains the UID and the resourceVersion of the Node. Of two
+//!   operations that claim a node at the same time, one gets a conflict.
+//! - An administrator's cordon is never removed. If the node has such a cordon before the claim,
+//!   `cordoned-by` is not set, and the node is still cordoned afterwards.
+//! - An operation never removes the cordon of a node that another operation has claimed.
+//! - No node stays claimed forever. A NodeOp has a finalizer while it may have claims,
+//!   and `teardown::sweep` removes what a NodeOp still leaves behind.
 
 use std::fmt;
 
@@ -29,8 +63,9 @@ use crate::state::unreadable::Unreadable;
 
 /// Attempts to change a Node that another client changes at the same time.
 const MAX_ATTEMPTS: usize = 5;
-/// The field managers that our cordon can have. The API server merges the oldest of more than ten
-/// managers into the second one. Source: `capmanagers.go` in k8s.io/apimachinery.
+/// The field managers that `spec.unschedulable` can have if this controller has set it. If an
+/// object has more than ten managers, the API server merges the oldest into `ancient-changes`.
+/// Source: `capmanagers.go` in k8s.io/apimachinery.
 const OWN_MANAGERS: [&str; 2] = [env!("CARGO_PKG_NAME"), "ancient-changes"];
 
 /// A NodeOp that an annotation names, as `namespace/name@uid`.
@@ -45,7 +80,7 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    /// Returns this NodeOp as an owner.
+    /// Returns the identity of this NodeOp.
     pub(crate) fn from_node_op(node_op: &impl Resource) -> Self {
         Self {
             namespace: node_op.namespace().unwrap_or_default(),
@@ -98,13 +133,15 @@ impl fmt::Display for Owner {
 /// What happens to the cordon of a node that is released. An administrator's cordon always stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cordon {
-    /// The node works, or is needed: the cordon of any operation is removed.
+    /// Removes the cordon of any operation, because the node works or its Pods can run nowhere
+    /// else.
     RemoveAny,
-    /// The node is as it was: only this operation's cordon is removed.
+    /// Removes only this operation's cordon. The cordon of an earlier failure stays.
     RemoveOwn,
-    /// This operation has failed there: the cordon stays, and names it from now on.
+    /// Keeps the cordon and makes this operation its owner, because the operation has failed on the
+    /// node.
     TakeOver,
-    /// Like `TakeOver`, for a node that has been uncordoned already: it is cordoned again.
+    /// Like `TakeOver`, but also cordons the node again if it has been uncordoned already.
     Restore,
     /// The cordon stays as it is.
     Keep,
@@ -134,7 +171,7 @@ impl RecordChange {
 pub(crate) enum Scheduling {
     /// The node is cordoned, unless it already is.
     Cordon,
-    /// It stays as it is.
+    /// The node stays schedulable or cordoned, as it is.
     Unchanged,
 }
 
@@ -172,11 +209,12 @@ pub(crate) fn claimed_by(node: &Node) -> Option<Owner> {
     Owner::parse(annotation(node, ANNOTATION_CLAIMED_BY)?)
 }
 
-/// Returns the NodeOp whose cordon the node has. `None` if the node is schedulable, or if another
-/// client has cordoned it.
+/// Returns the NodeOp that owns the node's cordon. Returns `None` if the node is schedulable, or if
+/// another client has cordoned it.
 ///
-/// The annotation survives `kubectl uncordon` and a later `kubectl cordon`. The field managers of
-/// `spec.unschedulable` reveal that, even if no reconcile saw the node in between.
+/// If an administrator runs `kubectl uncordon` and then `kubectl cordon`, the annotation is still
+/// there, but the cordon is now the administrator's. The field managers of `spec.unschedulable`
+/// show that, even if no reconcile has seen the node in between.
 pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
     let is_ours = cordon_managers(node).all(|manager| OWN_MANAGERS.contains(&manager));
     if !is_cordoned(node) || !is_ours {
@@ -185,7 +223,8 @@ pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
     Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?)
 }
 
-/// Returns `true` if this is the Node with which the entry started, and not one that took its name.
+/// Returns `true` if this is the Node with which the entry started, and not a new Node of the same
+/// name.
 pub(crate) fn is_same_node(node: &Node, entry: &NodeStatus) -> bool {
     entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
 }
@@ -297,8 +336,9 @@ pub(crate) async fn read_boot_id(context: &Context, name: &str) -> Result<Option
     Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
 }
 
-/// Claims a node for `owner`, and replaces its record of workloads if there is a new one. Returns
-/// false if the node has changed since it was read, apart from a heartbeat.
+/// Claims a node for `owner`, and updates its recorded workloads in the same patch. Returns `false`
+/// if the node has changed since it was read. A heartbeat of the kubelet does not count as a
+/// change.
 pub(crate) async fn claim(
     context: &Context,
     node: &Node,
@@ -310,8 +350,9 @@ pub(crate) async fn claim(
     let mut patch = claim_patch(node, owner, scheduling);
     record.add_to(&mut patch, node);
     let mut is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
-    // A kubelet may post its status every few seconds. If the checks before a claim take longer,
-    // repeating them would end in the same conflict every time.
+    // A kubelet may update its Node every few seconds. If the checks before a claim take longer
+    // than that, repeating them would end in a conflict every time. So retry only the patch, unless
+    // something that the checks depend on has changed.
     if !is_written
         && let Some(current) = read_node(context, &node.name_any()).await?
         && is_same_for_claim(node, &current)
@@ -368,7 +409,8 @@ pub(crate) async fn forget_cordon(context: &Context, name: &str, owner: &Owner) 
     updated.await.map(drop)
 }
 
-/// Reads the node first, because a cache may not show a new claim yet.
+/// Applies a release, and retries after conflicts. Reads the Node from the API server, because the
+/// cache may not show a new claim yet.
 async fn update(
     context: &Context,
     name: &str,
@@ -405,8 +447,8 @@ async fn update(
     }
 }
 
-/// A placeholder has no `spec.unschedulable` and may lack the annotations, so a release would miss
-/// the claim, or forget whose cordon the node has.
+/// Fails if the Node could not be parsed. Its placeholder has no `spec.unschedulable` and may lack
+/// the annotations, so a release would miss the claim, or forget who owns the cordon.
 fn require_readable(node: &Node) -> Result<()> {
     let Some(reason) = untrusted::unreadable_reason(node) else {
         return Ok(());

@@ -1,12 +1,13 @@
-//! Annotations on a Node that say what an upgrade has left there. They outlive the upgrade, whose
-//! status may be the only other record.
+//! Annotations that record on a Node what an upgrade has left there without succeeding. They are on
+//! the Node because the upgrade, and with it its status, may be deleted.
 //!
-//! - `unverified`: the command has run, so the node succeeds only by a verification, even if a
-//!   preflight finds the image on it. The next success of an upgrade removes it.
+//! - `unverified`: the command may have run, but no verification has passed since. Even if a
+//!   preflight finds that the node is up to date, the node has to be verified. The next successful
+//!   upgrade removes the mark.
 //! - `next-boot`: the next reboot may start an image that was not verified. The sweep removes the
 //!   mark after that reboot.
-//! - `failed-system`: the node runs the image, and has failed with it. `repair` reads the mark, and
-//!   the success of any operation that reboots removes it.
+//! - `failed-system`: the node has booted the image, and has failed with it. `repair` reads the
+//!   mark, and the success of any operation that reboots removes it.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,8 @@ use crate::context::Context;
 use crate::objects::image_name;
 use crate::state::observed::{annotation, boot_id};
 
-/// Returns the upgrade as `namespace/name`, if this NodeOp upgrades the active system for one.
+/// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
+/// NodeOp of the recovery system, which does not reboot and leaves no marks.
 fn upgrade(node_op: &NodeOp) -> Option<String> {
     if !node_op.spec.reboot_on_success {
         return None;
@@ -40,7 +42,8 @@ fn upgrade(node_op: &NodeOp) -> Option<String> {
     Some(format!("{}/{name}", node_op.namespace()?))
 }
 
-/// Marks a node that the operation leaves or holds in this step, after its command may have run.
+/// Marks a node on which the command of an upgrade may have run, and which has failed, is being
+/// released, or waits for its reboot without a deadline.
 pub(crate) async fn set(
     context: &Context,
     node_op: &NodeOp,
@@ -51,7 +54,8 @@ pub(crate) async fn set(
         return Ok(());
     };
     let node = claims::read_node(context, name).await?;
-    // Once the node is released, another upgrade may have verified it.
+    // Do not mark a node that has been released, because another upgrade may have verified it
+    // since.
     let is_ours = |node: &Node| {
         entry.recheck.is_some() || claimed_by(node) == Some(Owner::from_node_op(node_op))
     };
@@ -96,20 +100,22 @@ fn has_fallen_back(entry: &NodeStatus) -> bool {
     entry.report.as_deref().and_then(code_of) == Some(UpgradeCode::FellBack)
 }
 
-/// Returns `true` if the node has booted the image and failed with it. An administrator who sees
-/// broken workloads may delete the upgrade before the timeout, which counts too.
+/// Returns `true` if the node has booted the image and failed with it. Waiting for workloads counts
+/// as a failure here, because an administrator who sees broken workloads may delete the upgrade
+/// before the timeout.
 fn has_failed_with_image(entry: &NodeStatus) -> bool {
     let has_failed = entry.state.is_some() || entry.reason == Some(NodeReason::WorkloadsNotReady);
     has_failed && entry.step.is_some_and(NodeStep::has_finished_reboot) && !has_fallen_back(entry)
 }
 
-/// Returns why the next reboot may start the image, unless the node runs it already.
+/// Returns why the next reboot may start the image. Returns `None` if the node has rebooted into it
+/// already.
 fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
     if has_fallen_back(entry) {
         return Some(Installation::FellBack);
     }
     if !entry.step.is_some_and(NodeStep::has_finished_command) {
-        // The Job repeats the command after a reboot.
+        // The command may have been interrupted, and the Job repeats it after a reboot.
         return Some(Installation::Interrupted);
     }
     let is_same_boot = entry.boot_id.is_none() || entry.boot_id.as_deref() == boot_id(node);
@@ -155,7 +161,7 @@ pub(crate) async fn needs_verification(
         return Ok(false);
     }
     let node = claims::read_node(context, name).await?;
-    // Only an upgrade removes the mark, so it means nothing to other operations.
+    // Other operations ignore the mark, because only an upgrade removes it.
     Ok(node.is_some_and(|node| {
         claims::cordoned_by(&node).is_some() || (is_unverified(&node) && upgrade(node_op).is_some())
     }))

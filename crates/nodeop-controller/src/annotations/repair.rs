@@ -1,7 +1,30 @@
-//! Which nodes need repair. Pure.
+//! Decides which nodes need repair. Pure.
 //!
-//! The damage of a failed operation may be why a health check fails, or why evicted Pods do not
-//! start. So a node that needs repair goes first, and waits for neither. That ends with the damage.
+//! The checks that make a rollout safe can also keep its fix out. Suppose that the image `v2`
+//! breaks the storage driver on `worker-2`, so the upgrade fails there and leaves the node
+//! cordoned. The administrator sets the image to `v3`. But the health check on the storage cluster
+//! now fails because of `worker-2`, and `worker-1` cannot be drained because the PDB of a database
+//! already lacks the replica on `worker-2`. If `v3` took the nodes in the usual order and waited
+//! for the usual checks, it would never reach the one node that needs it.
+//!
+//! So a node that needs repair is an exception. It goes first among the control-plane nodes or
+//! among the workers (`rollout::selection`), health checks do not hold it back, and it does not
+//! wait for the replacements of its evicted Pods (`workloads`). PDBs, maintenance windows and the
+//! rules of the control plane still apply.
+//!
+//! A node needs repair in two cases, which are both read from its Node, because the failed NodeOp
+//! may be gone:
+//!
+//! - It has the cordon of an operation that no longer claims it.
+//! - It still runs the system with which an upgrade has failed, according to the annotation
+//!   `failed-system`. This covers failed nodes that are schedulable, such as the only node of a
+//!   cluster. The annotation has a hash of the boot ID and a hash of the versions that the kubelet
+//!   reports, so that it still matches after a power cycle.
+//!
+//! The exception must end when the damage does. Otherwise a node that was rolled back weeks ago
+//! would ignore the health checks of the next upgrade. It ends when an operation that reboots
+//! succeeds on the node, when an administrator removes the cordon of the failure, or when an
+//! uncordoned node boots another system.
 
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
 use api_types::nodeop::NodeOpSpec;
@@ -26,8 +49,8 @@ pub(crate) fn has_cordon_of_failure(node: &Node) -> bool {
     cordoned_by(node).is_some_and(|holder| Some(holder) != claimed_by(node))
 }
 
-/// An administrator who removes the cordon of a failure says that the node works. The sweep then
-/// removes the annotations about both the cordon and the system.
+/// Returns `true` if an administrator has removed the cordon of a failure, which declares the node
+/// healthy. The sweep later removes the annotations `cordoned-by` and `failed-system`.
 fn was_uncordoned_by_hand(node: &Node) -> bool {
     annotation(node, ANNOTATION_CORDONED_BY).is_some() && !is_cordoned(node)
 }
@@ -43,8 +66,10 @@ fn runs_failed_system(node: &Node) -> bool {
     else {
         return false;
     };
-    // Two images may report the same versions, so a rollback may show only in the boot state. That
-    // label lags behind a reboot, and is therefore ignored in the boot that has failed.
+    // In the boot that has failed, the node runs the failed system. In a later boot it does so if
+    // it reports the same versions, unless it has booted its passive or recovery image: two images
+    // may report the same versions. The label is ignored in the failed boot, because it may still
+    // describe the boot before.
     let runs_other_image = node
         .labels()
         .get(LABEL_BOOT_STATE)

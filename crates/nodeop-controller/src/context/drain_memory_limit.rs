@@ -62,7 +62,8 @@ impl DrainMemory {
     }
 }
 
-/// The memory for the objects of one plan. Dropping it frees it for the next.
+/// The memory for the objects of one drain plan. Dropping the reservation frees it for the next
+/// plan.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _permit: Option<OwnedSemaphorePermit>,
@@ -110,8 +111,9 @@ impl PdbCache {
         self.namespaces.get(namespace).map(Vec::as_slice)
     }
 
-    /// Returns an empty cache for one list of these namespaces, with the room that this one has
-    /// left. It only counts once the list is complete, by [`merge`](Self::merge).
+    /// Returns an empty cache that collects the result of one list of these namespaces, limited to
+    /// the room that `self` has left. Pass it to [`merge`](Self::merge) once the list is complete,
+    /// so that a partial list is never used.
     pub(crate) fn for_list(&self, namespaces: &BTreeSet<String>) -> Self {
         Self {
             namespaces: namespaces

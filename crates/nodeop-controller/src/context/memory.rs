@@ -18,10 +18,12 @@ use crate::state::requeue::NodeErrors;
 /// Pause after a reconcile, during which watch events only queue the next one. It grows with the
 /// size of the status, because each reconcile reads and writes all of it.
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(14);
-/// Number of entries that are too few to matter. A pause would delay each step of their nodes.
+/// Number of status entries that add no pause. In a small operation, a pause would only delay each
+/// step.
 const FREE_ENTRIES: usize = 10;
 const MAX_PAUSE: Duration = Duration::from_millis(1500);
-/// Time after which a NodeOp is read again in any case, which is how an outage is noticed.
+/// Time after which a NodeOp is read again even if it has not changed. That read is how the
+/// controller notices an outage of the API server.
 const MAX_READ_AGE: Duration = Duration::from_secs(10);
 /// Number of API server outages that are remembered. Timers are saved every minute, so older ones
 /// no longer matter.
@@ -36,9 +38,9 @@ pub(crate) struct Pacing {
 
 #[derive(Clone, Copy, Debug)]
 enum Pace {
-    /// It is not reconciled before this time.
+    /// The operation is not reconciled before this time.
     PausedUntil(Instant),
-    /// It has finished and was cleaned up at this generation.
+    /// The operation has finished and was cleaned up at this generation.
     Finished(Option<i64>),
 }
 
@@ -92,7 +94,7 @@ impl Pacing {
         })
     }
 
-    /// Forgets all operations but these.
+    /// Forgets the operations whose UIDs are not in `existing`.
     pub(crate) fn retain(&self, existing: &HashSet<String>) {
         self.paces.lock().retain(|uid, _| existing.contains(uid));
     }
@@ -120,9 +122,9 @@ impl EvictionThrottles {
 
 /// The last known state of each plain command that only waits for its Jobs, by UID.
 ///
-/// Each change of one of its Pods triggers a reconcile, and reading the NodeOp each time would
-/// double its requests. A stale copy is harmless here: nothing starts before a status write, which
-/// names the resourceVersion.
+/// Each change of a Pod of the operation triggers a reconcile, and reading the NodeOp every time
+/// would double the number of requests. A stale copy is harmless: no node starts before the status
+/// is written, and that write fails if the resourceVersion is outdated.
 #[derive(Debug, Default)]
 pub(crate) struct RecentReads(Mutex<HashMap<String, RecentRead>>);
 
@@ -141,7 +143,8 @@ impl RecentReads {
         reads.insert(uid, RecentRead { at, node_op: None });
     }
 
-    /// Keeps the operation as a reconcile has left it, if the next one may start from this copy.
+    /// Stores the operation at the end of a reconcile, if it is a plain command that only waits for
+    /// its Jobs. The next reconcile can then start from this copy.
     pub(crate) fn keep(&self, node_op: Box<NodeOp>) {
         let mut steps = node_op
             .status
@@ -211,13 +214,14 @@ struct Heartbeat {
     /// The `renewTime` of the Lease, on the node's clock.
     renew_time: Timestamp,
     read: Instant,
-    /// The last read that showed an earlier value. The node was alive after it.
+    /// When the Lease was last read with an earlier `renewTime`. The node was alive after that
+    /// time.
     renewed_after: Option<Instant>,
 }
 
 impl Heartbeats {
-    /// Records the `renewTime` of a node's Lease, and reports whether it was seen to change within
-    /// `max_age`. That holds whatever the node's clock says.
+    /// Records the `renewTime` of a node's Lease, and returns `true` if it was seen to change
+    /// within `max_age`. This works even if the node's clock is wrong.
     pub(crate) fn has_changed(&self, node: &str, renew_time: Timestamp, max_age: Duration) -> bool {
         let mut known = self.0.lock();
         known.retain(|_, heartbeat| heartbeat.read.elapsed() < Duration::from_hours(1));

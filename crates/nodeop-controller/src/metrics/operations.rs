@@ -65,7 +65,7 @@ impl Operations {
         self.0.lock().insert(uid, describe(node_op, status));
     }
 
-    /// Forgets all operations but these.
+    /// Forgets the operations whose UIDs are not in `existing`.
     pub(crate) fn retain(&self, existing: &HashSet<String>) {
         self.0.lock().retain(|uid, _| existing.contains(uid));
     }

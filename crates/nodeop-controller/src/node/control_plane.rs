@@ -41,9 +41,10 @@ pub(crate) fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
     spec.disrupts() && !spec.allow_control_plane_parallel && role == NodeRole::ControlPlane
 }
 
-/// Returns why a node may not be disrupted, if only a label that its kubelet can set calls it a
-/// control-plane node. To believe that would let a worker choose the digest for the control plane,
-/// and to ignore it could reboot two etcd members at once.
+/// Returns an error result if the node is a control-plane node only according to a label that its
+/// own kubelet can set. Trusting the label would let a worker choose the image digest for the
+/// control plane. Ignoring the label could reboot two etcd members at once. So the node is not
+/// disrupted.
 pub(crate) fn unconfirmed_role(spec: &NodeOpSpec, name: &str, node: &Node) -> Option<StepResult> {
     let claims_role = label(node, "node.k0sproject.io/role") == Some("control-plane")
         || label(node, "node.kubernetes.io/microk8s-controlplane").is_some();
@@ -78,8 +79,8 @@ pub(crate) fn other_down(
         .find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
 }
 
-/// Returns `true` if a control-plane node has joined in place of the one whose Node is gone, and
-/// works.
+/// Returns `true` if a new control-plane node has joined in place of the deleted node `name`, and
+/// is healthy.
 pub(crate) fn has_replacement(
     nodes: &BTreeMap<String, Arc<Node>>,
     name: &str,
@@ -95,9 +96,11 @@ pub(crate) fn has_replacement(
     })
 }
 
-/// Returns how long no control-plane node may be disrupted yet, because another one may be down
-/// without being reported. Only operations that this process has taken over wait: it became the
-/// leader after an outage of the API server, or of another process.
+/// Returns how long the operation has to wait until Kubernetes has reported all dead control-plane
+/// nodes.
+///
+/// A process may have become the leader because a control-plane node died, and that node still
+/// shows as Ready for a while. So operations that are older than this process's leadership wait.
 fn remaining_report_delay(
     node_op: &NodeOp,
     nodes: &BTreeMap<String, Arc<Node>>,
@@ -137,8 +140,8 @@ pub(crate) async fn blocker(
             Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
         };
         let message = format!("Control-plane node {other} is not Ready: {cause}.");
-        // The others are read all the same: with a wrong clock, only a second read shows a
-        // heartbeat.
+        // Continue with the remaining nodes. If a node's clock is wrong, its heartbeat shows only
+        // as a change between two reads, so each Lease has to be read every time.
         down.get_or_insert((WaitReason::ControlPlaneNotReady, message));
     }
     if down.is_some() {
@@ -155,9 +158,10 @@ pub(crate) async fn blocker(
 
 /// Returns `true` if the claimed control-plane node `other` goes before the node `name`.
 ///
-/// Two such nodes are claimed at once only if an operation does not take the lock, or if a worker
-/// gets the role during its disruption. If both wait, the lock decides between two operations, and
-/// the name within one.
+/// Two control-plane nodes are claimed at once only if an operation does not take the lock, or if a
+/// worker becomes a control-plane node during its disruption. The two must not wait for each other
+/// forever. If they belong to different operations, the lock decides. Within one operation, the
+/// node with the smaller name goes first.
 async fn goes_first(
     pass: &ReconcileContext<'_>,
     claimant: &Owner,
@@ -179,11 +183,12 @@ async fn goes_first(
     }))
 }
 
-/// Returns `true` if the node's kubelet has renewed its Lease lately.
+/// Returns `true` if the node's kubelet has renewed its Lease recently, or if the node has no
+/// Lease.
 ///
-/// A dead node is shown as Ready for 50 s, and for longer after an outage of the API server. A
-/// kubelet renews its Lease four times per duration, so half the duration without a renewal is
-/// evidence that comes sooner. A node without a Lease is judged by its conditions alone.
+/// A dead node still shows as Ready for 50 s, and for longer after an outage of the API server. A
+/// kubelet renews its Lease four times per lease duration, so half a duration without a renewal
+/// reveals a dead node sooner.
 async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
     let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
     if lease
@@ -206,8 +211,8 @@ async fn has_heartbeat(context: &Context, node: &str) -> Result<bool> {
     Ok(has_changed || age.unsigned_abs() <= max_age)
 }
 
-/// Returns by how much the clock of a node is at least ahead of the controller's. Its kubelet has
-/// written that clock into its Lease, a few seconds ago.
+/// Returns a lower bound of how far the node's clock is ahead of the controller's. The node's time
+/// comes from the `renewTime` of its Lease, which is a few seconds old.
 pub(crate) async fn clock_lead(context: &Context, node: &str) -> Result<SignedDuration> {
     let lease = read_lease(context, HEARTBEAT_NAMESPACE, node).await?;
     let renewed = lease.and_then(|lease| lease.spec?.renew_time);
@@ -326,7 +331,7 @@ async fn other_holder(
 /// The operation that a lock or a claim names.
 enum NamedOperation {
     Found(Box<NodeOp>),
-    /// It counts as in progress until it is corrected or deleted.
+    /// The NodeOp cannot be parsed. It counts as in progress until it is corrected or deleted.
     Unreadable,
     Gone,
 }

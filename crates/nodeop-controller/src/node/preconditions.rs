@@ -23,8 +23,8 @@ use crate::state::entry::role;
 use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
 use crate::state::reason::WaitReason;
 
-/// Time after which the Node and the control plane are read again. The Pods of a tenant, slow
-/// webhooks and other drains can all delay a check.
+/// If a check takes longer than this, it reads the Node and the control plane again at its end. A
+/// tenant's many Pods, slow webhooks and other drains can all delay a check.
 const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// An action that cannot be undone.
@@ -100,7 +100,8 @@ pub(crate) async fn check(
         Some(plan) => plan.kept_pods().clone(),
         None => KeptPods::default(),
     };
-    // The reboot Pod is created directly, so its rejection is seen and harms nothing.
+    // Only the Job needs a dry run. The controller creates the reboot Pod itself, so it sees a
+    // rejection at once.
     if action == Action::Command
         && let Some(why) = admission::dry_run(pass, name).await?
     {
@@ -139,7 +140,8 @@ async fn check_cluster(
     }
     match owning_upgrade::hold(pass.context, pass.node_op).await? {
         None => {}
-        // Like that of the NodeOp, this pause lets a claimed node run its command.
+        // As with `spec.paused` of the NodeOp, a node that is already claimed still runs its
+        // command.
         Some(Hold::Paused) if action == Action::Command && entry.claim_time.is_some() => {}
         Some(hold) => return failed(Unmet::Upgrade(hold)),
     }

@@ -1,9 +1,9 @@
 //! Nodes that are verified again without running the command (guarantee G10). Pure.
 //!
 //! A node that has rebooted is watched for an hour after its success. If it goes down or boots
-//! again, it is in progress again, but without a claim, because nothing is done to it. The same
-//! holds for a node that runs the image after an earlier attempt has failed there. While any node
-//! is rechecked, no other one starts its command or its reboot.
+//! again in that time, it is in progress again. It gets no claim, because the operation changes
+//! nothing on it. A node is also rechecked if it already runs the image, but an earlier attempt has
+//! failed there. While any node is rechecked, no other node starts its command or its reboot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::state::entry::{self, StepOutcome, is_in_progress};
 use crate::state::observed::{boot_id, readiness};
 
 /// Time for which a node is watched after its success. It covers the rollback watchdog, which waits
-/// 30 minutes by default. Edge devices are switched off at night, so later outages stop nothing.
+/// 30 minutes by default. Later outages do not stop the operation, because edge devices are
+/// switched off at night.
 const WATCH: SignedDuration = SignedDuration::from_hours(1);
 
 /// Returns a node that is being rechecked.
@@ -44,7 +45,7 @@ pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
         .is_some_and(|(current, verified)| current != verified)
 }
 
-/// Starts to watch a node that has just succeeded. A node that succeeds again keeps its hour.
+/// Starts to watch a node that has just succeeded. A successful recheck does not extend the watch.
 pub(crate) fn watch(node_op: &NodeOp, entry: &mut NodeStatus, now: Timestamp) {
     let scope = node_op.status.as_ref().and_then(|status| status.scope);
     let has_finished_before = scope.is_some_and(|scope| scope.resumed);
@@ -55,7 +56,8 @@ pub(crate) fn watch(node_op: &NodeOp, entry: &mut NodeStatus, now: Timestamp) {
     entry.recheck = None;
 }
 
-/// Returns the entries with those watched nodes in progress again that are down or have rebooted.
+/// Returns a copy of the entries in which each watched node that is down or has rebooted is in
+/// progress again.
 pub(crate) fn reopen(
     entries: &BTreeMap<String, NodeStatus>,
     nodes: &BTreeMap<String, Arc<Node>>,

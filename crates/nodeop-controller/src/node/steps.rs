@@ -60,11 +60,12 @@ pub(crate) async fn reconcile_node(
     };
     match outcome {
         StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {}
-        // An admission webhook may have been evicted, and have no node to run on.
+        // The drain may have evicted an admission webhook that has no other node to run on, so a
+        // rejected Pod counts as a stall.
         StepOutcome::Wait(WaitReason::PodRejected, _) if entry.claim_time.is_some() => {
             stall::observe(&mut entry, 0, &pass.nodes, pass.now);
         }
-        // The Job controller needs that webhook too.
+        // The same goes for a Job without a Pod, because the Job controller needs that webhook too.
         _ if entry.claim_time.is_some() && command::lacks_pod(pass, name, &entry) => {
             stall::observe(&mut entry, 0, &pass.nodes, pass.now);
         }
@@ -77,14 +78,16 @@ pub(crate) async fn reconcile_node(
     } else if let Some(node) = &node
         && let Err(error) = disruption::restore_cordon(pass, node, &entry).await
     {
-        // The outcome must not be lost, and the check before the reboot insists on the cordon.
+        // Only log the error, so that the outcome is not lost. The check before the reboot requires
+        // the cordon anyway.
         tracing::warn!(%error, "failed to cordon a node again; retrying");
     }
     timeouts.record(&mut entry, outcome, pass.now);
     Ok(Some(entry))
 }
 
-/// Returns a rechecked node to where it was: with its success, or not started.
+/// Ends a recheck without a verdict. A node that had succeeded keeps its success, and a node that
+/// had failed in an earlier attempt loses its entry.
 async fn abandon_recheck(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -103,8 +106,8 @@ async fn abandon_recheck(
     Ok(Some(entry))
 }
 
-/// Gives the node its result. A success is written only after the release, so it waits while the
-/// Node is unreadable, and turns into a failure at the deadline.
+/// Releases the node and returns its result. A success is written only after the release. So if the
+/// Node is unreadable, the node waits, and fails at the deadline.
 async fn finish_or_wait(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -152,9 +155,9 @@ async fn run_step(
     }
 }
 
-/// Turns a request that was rejected, timed out or met something unreadable into a wait with a
-/// deadline. Otherwise a policy or a slow list could keep a node cordoned forever. An outage of the
-/// whole API server does not count against the deadline.
+/// Turns the error of a request into a wait with a deadline, if the request was rejected, timed out
+/// or returned an unreadable object. Otherwise an admission policy or a slow list could keep a node
+/// cordoned forever. An outage of the whole API server does not count against the deadline.
 fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
     // A node gets no result while its command may be running.
     if step.is_some_and(NodeStep::may_run_command) {
@@ -168,7 +171,8 @@ fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutco
     Ok(StepOutcome::Wait(WaitReason::RequestRejected, why))
 }
 
-/// Nothing is expected of a node that is down during a pause or outside the maintenance windows.
+/// A node that has not started may be down during a pause or outside the maintenance windows, and
+/// must not time out because of that.
 fn is_down_while_none_may_start(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -177,8 +181,8 @@ fn is_down_while_none_may_start(
     !is_in_progress(entry) && !pass.closed_gates.is_empty() && readiness(node).is_err()
 }
 
-/// Returns the Node with which the entry started. A cache proves no absence, so `None` comes from
-/// the API server.
+/// Returns the Node with which the entry started. If the cache does not have it, the API server has
+/// to confirm that it is gone.
 async fn find_node(
     pass: &ReconcileContext<'_>,
     name: &str,

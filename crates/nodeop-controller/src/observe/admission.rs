@@ -16,7 +16,7 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
     let node_op = pass.node_op;
     let requests = &pass.context.requests;
     let settings = &pass.context.settings;
-    // The role, the boot ID and the limit are only arguments, so they do not affect admission.
+    // The role, the boot ID and the deadline are only arguments, so they do not affect admission.
     let job = objects::job(node_op, node, NodeRole::Worker, settings, None);
     let mut pods = vec![objects::dry_run_pod(job)];
     if node_op.spec.reboot_on_success {
@@ -57,7 +57,8 @@ pub(crate) fn explain_rejection(
     }
     let namespace = &pass.owner.namespace;
     match code {
-        // Its message lists every violated control, and all of them are intended.
+        // The API server's message lists every violated control. That does not help, because the
+        // Pods need these privileges.
         _ if pod_security::is_rejection(code, message) => Ok(format!(
             "PodSecurity admission rejects privileged Pods in namespace {namespace}. Use another \
              namespace, or run `{}`.",

@@ -15,9 +15,9 @@ use crate::state::text::first_few;
 /// `rebootTimeoutSeconds`, after which no node is expected back either.
 const MAX_SHORT_OUTAGE: SignedDuration = SignedDuration::from_mins(30);
 
-/// Returns `true` if a node accepts Pods now, or will after an operation or a short outage.
-/// Otherwise such a transient state would end the drain, and the Pods would restart regardless of
-/// their PDBs.
+/// Returns `true` if a node accepts Pods now, or will after an operation or a short outage. If such
+/// a node did not count, a drain would conclude that its Pods cannot move, and they would restart
+/// in place regardless of their PDBs.
 pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
     if claimed_by(node).is_some() {
         return !is_cordoned(node) || cordoned_by(node).is_some();
@@ -48,8 +48,8 @@ pub(crate) fn other_nodes_not_ready(
     })
 }
 
-/// Returns `true` if an operation is draining the node, or is about to. `entry` is that of this
-/// operation, which shows a drain before the cache of Nodes does.
+/// Returns `true` if an operation is draining the node, or is about to. `entry` is the node's entry
+/// in this operation's status, which shows a drain before the Node cache does.
 pub(crate) fn is_losing_pods(entry: Option<&NodeStatus>, node: Option<&Node>) -> bool {
     let is_own = entry.is_some_and(|entry| match entry.step {
         Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),

@@ -1,8 +1,9 @@
 //! What the NodeOp of an upgrade reads from that upgrade.
 //!
-//! The upgrade-controller copies a pause to the NodeOp, and Kubernetes deletes the NodeOp with its
-//! owner. But that controller may be down with the node that it ran on, and a finalizer can delay
-//! the deletion, so this controller asks the upgrade itself before it disrupts a node.
+//! Normally the upgrade-controller copies a pause to the NodeOp, and Kubernetes deletes the NodeOp
+//! together with its upgrade. But the upgrade-controller may be down because its node is rebooting,
+//! and a finalizer can delay the deletion. So this controller reads the upgrade itself before it
+//! disrupts a node.
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodeOpStatus};
@@ -58,8 +59,9 @@ pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<H
     })
 }
 
-/// Returns the first status of a NodeOp that replaces another one, if nodes of that one are still
-/// watched. The upgrade has recorded them before it created this NodeOp.
+/// Returns the initial status of a NodeOp that replaces an earlier one, if completed nodes of the
+/// earlier NodeOp are still watched. The upgrade has recorded their entries in its own status
+/// before it created this NodeOp.
 pub(crate) async fn inherited_status(
     context: &Context,
     node_op: &NodeOp,
@@ -79,7 +81,7 @@ pub(crate) async fn inherited_status(
     let mut node_statuses = earlier.node_statuses;
     node_statuses.retain(|_, entry| entry.is_inherited());
     let has_results = !node_statuses.is_empty();
-    // The post-rollout Job may have undone the work of the earlier pre-rollout Job.
+    // Run the pre-rollout Job again, because the post-rollout Job may have undone its work.
     let rollout = node_op
         .spec
         .rollout
@@ -96,8 +98,8 @@ pub(crate) async fn inherited_status(
     }))
 }
 
-/// Reads the upgrade that owns the NodeOp from the API server. Of one that does not fit its type,
-/// only the metadata, the pause and the status are used.
+/// Reads the upgrade that owns the NodeOp from the API server. If the upgrade cannot be parsed, the
+/// result has only its metadata, `spec.paused` and its status.
 pub(crate) async fn read(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpUpgrade>> {
     if node_op.owner_references().is_empty() {
         return Ok(None);

@@ -19,7 +19,8 @@ use crate::state::observed::explained;
 /// Reason of the kubelet's Event that lists missing pull Secrets, in parentheses. Source:
 /// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
 const MISSING_PULL_SECRETS: &str = "FailedToRetrieveImagePullSecret";
-/// This Event follows each failure to set up the Pod's network, and would hide it.
+/// Reason of an Event that follows each failure to set up a Pod's network. It is ignored, because
+/// it would hide that failure.
 const SANDBOX_CHANGED: &str = "SandboxChanged";
 /// Maximum size of the names of the missing Secrets, in bytes.
 const MAX_NAMES_BYTES: usize = 300;

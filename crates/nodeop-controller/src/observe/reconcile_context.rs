@@ -26,9 +26,9 @@ use crate::state::timeouts::{ObservedTime, Position, Timeouts};
 /// A rechecked node that holds back the commands and reboots of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EarlierNode {
-    /// It has no result yet.
+    /// The recheck of this node has no result yet.
     Unverified(String),
-    /// It has failed, and the operation has stopped.
+    /// This node has failed its recheck, and the operation has stopped.
     Failed(String),
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct ReconcileContext<'a> {
     pub others: OtherOperations,
     /// Why no node may start now, such as a pause or a closed window.
     pub closed_gates: Vec<Blocker>,
-    /// The nodes that only their own preflight keeps from starting.
+    /// The nodes that would get a slot now if they had passed their preflight.
     pub due_nodes: BTreeSet<String>,
     /// The node whose recheck holds back all commands and reboots.
     pub earlier_node: Option<EarlierNode>,
@@ -55,16 +55,17 @@ pub(crate) struct ReconcileContext<'a> {
     pub has_stopped: bool,
     /// The selected nodes that need repair, unless they are claimed or protected.
     pub repairs: BTreeSet<String>,
-    /// The first of those that could start.
+    /// The first node that needs repair and could start.
     pub next_repair: Option<String>,
-    /// The new entries of upgraded nodes that the Pods of other nodes have failed in this pass.
+    /// Upgraded nodes that this pass has failed, with their new entries. Pods that were evicted
+    /// from another node did not start on them.
     pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
-    /// `true` until the control plane has its results. Only a worker that needs repair starts
-    /// earlier.
+    /// `true` until all selected control-plane nodes have a result. Until then, a worker starts
+    /// only if it needs repair.
     pub is_control_plane_pending: bool,
-    /// `true` if a new NodeOp takes the place of this one.
+    /// `true` if a new NodeOp is replacing this operation.
     pub is_replaced: bool,
     /// The time that counts against timeouts.
     pub observed: ObservedTime,
@@ -74,8 +75,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub pdbs: Mutex<PdbCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
-    /// The Events about Pods, once one of them was late. An error is kept too, or each late Pod
-    /// would wait for a timeout of its own.
+    /// The Events about Pods, read when the first Pod is late. An error is stored too, because
+    /// otherwise each late Pod would repeat the request and wait for its timeout.
     pub pod_events: OnceCell<Result<PodEvents>>,
     /// The time at the start of the pass.
     pub now: Timestamp,
@@ -95,8 +96,8 @@ impl ReconcileContext<'_> {
         self.node_op.status.as_ref()?.node_statuses.get(node)
     }
 
-    /// Returns `true` if Pods on the node test what the operation installs: the node has completed,
-    /// is Ready, and no other operation works on it.
+    /// Returns `true` if the node runs what the operation installs, so that its Pods test the
+    /// change: the node has completed, is Ready, and no other operation has claimed it.
     pub(crate) fn is_upgraded(&self, name: &str) -> bool {
         let Some(node) = self.nodes.get(name) else {
             return false;

@@ -1,9 +1,9 @@
-//! Runs the Job of `spec.afterLastNode`, once each time a rollout ends that has started nodes or
-//! its pre-rollout Job.
+//! Runs the Job of `spec.afterLastNode`. It runs once at each end of a rollout that has started a
+//! node or its pre-rollout Job.
 //!
-//! The status says Pending from the start of a node, so that the Job is due after a crash too. An
-//! upgrade keeps that state while it replaces its NodeOp, and its first NodeOp runs the Job when
-//! the whole upgrade has ended.
+//! The status records the Job as Pending as soon as a node starts, so that the Job is still due
+//! after a crash. An upgrade keeps that state while it replaces its NodeOp. The NodeOp for the
+//! active system runs the Job when the whole upgrade has ended.
 
 use std::time::Duration;
 
@@ -43,18 +43,19 @@ pub(crate) struct JobProgress {
 
 /// The rollout that a finished NodeOp is part of.
 enum Rollout {
-    /// It has ended, and its Job is due.
+    /// The rollout has ended, and its Job is due.
     Ended(Box<RolloutEnd>),
     /// The upgrade continues, possibly with another NodeOp, or has not seen the end of this NodeOp.
     Continues,
-    /// It has started no node, or the upgrade is being deleted.
+    /// The rollout has started no node, or the upgrade is being deleted.
     NeedsNoJob,
 }
 
 /// Records in the status of an unfinished operation whether the Job will be due at its end.
 pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus) {
     let before = RolloutStatus::after_last_node_of(status.rollout.as_ref());
-    // What the pre-rollout Job has set has to be undone, even if no node starts after it.
+    // The Job is due once the pre-rollout Job was created, even if no node starts, because it may
+    // have to undo that Job's work.
     let has_prepared = before.is_none()
         && status.scope.is_none_or(|scope| !scope.resumed)
         && status
@@ -67,7 +68,8 @@ pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus)
     } else if has_prepared || status.node_statuses.values().any(is_in_progress) {
         Some(State::Pending)
     } else {
-        // Any other state is about an earlier end of an operation that includes new nodes.
+        // If the operation has resumed for a new node, any state but Pending belongs to its
+        // previous end, and is dropped.
         before.filter(|state| *state == State::Pending || has_finished(&status.conditions))
     };
     RolloutStatus::set_after_last_node(&mut status.rollout, state);
@@ -136,7 +138,8 @@ fn rollout_of_upgrade(upgrade: &NodeOpUpgrade, node_op: &NodeOp, state: Option<S
     }) else {
         return Rollout::Continues;
     };
-    // An earlier NodeOp, or that of the recovery system, may have started the nodes.
+    // The upgrade's state counts too, because an earlier NodeOp or the NodeOp for the recovery
+    // system may have started the nodes.
     let upgrade_state = RolloutStatus::after_last_node_of(status.rollout.as_ref());
     if state.or(upgrade_state) != Some(State::Pending) {
         return Rollout::NeedsNoJob;
@@ -217,7 +220,7 @@ async fn follow_job(context: &Context, node_op: &NodeOp) -> Result<JobProgress> 
     let name = post_rollout_job_name(node_op);
     let found = match context.job(node_op, &name) {
         Some(cached) => Some((*cached).clone()),
-        // A cache proves no absence.
+        // The cache may lag, so only the API server can confirm that the Job is gone.
         None => context.requests.get_in::<Job>(&namespace, &name).await?,
     };
     let own = found.filter(|job| is_controlled_by(job, node_op));
@@ -240,7 +243,8 @@ async fn follow_job(context: &Context, node_op: &NodeOp) -> Result<JobProgress> 
     })
 }
 
-/// Warns on the NodeOp and on its upgrade. Neither changes its result.
+/// Publishes a warning on the NodeOp and on its upgrade. A failure of the Job changes the result of
+/// neither.
 async fn fail(context: &Context, node_op: &NodeOp, problem: &str) -> JobProgress {
     let note = format!("The Job of spec.afterLastNode {problem}.");
     tracing::warn!("{note}");

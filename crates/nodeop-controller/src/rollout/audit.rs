@@ -113,7 +113,8 @@ fn new_wait(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Rep
         return None;
     }
     let message = entry.message.as_deref().unwrap_or_default();
-    // The kubelet puts new IDs into each message about the same Pod.
+    // The kubelet puts new IDs into each message about the same Pod, so a changed message is no new
+    // cause.
     let key = match reason {
         NodeReason::PodNotStarting => String::new(),
         _ => short_hash(&[message]),
@@ -127,7 +128,8 @@ fn new_wait(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Rep
 fn operation_event(before: &NodeOpStatus, after: &NodeOpStatus) -> Option<Report> {
     let current = conditions::find(&after.conditions, types::PROGRESSING)?;
     let previous = conditions::find(&before.conditions, types::PROGRESSING);
-    // While nodes are in progress, the message counts them.
+    // While the operation progresses, its message changes with every node, so only a new reason is
+    // an Event.
     let is_new = previous.is_none_or(|previous| {
         previous.reason != current.reason
             || (current.status == "False" && previous.message != current.message)

@@ -98,7 +98,8 @@ pub(crate) async fn check_gates(
         selection.defer_all(Blocker::new(Reason::PodRejected, why));
         return Ok(());
     }
-    // The preflight waits for them too: another upgrade may have to complete first.
+    // Preflights wait for the health checks too, because a check may require another upgrade to
+    // complete first.
     let checks = &spec.rollout.health_checks;
     let unhealthy = match context.health.result(&context.requests, checks).await {
         Health::Passed => None,
@@ -154,7 +155,7 @@ async fn follow_pre_rollout_job(
     let name = pre_rollout_job_name(pass.node_op);
     let found = match pass.context.job(pass.node_op, &name) {
         Some(cached) => Some((*cached).clone()),
-        // A cache proves no absence.
+        // The cache may lag, so only the API server can confirm that the Job does not exist.
         None => requests.get_in::<Job>(namespace, &name).await?,
     };
     if let Some(job) = &found

@@ -25,7 +25,8 @@ pub(crate) fn exclusion(view: &View<'_>, selection: &Selection) -> Option<String
     has_stopped.then(|| "No new node is included, because the operation has stopped.".to_owned())
 }
 
-/// Returns `true` if the operation has finished for another reason than that no node was left.
+/// Returns `true` if the operation has finished before it ran out of nodes, or was adopted or
+/// restored.
 fn has_finished_early(node_op: &NodeOp) -> bool {
     let Some(status) = &node_op.status else {
         return false;
@@ -33,7 +34,8 @@ fn has_finished_early(node_op: &NodeOp) -> bool {
     let complete = conditions::find(&status.conditions, types::COMPLETE);
     match complete.and_then(Reason::from_condition) {
         Some(Reason::Adopted | Reason::Restored) => true,
-        // The last one is left by a rejected request while the operation was about to resume.
+        // `ReconcileFailed` remains if a request was rejected while the operation was about to
+        // resume.
         Some(Reason::Completed | Reason::NodeFailed | Reason::ReconcileFailed) => false,
         _ => status.completion_time.is_some(),
     }

@@ -218,7 +218,7 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
     found
 }
 
-/// Returns the warning that a cordon does not keep the operation from a node.
+/// Returns the warning that nodes are rebooted although an administrator has cordoned them.
 fn cordoned_by_administrator(
     pass: &ReconcileContext<'_>,
     selected: &[(&String, &Node)],
@@ -364,8 +364,8 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
     is_forbidden.then(|| blocker(NodeReason::RequestRejected.into(), message))
 }
 
-/// Returns warnings about the workloads whose Ready Pods are all on one node, and either cannot
-/// leave it or are a single one.
+/// Returns warnings about the workloads that will have no Ready Pod for a while: all their Ready
+/// Pods are on one node and cannot leave it, or they have a single replica that has to move.
 async fn without_ready_pod<'a>(
     pass: &ReconcileContext<'_>,
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
@@ -385,7 +385,8 @@ async fn without_ready_pod<'a>(
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
-    // Only the owner shows that the replacement of an evicted Pod returns to its node.
+    // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
+    // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
         if let Desired::Pods(_, spec) = desired(pass.context, workload).await?
             && spec.node_name.as_deref() == Some(node)

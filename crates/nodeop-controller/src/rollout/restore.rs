@@ -33,7 +33,8 @@ fn request_hash(node_op: &NodeOp) -> String {
     short_hash(&[&values.to_string()])
 }
 
-/// Returns how the operation ended before it was restored, unless it has a status.
+/// Returns how the operation had ended before it was restored. Returns `None` if it still has its
+/// status.
 pub(crate) fn earlier_end(node_op: &NodeOp, now: Timestamp) -> Option<Finished> {
     if node_op
         .status
@@ -45,8 +46,8 @@ pub(crate) fn earlier_end(node_op: &NodeOp, now: Timestamp) -> Option<Finished> 
     Finished::from_annotation(node_op, &request_hash(node_op), now)
 }
 
-/// Returns `true` if a finished operation lacks its record. The NodeOp of an upgrade needs none,
-/// because it never runs without that upgrade.
+/// Returns `true` if the annotation that records the end of a finished operation is missing. The
+/// NodeOp of an upgrade needs no such annotation, because it never runs without its upgrade.
 pub(crate) fn lacks_record(node_op: &impl Resource) -> bool {
     !node_op.annotations().contains_key(ANNOTATION_FINISHED) && upgrade_name(node_op).is_none()
 }

@@ -31,8 +31,8 @@ use crate::state::observed::{annotation, is_control_plane, is_protected, readine
 use crate::state::reason::REPAIR_NODE;
 use crate::state::stall::is_stalled;
 
-/// Number of nodes that may run their preflight ahead of their slot, so that they have their images
-/// when it comes.
+/// Number of nodes that may run their preflight ahead of their slot, so that their images are
+/// pulled by the time they start.
 const MAX_AHEAD: usize = 10;
 /// Maximum number of nodes in progress, whatever `concurrency` says: their entries must fit into
 /// the status.
@@ -40,7 +40,8 @@ const MAX_IN_PROGRESS: usize = 2_000;
 /// Time for which a node in its preflight keeps later nodes from starting before it.
 const MAX_ORDER_WAIT: SignedDuration = SignedDuration::from_mins(5);
 
-/// A Node that was created further in the future has its time from a wrong clock.
+/// If the creation time of a Node is further in the future than this, it comes from a wrong clock
+/// and is ignored.
 const MAX_CLOCK_LAG: SignedDuration = SignedDuration::from_hours(24);
 
 /// Why no further node will ever start.
@@ -57,7 +58,7 @@ pub(crate) enum Stop {
     ControlPlaneNodeLost(String),
     /// The pre-rollout Job has failed. Contains the message about it.
     BeforeFirstNode(String),
-    /// A new NodeOp takes the place of this one.
+    /// A new NodeOp is replacing this operation.
     Replaced,
 }
 
@@ -78,7 +79,6 @@ pub(crate) struct View<'a> {
     pub closed_gate: Option<&'a Blocker>,
     /// The node that this controller runs on.
     pub own_node: Option<&'a str>,
-    /// The current time.
     pub now: Timestamp,
 }
 
@@ -197,12 +197,14 @@ impl Group {
 /// The starting order within a group.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// Its repair brings back capacity, which the drains of other repairs may need.
+    /// The node needs repair and is cordoned. Its repair brings back capacity, which the drains of
+    /// other repairs may need.
     CordonedRepair,
-    /// Pods that other drains evict would fail there.
+    /// The node needs repair and is schedulable, so Pods that other drains evict could land on it
+    /// and fail.
     Repair,
     Normal,
-    /// Its reboot stops this controller, and with it all other nodes.
+    /// The node runs this controller. Its reboot interrupts the work on all other nodes.
     RunsController,
 }
 
@@ -221,8 +223,11 @@ impl Priority {
     }
 }
 
-/// Returns the start time of an operation that starts now. It is compared with times of the API
-/// server, so it is not before those of existing objects, even if the controller's clock is behind.
+/// Returns the start time of an operation that starts now.
+///
+/// Nodes that are created after this time count as new. Their creation times come from the API
+/// server's clock, so the result is never before the creation of an existing Node, even if the
+/// controller's clock is behind.
 pub(crate) fn start_time(
     node_op: &NodeOp,
     nodes: &BTreeMap<String, Arc<Node>>,
@@ -248,13 +253,13 @@ pub(crate) fn has_joined_later(node_op: &NodeOp, node: &Node) -> bool {
         .is_some_and(|(created, start)| created > start)
 }
 
-/// Returns `true` if the node has the cordon of an earlier NodeOp with the name of this one.
+/// Returns `true` if the node has the cordon of an earlier NodeOp with the same name as `owner`.
 pub(crate) fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
     cordoned_by(node).is_some_and(|other| other != *owner && other.has_same_name(owner))
 }
 
-/// Returns the counts behind percentages. They never shrink, because the command itself may change
-/// the labels by which its nodes were selected.
+/// Returns the node counts to which percentages refer. The counts never shrink, because the command
+/// itself may change the labels by which its nodes were selected.
 fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
     let status = view.node_op.status.as_ref();
     let recorded = status.and_then(|status| status.scope).unwrap_or_default();
@@ -316,8 +321,9 @@ pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
 /// Returns the node for which stalled drains give up their slots, if all cordoned nodes have
 /// stalled.
 ///
-/// They may need each other, so the earliest goes on alone. Or they need a node that an earlier
-/// operation has broken, which would otherwise wait for the control plane.
+/// The drains may be waiting for each other, so the earliest node continues alone. If that is a
+/// control-plane node and a worker needs repair, the worker goes first instead: the drain may need
+/// the broken worker, which would otherwise wait for the control plane.
 pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     let cordoned = view
         .entries
@@ -329,8 +335,8 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     {
         return None;
     }
-    // Only a node whose command has not started can give up its slot, and one that keeps its cordon
-    // makes no room by that.
+    // Prefer a node that is past its drain, because it cannot give up its slot. Then prefer a node
+    // with the cordon of a failure, because it would stay cordoned and make no room.
     let (earliest, entry) = cordoned.min_by_key(|(name, entry)| {
         let keeps_cordon = view
             .nodes
@@ -448,9 +454,12 @@ enum Workers<'a> {
     NeverStart(&'a String),
 }
 
-/// Workers wait for the control plane whenever its result can matter to them. It cannot in a plain
-/// command without a failure limit, which therefore does not wait an hour for a dead control-plane
-/// node. Nor do they wait for one that is held back, and may be waiting for their repair.
+/// Decides whether the workers have to wait for the control plane.
+///
+/// They wait whenever its result can matter to them. In a plain command without a failure limit it
+/// cannot matter, so a dead control-plane node does not delay the workers for an hour. They also do
+/// not wait for a control-plane node that `may_start` holds back, because that node may be waiting
+/// for the repair of a worker.
 fn workers<'a>(
     view: &'a View<'_>,
     selected: &[(&'a String, &Node)],
@@ -504,7 +513,7 @@ struct FreeSlots {
     is_control_plane_busy: bool,
 }
 
-/// Selects the next nodes.
+/// Selects the nodes that start next, and records why the others wait.
 pub(crate) fn select(view: &View<'_>) -> Selection {
     select_among(view, |_| true)
 }
@@ -546,8 +555,8 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         scope,
         ..Selection::default()
     };
-    // Another drain could take the room or the PDB that a repair needs, and then wait for that
-    // repair.
+    // While a repair drains, only other repairs start. Another drain could take the capacity or the
+    // PDB that the repair needs, and then wait for that repair.
     let mut is_repair_draining = selected.iter().any(|(name, node)| {
         needs_repair(spec, node)
             && view
@@ -598,7 +607,8 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     selection
 }
 
-/// Gives the last pending node its preflight or its slot, if it can have it.
+/// Starts the preflight of a node or gives it a slot, if possible. The node must be the last one in
+/// `selection.pending`.
 fn advance(
     view: &View<'_>,
     name: &String,
@@ -615,7 +625,7 @@ fn advance(
         return;
     }
     if let Err(cause) = readiness(node) {
-        // Its entry counts the time until nodeReadyTimeoutSeconds.
+        // Give the node an entry, so that the time until `nodeReadyTimeoutSeconds` is counted.
         if entry.is_none() && view.closed_gate.is_none() {
             selection.preflight.push(name.clone());
         }

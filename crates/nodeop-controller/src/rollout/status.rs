@@ -26,8 +26,8 @@ use crate::state::entry::{is_finished, is_in_progress, is_lost};
 use crate::state::observed::label;
 use crate::state::text::{first_few, sentences};
 
-/// Size of the entries, in bytes, above which those of finished nodes keep only their result. The
-/// API server rejects objects of about 1.5 MiB.
+/// If the entries exceed this size in bytes, the entries of finished nodes keep only their result.
+/// The API server rejects objects of about 1.5 MiB.
 const COMPACT_BYTES: usize = 512 * 1024;
 /// Number of entries below which a status cannot reach that size, so that it need not be measured.
 const MIN_COMPACT_ENTRIES: usize = 100;
@@ -44,9 +44,9 @@ pub(crate) fn is_terminal(node_op: &NodeOp) -> bool {
     status.is_some_and(|status| has_finished(&status.conditions))
 }
 
-/// Returns the operation with the spec that it runs by. One that has started by cordoning nodes
-/// keeps doing so when its drain is switched off, or it would lose all limits of a disruptive
-/// operation.
+/// Returns the operation with its effective spec. An operation that has started by cordoning nodes
+/// keeps cordoning them when its drain is switched off. Otherwise it would become a plain command,
+/// and lose all limits of a disruptive operation.
 pub(crate) fn with_scope(mut node_op: NodeOp) -> NodeOp {
     let scope = node_op.status.as_ref().and_then(|status| status.scope);
     node_op.spec.cordon |= scope.is_some_and(|scope| scope.cordons);
@@ -134,13 +134,14 @@ pub(crate) fn next(
     summary.message += &fallen_back(selection);
     let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
     let is_over = summary.phase.is_terminal();
-    // Nothing would update it, and it would soon be in the past.
+    // A finished operation names no next window, because nothing would update that time.
     rollout.next_opening.take_if(|_| is_over);
     rollout.not_started.clear();
     if is_over && upgrade_name(node_op).is_some() {
         rollout.not_started = not_started(selection);
     }
-    // The NodeOp that replaces this one goes on watching its nodes.
+    // A replaced operation keeps `watchedUntil`, because its successor continues to watch these
+    // nodes.
     let ends_watch = is_over && selection.stop != Some(Stop::Replaced);
     for entry in entries.values_mut() {
         entry.watched_until.take_if(|_| ends_watch);
@@ -196,8 +197,9 @@ pub(crate) fn next(
     after
 }
 
-/// Returns the nodes that a repair has to reach, which the upgrade-controller cannot find out by
-/// itself. Returns none if their names might not fit into the status.
+/// Returns the nodes that a finished upgrade has not started. A later upgrade has to reach them to
+/// count as its repair, and the upgrade-controller cannot work them out by itself. Returns no nodes
+/// if their names might not fit into the status.
 fn not_started(selection: &Selection) -> Vec<String> {
     const MAX_BYTES: usize = 128 * 1024;
     let names = [&*selection.pending, &selection.protected].concat();
@@ -270,7 +272,7 @@ fn set_conditions(status: &mut NodeOpStatus, summary: &Summary, now: Timestamp) 
     refine_reason(known, &status.node_statuses);
 }
 
-/// Returns `true` if both statuses say the same, whenever they were written.
+/// Returns `true` if the statuses are equal apart from `lastUpdated`.
 pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
     let timeless = |status: &NodeOpStatus| NodeOpStatus {
         last_updated: None,
@@ -279,7 +281,8 @@ pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
     timeless(before) == timeless(after)
 }
 
-/// The end of its watch does not change when a node has finished.
+/// Returns the entry without the fields that do not count as an update. The end of a watch must not
+/// change `lastUpdated`, which says when a node has finished.
 fn timeless(entry: &NodeStatus) -> NodeStatus {
     NodeStatus {
         last_updated: None,
@@ -308,7 +311,7 @@ fn count(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> NodeC
     }
 }
 
-/// Returns a count as the status has it: Kubernetes knows only signed integers.
+/// Converts a count for the status. Kubernetes has only signed integers.
 pub(crate) fn signed(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
@@ -321,8 +324,8 @@ fn summary(
 ) -> Summary {
     let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
     let none_is_left = selection.pending.is_empty() || selection.stop.is_some();
-    // An operation on no node waits for one, and so does one whose nodes are all protected. But one
-    // that has started or names its nodes is done when none of them is left.
+    // If the selector matches no node, or all nodes are protected, the operation waits. But if it
+    // has started or lists nodes by name, it finishes when no node is left.
     let spec = &node_op.spec;
     let names_nodes = !(spec.include_nodes.is_empty() && spec.exclude_nodes.is_empty());
     let status = node_op.status.as_ref();
@@ -462,7 +465,8 @@ fn not_examined(selection: &Selection) -> String {
         .unwrap_or_default()
 }
 
-/// A later attempt has no result for a node that has fallen back, so its message has the warning.
+/// Warns about nodes that have fallen back in an earlier attempt. This attempt has no result for
+/// them, so the warning goes into the operation's message.
 fn fallen_back(selection: &Selection) -> String {
     if selection.fallen_back.is_empty() {
         return String::new();
@@ -487,7 +491,7 @@ fn protected(selection: &Selection) -> String {
     }
 }
 
-/// Repeats the first warning that needs attention. Those about workloads come first.
+/// Returns the first warning that needs attention, preferring warnings about workloads.
 fn main_warning(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
     let (name, warning) = entries
         .iter()
@@ -704,7 +708,8 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
             entry.message = None;
         }
     }
-    // With so many nodes at once, a soak notices only the Pods that are not Ready at a check.
+    // If the status is still too large, drop the recorded runs of Pods. A soak then notices only
+    // the Pods that are not Ready at the time of a check.
     if size(entries) > FULL_BYTES {
         entries
             .values_mut()

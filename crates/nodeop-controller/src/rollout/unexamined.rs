@@ -17,8 +17,8 @@ use crate::state::text::first_few;
 /// The prefix of the node-labeller's labels.
 const PREFIX: &str = "kairos.io/";
 
-/// Returns the names of the nodes that the operation would select, or not, depending on labels that
-/// the node-labeller has failed to set or has not set yet.
+/// Returns the names of the nodes that the operation might select if the node-labeller had labeled
+/// them.
 pub(crate) fn names(
     spec: &NodeOpSpec,
     selector: &Selector,

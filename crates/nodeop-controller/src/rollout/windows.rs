@@ -139,8 +139,9 @@ fn parse_schedule(text: &str) -> Result<Crontab, String> {
         .ok_or_else(|| format!("\"{text}\" matches no day of any year"))
 }
 
-/// Keeps cronexpr from taking `*/2` for a star: in a `CronJob`, its days add to those of the other
-/// field. `first` is the first day of the field, which `*/2` includes anyway.
+/// Rewrites a day field such as `*/2` as a list, so that cronexpr does not treat it as a star. In a
+/// `CronJob`, such a field restricts the days, and a day matches if either day field does. `first`
+/// is the first day of the field, which `*/2` includes anyway.
 fn days(field: &str, first: u8) -> String {
     match field.strip_prefix("*/") {
         Some(step) if step != "1" => format!("{first},{field}"),

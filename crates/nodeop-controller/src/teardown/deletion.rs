@@ -1,8 +1,7 @@
 //! Stops a deleted operation, and releases each of its nodes as soon as nothing can run there.
 //!
-//! The cordons of nodes that have failed are left to the [sweep](crate::teardown::sweep), as for a
-//! finished operation. So they survive when a new NodeOp of the same name takes the place of this
-//! one.
+//! The cordons of failed nodes are left to the [sweep](crate::teardown::sweep), as for a finished
+//! operation. So these cordons survive if a new NodeOp of the same name replaces the deleted one.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +31,13 @@ use crate::state::observed::{job_result, label, phase, readiness};
 use crate::state::requeue::Outcome;
 use crate::workloads::claim::{self, Ending};
 
-/// Time after its grace period for which a Pod is waited for, such as on a node that is down. With
-/// the grace period of a reboot Pod, this exceeds that Pod's time limit.
+/// Time for which a deletion waits for a Pod after its grace period, for example on a node that is
+/// down. Together with the grace period of a reboot Pod, this is longer than that Pod's deadline.
 const MAX_POD_WAIT: SignedDuration = SignedDuration::from_mins(5);
 /// Time after which a node whose patch is rejected is left to the sweep.
 const MAX_RELEASE_WAIT: SignedDuration = SignedDuration::from_mins(10);
-/// Time after the limit of its reboot Pod by which a node that has gone down is no longer Ready.
+/// Time that Kubernetes needs to report a node as down. A node that is still Ready this long after
+/// the deadline of its reboot Pod is not rebooting.
 const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 
 /// The nodes that cannot be released yet, each with what it waits for.
@@ -221,7 +221,8 @@ async fn control_plane_waits(
     Ok(waits)
 }
 
-/// Returns when the reboot timeout of a node expires. Its entry is no longer updated.
+/// Returns when the reboot timeout of a node expires. The entries of a deleted operation are no
+/// longer updated, so a timeout that had not started counts from the deletion.
 fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> Timestamp {
     let is_counting = entry.step == Some(NodeStep::Rebooting)
         || entry.reason == Some(NodeReason::ControlPlaneNodeLost);
@@ -248,7 +249,8 @@ async fn release_nodes(
     waits: &Waits,
     changed: &[&String],
 ) -> Result<Option<ApiError>> {
-    // The cache may not show the last claim yet, and the label may have been removed.
+    // Use both sources: the cache may not show the last claim yet, and another client may have
+    // removed the label.
     let selector = format!("{LABEL_OPERATION}={}", label_value(&owner.name));
     let labeled = context
         .list::<Node>(&ListParams::default().labels(&selector))
@@ -264,7 +266,8 @@ async fn release_nodes(
     names.dedup();
     let mut failure = None;
     for name in names.iter().filter(|name| !waits.contains_key(*name)) {
-        // The next operation has to know which workloads this one may have broken.
+        // Keep the recorded workloads of a changed node. The deleted operation may have broken
+        // them, and the next operation has to wait for them.
         let ending = if changed.contains(&name) {
             Ending::Failed
         } else {
@@ -279,7 +282,8 @@ async fn release_nodes(
     Ok(failure)
 }
 
-/// Returns the merge patch that replaces the stored spec by a valid one. Nothing runs it any more.
+/// Returns the merge patch that replaces the stored spec with a valid one, so that the finalizer
+/// can be removed. The new command never runs, because the NodeOp is being deleted.
 fn valid_spec(stored: &Stored<NodeOp>) -> Value {
     let stored = match stored {
         Stored::Readable(node_op) => json!(node_op.spec),

@@ -123,7 +123,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
                 Cordon::RemoveOwn
             }
         }
-        // Its successor inherits the cordon.
+        // The NodeOp is unreadable, or a new NodeOp of the same name inherits the cordon.
         Some(_) => Cordon::Keep,
     };
     claim::release(context, node, owner, cordon, Ending::Other).await?;

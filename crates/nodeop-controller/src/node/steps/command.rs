@@ -29,7 +29,8 @@ use crate::state::observed::{
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
 
-/// Time in which the cache shows a new Job. Only then is the API server asked about its absence.
+/// Time that the cache gets to show a new Job. After that, a missing Job is read from the API
+/// server.
 const CACHE_DELAY_SECONDS: i64 = 10;
 /// Time after which a Job without a Pod is reported. The Job controller needs minutes for thousands
 /// of Jobs.
@@ -38,8 +39,8 @@ const MAX_WITHOUT_POD: SignedDuration = SignedDuration::from_mins(5);
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_mins(1);
 /// The Job controller's reason for a Job that has reached `activeDeadlineSeconds`.
 const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
-/// Annotation on a Job that was ended, and so reports a failure, although its command had
-/// succeeded.
+/// Annotation on a Job whose command has succeeded, but which the controller had to end because a
+/// sidecar kept its Pod running. Such a Job reports a failure.
 const ANNOTATION_SUCCEEDED: &str = "operator.kairos.io/command-succeeded";
 
 /// Creates the Job, if its preconditions still hold. Its name follows from the operation and the
@@ -68,7 +69,7 @@ pub(super) async fn starting(
         return Ok(StepOutcome::Next(NodeStep::Running));
     }
     if is_late && entry.reason == Some(NodeReason::PodRejected) {
-        // The API server has rejected it each time.
+        // The API server has rejected every attempt to create the Job, so the command has not run.
         let message = cause_of_wait(entry);
         Ok(StepOutcome::Wait(WaitReason::PodRejected, message))
     } else if is_late {
@@ -137,7 +138,7 @@ pub(super) async fn running(
             return Ok(StepOutcome::InProgress);
         }
         None => {
-            // A cache proves no absence.
+            // The cache may lag, so only the API server can confirm that the Job is gone.
             let Some(job) = read_job(pass, &name).await? else {
                 let message = "The Job was deleted before its result was seen.";
                 return Ok(StepOutcome::Failed(
@@ -259,8 +260,8 @@ fn as_clause(failure: &str) -> String {
     result.to_string().trim_end_matches('.').to_owned()
 }
 
-/// Returns `true` if these are all Pods that the Job has had, and an init container has ended each
-/// one before its command.
+/// Returns `true` if the command has certainly not run: `pods` are all the Pods that the Job has
+/// had, and each of them has failed in an init container.
 fn has_only_failed_in_init(job: &Job, pods: &[Arc<Pod>]) -> bool {
     let failed_in_init = |pod: &Arc<Pod>| {
         state(pod, CONTAINER_NAME).is_some_and(|command| command.waiting.is_some())
@@ -287,8 +288,8 @@ fn has_had_pods(job: &Job) -> bool {
     })
 }
 
-/// Returns why the controller has ended the Job, if it has. Its Pods only say that they were
-/// deleted.
+/// Returns why the controller has ended the Job, if it has. The cause comes from the entry, because
+/// the Pods of the Job only show that they were deleted.
 fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, String)> {
     let reason = WaitReason::recorded_in(entry).filter(|reason| {
         matches!(
@@ -392,8 +393,9 @@ fn time_since_exit(pass: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDurat
     Some(pass.now.duration_since(terminated.finished_at.as_ref()?.0))
 }
 
-/// Ends a Job whose wait has timed out. The node then gets the result of the Job, which proves that
-/// no Pod is left that could run the command. It fails at once if that result cannot be expected.
+/// Ends a Job whose wait has timed out. The node then waits for the result of the Job, which proves
+/// that no Pod is left that could run the command. If no result can be expected, for example
+/// because the node is down, the node fails at once.
 async fn enforce_deadline(
     pass: &ReconcileContext<'_>,
     node: &str,
@@ -458,8 +460,8 @@ enum JobEnding {
     Failed,
 }
 
-/// Gives the Job a deadline in the past. Kubernetes then reports it as failed once no Pod is left,
-/// which a deleted Job would not do.
+/// Ends a Job by giving it a deadline in the past. Kubernetes then reports the Job as failed once
+/// no Pod is left. Deleting the Job would give no such confirmation.
 async fn end_job(pass: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
     let namespace = &pass.owner.namespace;
     let name = job.name_any();

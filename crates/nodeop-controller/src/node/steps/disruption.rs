@@ -29,7 +29,8 @@ use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{pdb_lock, replacements};
 
-/// Checks in one reconcile. A claim is followed by another check, and may hit a conflict.
+/// Maximum number of precondition checks in one call. A claim is followed by another check, and may
+/// hit a conflict.
 const MAX_CHECKS: usize = 3;
 
 /// Prepares the node for its command.
@@ -85,8 +86,9 @@ pub(super) async fn draining(
     Ok(otherwise)
 }
 
-/// Once the node is claimed, a pause lets it go on. So does a stop, unless the command itself may
-/// be what has failed on another node.
+/// Returns `true` if the node has to give up its slot because a gate is closed or the operation has
+/// stopped. A claimed node continues, unless the operation has stopped and a node has failed after
+/// its command: the command itself may then be at fault.
 fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     if entry.claim_time.is_none() {
         return pass.has_stopped || !pass.closed_gates.is_empty();
@@ -111,7 +113,8 @@ fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &No
         && readiness(node).is_ok()
 }
 
-/// A drain with Pods that are shutting down is not held up, and so has no `stall`.
+/// Returns `true` if the wait may be caused by a replacement Pod that does not start. A drain whose
+/// Pods are still shutting down is advancing, and has no `stall`.
 fn may_depend_on_replacements(outcome: &StepOutcome, entry: &NodeStatus) -> bool {
     match outcome {
         StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {
@@ -122,7 +125,8 @@ fn may_depend_on_replacements(outcome: &StepOutcome, entry: &NodeStatus) -> bool
     }
 }
 
-/// Releases the node, for the node `first` if there is one. Its next drain has all timeouts again.
+/// Releases the node and resets its timers, so that its next drain has the full timeouts. `first`
+/// is the node that it yields to, if any.
 async fn start_over(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -137,13 +141,14 @@ async fn start_over(
 
 /// Whether the preconditions of an action hold.
 pub(super) enum Preparation {
-    /// They do. Contains the Node as it was just read.
+    /// The preconditions hold. Contains the Node as it was just read.
     Done(Box<Node>),
-    /// They do not, and this is the outcome of the step.
+    /// A precondition does not hold. Contains the outcome of the step.
     Pending(StepOutcome),
 }
 
-/// Does what the operation can do for the preconditions of an action.
+/// Checks the preconditions of an action, and claims, cordons or drains the node if they require
+/// it.
 pub(super) async fn satisfy_preconditions(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -165,7 +170,8 @@ pub(super) async fn satisfy_preconditions(
         let is_unmarked = |node: &Arc<Node>| {
             NextBoot::from_node(node).is_none_or(|mark| mark.installation != Installation::Finished)
         };
-        // Such a wait has no deadline, and any reboot in the meantime starts the new system.
+        // A wait that an administrator has requested has no deadline, and any reboot in the
+        // meantime starts the new system. So mark the node now.
         if action == Action::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
         {
             marks::set(pass.context, pass.node_op, name, entry).await?;
@@ -222,7 +228,8 @@ fn wait(reason: WaitReason, message: &str) -> Option<StepOutcome> {
     Some(StepOutcome::Wait(reason, message.to_owned()))
 }
 
-/// Returns the outcome for a node whose reboot might end as that of an earlier node has.
+/// Returns the outcome for a node whose reboot is held back, because an earlier node went down
+/// after its own reboot or is being verified again.
 fn held_back(earlier: &EarlierNode) -> StepOutcome {
     let reason = WaitReason::EarlierNodeDown;
     match earlier {
@@ -271,8 +278,8 @@ async fn write_claim(
     Ok(())
 }
 
-/// Runs the checks that spare a node a pointless cordon, records its workloads, takes the lock of
-/// the control plane, and claims it.
+/// Claims a node for the first time. First runs the checks that would make its cordon pointless,
+/// records its workloads, and takes the lock of the control plane if it needs it.
 async fn claim_first(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -352,8 +359,8 @@ async fn evict(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
-    // A list that follows another write waits up to 100 ms for the API server's cache, and an
-    // eviction may need one. So the Event comes second.
+    // Evict before publishing the Event. An eviction may need a list, and a list that follows a
+    // write waits up to 100 ms for the API server's cache.
     let evicted = plan.evict(pass, name, entry).await;
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;

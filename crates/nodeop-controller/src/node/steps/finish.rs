@@ -78,7 +78,8 @@ pub(super) async fn finish(
         update_marks(pass, node, entry, &outcome).await?;
     }
     let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
-    // A node that has never had a slot has no claim, so only an earlier cordon matters there.
+    // A node that has never had a slot has no claim. It needs a release only if it has the cordon
+    // of an earlier operation.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
         let ending = ending(spec, entry, &outcome);
         let release = claim::release(pass.context, name, &pass.owner, cordon, ending);
@@ -256,8 +257,9 @@ fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
 
 /// Finds out whether the Pods of a node that has failed in this state could run elsewhere.
 fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
-    // Nodes in progress do not count for a changed node, or two that fail at once would both stay
-    // cordoned. They do for an unchanged one, whose cordon marks an earlier failure.
+    // If the node was changed, other nodes in progress are no substitute: two nodes that fail at
+    // once would both stay cordoned. If the node is unchanged, they do count, so that it keeps the
+    // cordon of an earlier failure.
     let is_available = |other: &Node| {
         if state.is_changed() {
             is_schedulable(other)
@@ -304,7 +306,8 @@ fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootS
     entry.reboot_status
 }
 
-/// Completes "the node …". The cause says best what has become of a node whose command has failed.
+/// Completes the sentence "The node …". Returns `None` where the cause of the failure describes the
+/// state better.
 fn describe_state(state: NodeState) -> Option<&'static str> {
     match state {
         NodeState::NotStarted | NodeState::Unchanged => Some("is unchanged"),

@@ -18,14 +18,15 @@ use crate::state::entry::StepOutcome;
 use crate::state::observed::{Progress, failure, progress, readiness, result, state};
 use crate::state::reason::WaitReason;
 
-/// Age at which a Pod that does not start is explained, or replaced if the kubelet has given it up.
+/// Age at which the status explains why a Pod has not started. A Pod that the kubelet has given up
+/// on is replaced at the same age.
 pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
 /// The result of [`create_pod`].
 pub(super) enum Created {
     /// The Pod exists and belongs to the operation.
     Pod(Arc<Pod>),
-    /// It cannot be created. The node has this outcome.
+    /// The Pod cannot be created. Contains the outcome for the node.
     Rejected(StepOutcome),
 }
 
@@ -36,7 +37,8 @@ pub(super) fn cached_pod(pass: &ReconcileContext<'_>, name: &str) -> Option<Arc<
     pod.filter(|pod| is_controlled_by(&**pod, pass.node_op))
 }
 
-/// Returns the operation's Pod of this name. `None` comes from the API server.
+/// Returns the operation's Pod of this name. If the cache does not have it, reads it from the API
+/// server.
 pub(super) async fn find_pod(pass: &ReconcileContext<'_>, name: &str) -> Result<Option<Arc<Pod>>> {
     if let Some(pod) = cached_pod(pass, name) {
         return Ok(Some(pod));

@@ -23,13 +23,14 @@ use crate::state::observed::{
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::restart_preflight;
 
-/// Annotation on a preflight Pod: a hash of what its result is based on. All attempts have the same
-/// name, so this tells the Pod of an expired preflight from the current one.
+/// Annotation on a preflight Pod: a hash of what its result is based on. All preflight Pods of a
+/// node have the same name, so only this hash distinguishes the Pod of an expired preflight from
+/// the current Pod.
 const ANNOTATION_BASIS: &str = "operator.kairos.io/preflight-basis";
 /// Annotation on a preflight Pod: how it asks for the operation's image.
 const ANNOTATION_IMAGE: &str = "operator.kairos.io/image-request";
-/// The registry gets one part in this many of the time in which a Pod has to start: one minute by
-/// default, in which the kubelet tries three times.
+/// Divisor of `--pod-start-seconds` that gives the time for which a pull may wait for the registry.
+/// That is one minute by default, in which the kubelet tries three times.
 const REGISTRY_SHARE: i64 = 10;
 
 /// Pulls the images and runs the preflight command.
@@ -91,8 +92,9 @@ pub(super) async fn preflight(
     }
 }
 
-/// Compares the image of a preflight Pod with that of the operation, which the first Pod decides.
-/// The decision is written together with the entries of this pass, so before any Job is created.
+/// Compares the image of a preflight Pod with the operation's image, whose digest the first Pod
+/// decides. That decision is written to the status together with the entries of this pass, and
+/// therefore before any Job is created.
 async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Verdict {
     let settings = &pass.context.settings;
     let name = image_name(pass.node_op, settings);
@@ -130,7 +132,8 @@ fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> boo
         || is_another_node_pulling
 }
 
-/// Keeps a node that has passed its preflight ready to start. The selection gives it its slot.
+/// Sends a waiting node back to its preflight if the result has expired or the node is unavailable.
+/// Otherwise the node waits until the selection gives it a slot.
 pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> StepOutcome {
     let jobs = pass.others.jobs(&node.name_any());
     let has_expired = has_preflight(&pass.node_op.spec) && jobs.has_preflight_expired(entry, node);
@@ -141,8 +144,8 @@ pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStat
     }
 }
 
-/// Returns why nothing can be checked on the node now. Another operation comes first, because it
-/// may be the one that is rebooting the node.
+/// Returns why the preflight cannot run on the node now. Another operation is reported before the
+/// node's readiness, because that operation may be rebooting the node.
 fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
     if let Some(other) = pass.others.busy_nodes.get(&node.name_any()) {
         let message = format!("Waiting for NodeOp {other}, which works on the node.");
@@ -162,7 +165,8 @@ async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
     Ok(build(version.as_deref()))
 }
 
-/// Returns `true` if a worker's preflight has failed only because its repair came first.
+/// Returns `true` if a worker has failed the version skew check only because its repair started
+/// before the control plane was upgraded.
 fn is_ahead_of_control_plane(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> bool {
     pass.is_control_plane_pending
         && !is_control_plane(node)
@@ -222,7 +226,8 @@ async fn follow_pod(
         Progress::Running => {
             StepOutcome::Wait(WaitReason::Checking, "The preflight is running.".to_owned())
         }
-        // The Pod replaces one that did not start, and has shown nothing yet.
+        // This Pod replaces a Pod that did not start, and has no status yet. Keep the previous
+        // cause.
         Progress::Starting(None)
             if entry.reason == Some(NodeReason::PodNotStarting)
                 && pods::age(pass, pod) < MIN_AGE =>

@@ -80,7 +80,8 @@ pub(super) async fn rebooting(
         return create_reboot_pod(pass, node, entry).await;
     };
     record_reports(&pod, entry);
-    // The next Pod can only end the same boot, within the same limit.
+    // Replacing the Pod is safe, because the new Pod can only end the same boot, before the same
+    // deadline.
     if is_lost(&pod) && limit(pass, entry).is_some() {
         return pods::replace_pod(pass, &pod).await;
     }
@@ -100,8 +101,9 @@ pub(super) async fn rebooting(
     })
 }
 
-/// Returns the new Node under whose name the machine of a node that is down has come back. Some
-/// boards all have the same UUID, so older Nodes do not count.
+/// Returns the name of a new Node with the system UUID of this node, which is down: the machine has
+/// come back under another name. Nodes that existed before the claim do not count, because all
+/// boards of some models have the same UUID.
 fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a String> {
     if readiness(node).is_ok() {
         return None;
@@ -117,9 +119,9 @@ fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a St
         .map(|(name, _)| name)
 }
 
-/// Repeats the check for a Pod that has not started, or whose request was rejected, and deletes it
-/// unless all preconditions are known to hold. Such a Pod could otherwise reboot the node minutes
-/// after its check.
+/// Repeats the precondition check for a reboot Pod that has not started, or whose request the host
+/// has rejected. Deletes the Pod unless the preconditions still hold, because it could otherwise
+/// reboot the node minutes after they were checked.
 async fn withdraw_unless_safe(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -152,7 +154,8 @@ async fn create_reboot_pod(
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     let prepare_again = Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
-    // Read first, so that no request lies between the check and the Pod.
+    // Read the clock before the check, so that no request lies between the check and the creation
+    // of the Pod.
     let clock_lead = control_plane::clock_lead(pass.context, &name).await?;
     let kept_pods = match preconditions::check(pass, &name, entry, Action::Reboot).await? {
         Check::Passed { kept_pods, .. } => kept_pods,
@@ -169,8 +172,8 @@ async fn create_reboot_pod(
         return prepare_again;
     }
     let (Some(boot), Some(limit)) = (&entry.boot_id, limit(pass, entry)) else {
-        // A new deadline is recorded before this step is reached again, if the timeout leaves room
-        // for one.
+        // The deadline has passed. If the reboot timeout leaves room for a new one, go back a step,
+        // which records it.
         let timeouts = pass.timeouts(&name, entry.step);
         if timeouts.reboot_not_after(entry, pass.now) > pass.now {
             return prepare_again;
@@ -179,7 +182,8 @@ async fn create_reboot_pod(
         let last = WaitReason::recorded_in(entry).map(|reason| StepOutcome::Wait(reason, message));
         return Ok(last.unwrap_or(StepOutcome::InProgress));
     };
-    // By a clock that is ahead, the Pod would expire at once.
+    // Move the deadline to the node's clock. If that clock is ahead, the Pod would otherwise expire
+    // at once.
     let limit = RebootDeadline {
         not_after: limit
             .not_after
@@ -197,7 +201,7 @@ async fn create_reboot_pod(
     }
 }
 
-/// Returns the recorded time limit of the reboot Pod, unless it has passed.
+/// Returns the recorded deadline of the reboot Pod, unless it has passed.
 fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadline> {
     let not_after = entry.reboot_not_after.as_ref()?.0;
     let seconds = not_after.as_second() - pass.now.as_second();

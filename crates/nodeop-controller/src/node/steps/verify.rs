@@ -117,8 +117,9 @@ fn kubernetes_minor(text: &str) -> Option<u16> {
     rest.split('.').next()?.parse().ok()
 }
 
-/// Returns `true` if the node is uncordoned before its verification. A graceful shutdown ends all
-/// Pods, and the verify Pod may depend on one that can only run here, such as an admission webhook.
+/// Returns `true` if the node has to be uncordoned before its verification. A graceful shutdown
+/// ends all Pods, and the verify Pod may depend on a Pod that can only run on this node, such as an
+/// admission webhook.
 fn is_needed_for_pods(pass: &ReconcileContext<'_>, name: &str, entry: &NodeStatus) -> bool {
     if !pass.node_op.spec.reboot_on_success {
         return false;

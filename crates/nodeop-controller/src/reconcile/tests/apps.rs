@@ -93,7 +93,7 @@ pub(super) async fn broken_daemon_set(nodes: &[&str]) -> World {
     broken("DaemonSet", "agent", nodes).await
 }
 
-/// Does the same for any workload.
+/// Like `broken_daemon_set`, for a workload of any kind.
 pub(super) async fn broken(kind: &str, app: &str, nodes: &[&str]) -> World {
     let mut world = rolling(nodes, &json!({}));
     deploy(&world, kind, app, nodes, &empty_dir());

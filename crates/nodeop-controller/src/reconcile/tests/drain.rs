@@ -436,7 +436,8 @@ mod pdbs {
         }
     }
 
-    /// Kubernetes denies the eviction of such a Pod unless its PDB requires Pods and has them.
+    /// Kubernetes denies the eviction of a Pod that is not Ready, unless its PDB requires some Pods
+    /// and has enough of them.
     #[tokio::test(start_paused = true)]
     async fn broken_pod_denied_eviction_restarts_in_place() {
         for (pdb, stays) in [

@@ -157,7 +157,7 @@ pub(super) async fn deleted_control_plane_node(fields: &Value) -> World {
     world
 }
 
-/// The cluster does not have this kind.
+/// Returns a health check that fails, because the cluster does not have its kind.
 pub(super) fn failing_health_check() -> Value {
     json!({"healthChecks": [{"apiVersion": "example.com/v1", "kind": "Storage", "name": "main",
         "expression": "true"}]})

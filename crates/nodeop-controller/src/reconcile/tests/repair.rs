@@ -110,7 +110,7 @@ async fn failed_verification(message: &str, fields: &Value) -> World {
     world
 }
 
-/// Starts the next upgrade while its health check fails, and reports whether `a` gets the image.
+/// Starts the next upgrade while its health check fails, and returns `true` if `a` gets the image.
 async fn skips_health_check(world: &mut World) -> bool {
     let check =
         json!({"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster", "expression": "true"});

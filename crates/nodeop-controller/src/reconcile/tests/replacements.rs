@@ -18,7 +18,7 @@ fn is_written(world: &World, node: &str) -> bool {
     count(world, &format!("/jobs/rollout-{node}-")) > 0
 }
 
-/// The upgrade no longer excludes a node that has failed.
+/// Retries node `a`. The upgrade no longer excludes it, because it has failed.
 async fn retry_first_node(world: &mut World) {
     world.patch(NODE_OP, json!({"spec": {"excludeNodes": null}}));
     retry(world).await;

@@ -55,7 +55,8 @@ async fn soaking(seconds: u32) -> World {
     world
 }
 
-/// Returns a cluster in which the server has rebooted, and CoreDNS is no longer Ready on a worker.
+/// Returns a cluster in which the control-plane node has rebooted, and CoreDNS is no longer Ready
+/// on a worker.
 async fn broken_addon(before: &Value) -> World {
     let mut world = draining_upgrade(&["cp-1", "a"], &json!({}));
     deploy(&world, "Deployment", "dns", &["a"], before);
@@ -355,7 +356,7 @@ mod replicas {
     #[tokio::test(start_paused = true)]
     async fn missing_workload_only_warns() {
         let mut world = slow_replacement().await;
-        // Each takes a second, so one falls exactly on the timeout.
+        // Each reconcile takes a second, so one of them falls exactly on the timeout.
         world.reconcile_after(390).await;
         for _ in 0..10 {
             world.reconcile().await.unwrap();
