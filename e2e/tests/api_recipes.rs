@@ -1,12 +1,6 @@
 //! Runs the recipes for Renovate and Kyverno with these tools, against a local registry. Opt-in,
 //! because the tools are large.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;

@@ -1,11 +1,5 @@
 //! Tests the embedded cluster, on which all other tests rely.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -61,7 +55,7 @@ async fn killed_test_leaves_no_processes() {
         let directory = tempfile::tempdir().unwrap();
         let report = directory.path().join("report");
         let mut victim = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "victim_starts_processes_and_waits"])
+            .args(["--exact", "cluster::victim_starts_processes_and_waits"])
             .env(VICTIM, &report)
             .stdout(Stdio::null())
             .spawn()

@@ -1,8 +1,6 @@
 //! Runs the benchmark at its smallest size, so that it cannot break unnoticed. Its figures are not
 //! checked, because they depend on the machine. It starts eight clusters, so it runs only nightly.
 
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
-
 use std::process::Command;
 
 #[test]

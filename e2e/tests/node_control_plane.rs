@@ -1,12 +1,6 @@
 //! Upgrades three nodes that run the control plane and the chart: to an image whose controller
 //! manager does not start, back, and to a good image. Clients write to every API server throughout.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,12 +1,6 @@
 //! Tests the node-labeller on real nodes: labels are derived from each node's files, and are
 //! refreshed automatically after a reboot.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::collections::BTreeMap;
 
 use e2e::cluster::Cluster;

@@ -1,12 +1,6 @@
 //! Tests nodes that stay Ready although their CNI plugin is broken, so that Pods can neither start
 //! nor terminate there.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, Phase};
 use e2e::cluster::Cluster;
 use e2e::nodes::{Node, NodeSpec, RealNodes};

@@ -1,12 +1,6 @@
 //! Tests a NodeOp on three real nodes, with kubelet, containerd, and privileged Pods that see the
 //! files of the node. Also tests that these nodes leave nothing behind.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::path::Path;
 
 use api_types::nodeop::{ImageSource, NodeOp, NodeOpStatus, NodeReason, Phase};

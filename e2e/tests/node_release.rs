@@ -1,12 +1,6 @@
 //! Publishes a release with `cargo xtask release --push`, and installs it on a real node without
 //! the clone: first its chart from the registry, then its install.yaml.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -2,12 +2,6 @@
 //! Kairos has encrypted the disk with a key in swtpm. Only `cargo xtask test
 //! vm` runs it.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use api_types::nodeop::{NodeReason, NodeStatus};
 use e2e::images::{Image, ImageConfig, Store};
 use e2e::machine::{DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade, image};

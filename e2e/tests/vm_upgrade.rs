@@ -2,12 +2,6 @@
 //! back to its previous image, and upgrades it to an image that does not boot. Only `cargo xtask
 //! test vm --only vm_upgrade` runs it.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use api_types::nodeop::{NodeReason, NodeWarning};
 use api_types::nodeopupgrade::{NodeOpUpgradeStatus, UpgradePhase};
 use e2e::machine::{DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade, image};

@@ -1,12 +1,6 @@
 //! Upgrades a virtual machine to images that boot but do not join the cluster. The machine falls
 //! back to its previous image automatically. Only `cargo xtask test vm` runs it.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::time::Duration;
 
 use api_types::nodeop::{NodePhase, NodeStatus};

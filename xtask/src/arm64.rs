@@ -99,7 +99,7 @@ fn test_controllers(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> 
     symlink(server, scripts.path().join(SERVER))?;
     let status = workspace
         // This test gives every controller work, and checks the results.
-        .cargo(["test", "--workspace", "--test=observe_controllers"])
+        .cargo(["test", "--workspace", "--test=e2e", "observe_controllers::"])
         .env("KAIROS_E2E_BIN_DIR", scripts.path())
         .status()
         .context("failed to start cargo")?;

@@ -1,5 +1,8 @@
 //! Assigns test files to the six suites, by their names.
 
+use std::fs;
+
+use anyhow::Context as _;
 use assets::requirements::Requirement;
 use cargo_metadata::TargetKind;
 
@@ -22,6 +25,11 @@ pub(crate) enum Suite {
     /// hardware virtualization.
     Vm,
 }
+
+/// The package of the tests that start a cluster, and the name of its only test binary.
+pub(crate) const E2E: &str = "e2e";
+/// The root module of that binary. Each of its submodules counts as a test file.
+const E2E_ROOT: &str = include_str!("../../e2e/tests/main.rs");
 
 /// The prefixes of the test files in `e2e/tests`.
 const PREFIXES: [(&str, Suite); 9] = [
@@ -98,12 +106,12 @@ impl Suite {
         matches!(self, Self::Nodes | Self::Vm)
     }
 
-    /// Returns the suite of a test file, or none if no suite matches its name.
-    pub(crate) fn for_file(package: &str, test: &str) -> Option<Self> {
+    /// Returns the suite of a test file, or `None` if no suite matches its name.
+    fn for_file(package: &str, name: &str) -> Option<Self> {
         match package {
-            "e2e" => PREFIXES
+            E2E => PREFIXES
                 .into_iter()
-                .find(|(prefix, _)| test.starts_with(prefix))
+                .find(|(prefix, _)| name.starts_with(prefix))
                 .map(|(_, suite)| suite),
             "cluster-model" => Some(Self::Model),
             _ => Some(Self::Unit),
@@ -111,9 +119,19 @@ impl Suite {
     }
 }
 
-/// Returns `true` if a test file never runs by default.
-pub(crate) fn is_on_request(file: &str) -> bool {
-    ON_REQUEST.contains(&file) || Suite::for_file("e2e", file) == Some(Suite::Vm)
+/// Tests that run together, and have one row in the report: an integration test of a crate, a
+/// module of `e2e/tests`, or [all unit tests](UNIT).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TestFile<'a> {
+    pub(crate) suite: Suite,
+    pub(crate) name: &'a str,
+}
+
+impl TestFile<'_> {
+    /// Returns `true` if the file never runs by default.
+    pub(crate) fn is_on_request(self) -> bool {
+        ON_REQUEST.contains(&self.name) || self.suite == Suite::Vm
+    }
 }
 
 /// Returns the test files of these suites, those of the cheapest suite first. If `only` names any
@@ -122,37 +140,78 @@ pub(crate) fn files<'a>(
     workspace: &'a Workspace,
     suites: &[Suite],
     only: &[String],
-) -> Vec<&'a str> {
-    let mut files: Vec<(Suite, &str)> = tests(workspace)
-        .filter_map(|(package, test)| Some((Suite::for_file(package, test)?, test)))
+) -> Vec<TestFile<'a>> {
+    let mut files: Vec<TestFile> = tests(workspace)
+        .filter_map(|(package, name)| Some((Suite::for_file(package, name)?, name)))
         .chain([(Suite::Unit, UNIT)])
-        .filter(|(suite, _)| suites.contains(suite))
-        .filter(|(_, file)| match only {
-            [] => !ON_REQUEST.contains(file),
-            _ => only.iter().any(|named| named == file),
+        .map(|(suite, name)| TestFile { suite, name })
+        .filter(|file| suites.contains(&file.suite))
+        .filter(|file| match only {
+            [] => !ON_REQUEST.contains(&file.name),
+            _ => only.iter().any(|named| named == file.name),
         })
         .collect();
     files.sort_unstable();
-    files.into_iter().map(|(_, file)| file).collect()
+    files
 }
 
-/// Returns test files of e2e whose name matches no suite, because no run would include them.
-pub(crate) fn misnamed(workspace: &Workspace) -> Vec<String> {
-    let prefixes = PREFIXES.map(|(prefix, _)| prefix).join(", ");
-    tests(workspace)
-        .filter(|(package, test)| Suite::for_file(package, test).is_none())
-        .map(|(package, test)| {
-            format!(
-                "{package}/tests/{test}.rs: belongs to no suite, so nothing runs it; start its \
-                 name with one of {prefixes}"
-            )
-        })
-        .collect()
+/// Returns a finding for each test file in `e2e/tests` that no run would include.
+pub(crate) fn unreachable_files(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
+    let failed = "failed to list e2e/tests";
+    let mut findings = Vec::new();
+    for entry in fs::read_dir(workspace.root.join("e2e/tests")).context(failed)? {
+        let path = entry.context(failed)?.path();
+        let is_module = path.extension().is_some_and(|extension| extension == "rs")
+            || path.join("mod.rs").exists()
+            || path.join("main.rs").exists();
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        if is_module && name != "main" {
+            findings.extend(check_reachable(&name));
+        }
+    }
+    Ok(findings)
 }
 
-/// Returns package and name of each integration test.
+fn check_reachable(name: &str) -> Option<String> {
+    let remedy = if !e2e_modules().any(|module| module == name) {
+        format!("add `mod {name};` to e2e/tests/main.rs")
+    } else if Suite::for_file(E2E, name).is_none() {
+        let prefixes = PREFIXES.map(|(prefix, _)| prefix).join(", ");
+        format!("start its name with one of {prefixes}")
+    } else {
+        return None;
+    };
+    Some(format!(
+        "e2e/tests/{name}: no suite runs this file; {remedy}"
+    ))
+}
+
+/// Returns the package and the name of each test file, except for the unit tests.
 fn tests(workspace: &Workspace) -> impl Iterator<Item = (&str, &str)> {
-    workspace.packages.iter().flat_map(|package| {
-        targets(package, TargetKind::Test).map(|test| (package.name.as_str(), test))
-    })
+    workspace
+        .packages
+        .iter()
+        .filter(|package| package.name.as_str() != E2E)
+        .flat_map(|package| {
+            targets(package, TargetKind::Test).map(|test| (package.name.as_str(), test))
+        })
+        .chain(e2e_modules().map(|module| (E2E, module)))
+}
+
+fn e2e_modules<'a>() -> impl Iterator<Item = &'a str> {
+    E2E_ROOT
+        .lines()
+        .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undeclared_file_is_unreachable() {
+        assert_eq!(check_reachable("node_reboot"), None);
+        let finding = check_reachable("node_forgotten").unwrap();
+        assert!(finding.contains("add `mod node_forgotten;`"), "{finding}");
+    }
 }

@@ -2,12 +2,29 @@
 
 use std::{env, fs, os::unix::fs::PermissionsExt as _, process::Command};
 
-/// Stands in for cargo: each test file has one test, which passes.
+/// Stands in for cargo, and for each test binary that it is asked to build. Such a binary has one
+/// test, which passes.
 const CARGO: &str = r#"#!/bin/sh
-[ "$1" != metadata ] || PATH=$REAL_PATH exec "$REAL_CARGO" "$@"
-echo "running 1 test"
-echo "test result: ok. 1 passed; 0 failed; 0 ignored"
+announce() {
+    printf '{"reason":"compiler-artifact","manifest_path":"%s","executable":"%s",' "$0" "$0"
+    printf '"profile":{"test":true},"target":{"kind":["%s"],"name":"%s"}}\n' "$1" "$2"
+}
+case $1 in
+metadata) PATH=$REAL_PATH exec "$REAL_CARGO" "$@" ;;
+test)
+    for argument; do
+        case $argument in
+        --lib) announce lib any ;;
+        --test=*) announce test "${argument#--test=}" ;;
+        esac
+    done ;;
+*)
+    echo "running 1 test"
+    echo "test result: ok. 1 passed; 0 failed; 0 ignored" ;;
+esac
 "#;
+/// Stands in for `timeout --foreground DURATION`.
+const TIMEOUT: &str = "#!/bin/sh\nshift 2\nexec \"$@\"\n";
 
 /// Without apt or conda, the other tests still run, and the summary says what was skipped.
 #[test]
@@ -23,9 +40,12 @@ fn missing_package_managers_skip_suites() {
         {
             fs::write(bin.path().join(name), "").unwrap();
         }
+        for (name, script) in [("cargo", CARGO), ("timeout", TIMEOUT)] {
+            let path = bin.path().join(name);
+            fs::write(&path, script).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        }
         let cargo = bin.path().join("cargo");
-        fs::write(&cargo, CARGO).unwrap();
-        fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
         let run = |arguments: &str| {
             let output = Command::new(env!("CARGO_BIN_EXE_xtask"))
                 .args(arguments.split(' '))

@@ -7,6 +7,15 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Lets the calling thread yield the CPU to all others. Linux keeps a nice value for each thread,
+/// which the threads and processes that it starts inherit. The priority cannot be raised again.
+pub fn lower_priority() {
+    // About a tenth of the normal CPU share, so that the work still ends on a busy machine.
+    const NICE: i32 = 10;
+    // Without it, the work is merely less well ordered.
+    rustix::process::nice(NICE).ok();
+}
+
 /// Returns the path of a binary of this machine, or none if it is not installed.
 pub(super) fn installed_binary(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();

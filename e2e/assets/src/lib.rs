@@ -54,7 +54,7 @@ pub use cache::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, cache_directory};
 pub use conda::conda_binary;
 pub use debian::{debian_binary, faketime, file as debian_file};
 pub use distribution::{Distribution, K0S, K3S, Release};
-pub use host::is_root;
+pub use host::{is_root, lower_priority};
 pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
 pub use progress::{Progress, Visibility, print, progress, set_progress, with_progress};
 pub use renovate::renovate;
@@ -146,7 +146,7 @@ pub fn concurrently<T>(
         let done = work()?;
         match other.join() {
             Ok(result) => result.map(|()| done),
-            Err(_) => bail!("failed to get the binaries of the cluster: a thread panicked"),
+            Err(_) => bail!("a thread of the preparation or the tests has panicked"),
         }
     })
 }

@@ -11,7 +11,7 @@ use kube::client::Body;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use crate::server::cluster;
+use super::server::cluster;
 
 struct Shop {
     client: Client,

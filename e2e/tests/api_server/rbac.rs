@@ -15,7 +15,7 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use serde_json::json;
 
-use crate::server::cluster;
+use super::server::cluster;
 
 /// Resources that no controller may use.
 const NEVER: [&str; 14] = [

@@ -9,8 +9,8 @@ use kube::{Api, Client};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compare::{kept, merge};
-use crate::server::{Mode, cluster, create, resource};
+use super::compare::{kept, merge};
+use super::server::{Mode, cluster, create, resource};
 
 /// Kind and cases of each table.
 const TABLES: [(&str, &str); 3] = [

@@ -7,7 +7,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
 
-use crate::server::{cluster, install, minor_version};
+use super::server::{cluster, install, minor_version};
 
 fn without_rules(schema: &mut Value) {
     match schema {

@@ -4,8 +4,8 @@ use api_types::osartifact::ArtifactPhase;
 use e2e::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
-use crate::images::KAIROS;
+use super::fixture::Fixture;
+use super::images::KAIROS;
 
 const PASSWORD: &str = "correct horse/battery";
 

@@ -14,7 +14,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::images::TOOLS;
+use super::images::TOOLS;
 
 /// The storage driver that buildah can use in the volumes of a [`Fixture`]. An emptyDir always
 /// allows overlay.

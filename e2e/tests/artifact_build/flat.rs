@@ -6,7 +6,7 @@ use futures::future::FutureExt as _;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::fixture::{Fixture, run_all};
+use super::fixture::{Fixture, run_all};
 
 const MANIFESTS: [&str; 4] = [
     include_str!("../data/compat/osartifact-advanced.yaml"),

@@ -5,8 +5,8 @@ use e2e::objects;
 use e2e::wait::eventually;
 use serde_json::json;
 
-use crate::fixture::Fixture;
-use crate::images::{KAIROS, in_registry};
+use super::fixture::Fixture;
+use super::images::{KAIROS, in_registry};
 
 /// The netboot files are extracted from an ISO, which must not be among the output files.
 pub(crate) async fn netboot_keeps_owners_and_setuid_bits(fixture: &Fixture) {

@@ -6,8 +6,8 @@ use e2e::wait::eventually;
 use kube::api::EvictParams;
 use serde_json::json;
 
-use crate::fixture::Fixture;
-use crate::images::KAIROS;
+use super::fixture::Fixture;
+use super::images::KAIROS;
 
 const NAME: &str = "interrupted";
 

@@ -14,8 +14,8 @@ use kube::ResourceExt as _;
 use kube::api::LogParams;
 use serde_json::json;
 
-use crate::fixture::{Fixture, run_all};
-use crate::servers::{TOKEN, is_pushed};
+use super::fixture::{Fixture, run_all};
+use super::servers::{TOKEN, is_pushed};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/nested");
 /// The manifest that needs a node with another architecture.

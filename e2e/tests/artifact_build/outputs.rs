@@ -9,9 +9,9 @@ use e2e::wait::eventually;
 use kube::api::LogParams;
 use serde_json::{Value, json};
 
-use crate::fixture::{Driver, Fixture};
-use crate::images::{self, KAIROS, REGISTRY, in_registry};
-use crate::servers::{PUSHED, is_pushed};
+use super::fixture::{Driver, Fixture};
+use super::images::{self, KAIROS, REGISTRY, in_registry};
+use super::servers::{PUSHED, is_pushed};
 
 pub(crate) const TOKEN: &str = "correct-horse-battery";
 

@@ -16,8 +16,8 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::fixture::{Fixture, sha256};
-use crate::images::{KAIROS, in_registry};
+use super::fixture::{Fixture, sha256};
+use super::images::{KAIROS, in_registry};
 
 /// Returns the plugin with these arguments. `download` needs kubectl in `PATH`.
 fn plugin(cluster: &Cluster, arguments: &str) -> Command {

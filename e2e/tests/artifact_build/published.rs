@@ -6,9 +6,9 @@ use e2e::nodes::RealNodes;
 use futures::future::FutureExt as _;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, run_all};
-use crate::images::{KAIROS, KAIROS_INIT, in_registry};
-use crate::outputs::is_reused;
+use super::fixture::{Fixture, run_all};
+use super::images::{KAIROS, KAIROS_INIT, in_registry};
+use super::outputs::is_reused;
 
 /// wyvernzora/k2: a stage for the builder's platform, images without a registry, and arguments
 /// without a default.

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
-use crate::outputs::is_reused;
-use crate::servers::PUSHED;
+use super::fixture::Fixture;
+use super::outputs::is_reused;
+use super::servers::PUSHED;
 
 const BASE: &str = include_str!("../../../deploy/examples/base-image.yaml");
 const THIN: &str = include_str!("../../../deploy/examples/build-and-push.yaml");

@@ -10,8 +10,8 @@ use e2e::supervisor::Process;
 use e2e::wait::eventually;
 use serde_json::json;
 
-use crate::fixture::{Fixture, sha256};
-use crate::serving::WEB;
+use super::fixture::{Fixture, sha256};
+use super::serving::WEB;
 
 /// Address of the registry that receives images. `registry.example` adds TLS and the login.
 pub(crate) const PUSHED: &str = "10.99.0.1:5001";

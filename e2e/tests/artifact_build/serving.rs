@@ -14,7 +14,7 @@ use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use crate::fixture::{Fixture, sha256};
+use super::fixture::{Fixture, sha256};
 
 const NAME: &str = "kairos-operator-nginx";
 /// The Service for machines outside of the cluster.

@@ -9,10 +9,10 @@ use e2e::operator::{self, Controller};
 use tokio::runtime::Runtime;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::fixture::{Driver, Fixture};
-use crate::images::{self, KAIROS_INIT, REGISTRY, TOOLS, in_registry};
-use crate::serving::WEB;
-use crate::{servers, upgrade};
+use super::fixture::{Driver, Fixture};
+use super::images::{self, KAIROS_INIT, REGISTRY, TOOLS, in_registry};
+use super::serving::WEB;
+use super::{servers, upgrade};
 
 const NODE: &str = "builder";
 /// How many tests with few builds the shared node runs at once.

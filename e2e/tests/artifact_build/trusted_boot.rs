@@ -12,10 +12,10 @@ use e2e::nodes::RealNodes;
 use e2e::operator;
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
-use crate::images::in_registry;
-use crate::outputs::{TOKEN, pushed_image};
-use crate::servers::PUSHED;
+use super::fixture::Fixture;
+use super::images::in_registry;
+use super::outputs::{TOKEN, pushed_image};
+use super::servers::PUSHED;
 
 const BASE: &str = "edge/trusted:v2";
 /// The release file in the UKI `v2`.

@@ -10,10 +10,10 @@ use e2e::operator::{self, Controller};
 use e2e::plugin::kairos;
 use serde_json::json;
 
-use crate::fixture::Fixture;
-use crate::images::in_registry;
-use crate::outputs::pushed_image;
-use crate::servers::PUSHED;
+use super::fixture::Fixture;
+use super::images::in_registry;
+use super::outputs::pushed_image;
+use super::servers::PUSHED;
 
 const NAME: &str = "site";
 /// Timeout for a build and an upgrade.

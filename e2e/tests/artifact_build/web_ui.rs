@@ -8,7 +8,7 @@ use futures::future::FutureExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, run_all, sha256};
+use super::fixture::{Fixture, run_all, sha256};
 
 /// Address of the server, for exporters too.
 const ADDRESS: &str = "10.99.0.1:8099";

@@ -1,8 +1,6 @@
 //! The cluster that all tests here share, and helpers to use it. Names in the chart are fixed, so
 //! only one test runs at a time.
 
-#![allow(dead_code, reason = "chart_cluster and chart_documents use it")]
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,7 +20,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
-use crate::sweep::{INTERVAL, everything, sweep};
+use super::sweep::{INTERVAL, everything, sweep};
 
 static CLUSTER: OnceCell<Cluster> = OnceCell::const_new();
 /// The objects that exist before the first test.

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Api;
 use kube::api::ListParams;
 
-use crate::fixture::Fixture;
+use super::fixture::Fixture;
 
 /// Taints that distributions give their control-plane nodes, with the strictest effects in use.
 const TAINTS: [&str; 4] = [

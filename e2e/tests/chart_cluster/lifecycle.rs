@@ -6,7 +6,7 @@ use e2e::wait::eventually;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::fixture::{CRDS, Fixture, older_chart};
+use super::fixture::{CRDS, Fixture, older_chart};
 
 /// After the chart is uninstalled, only the CRDs remain.
 #[tokio::test]

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use crate::fixture::Fixture;
+use super::fixture::Fixture;
 
 /// Starts two controllers, a drain and a build. The tests kill the controllers, because removing
 /// the operator would delete their Pods.

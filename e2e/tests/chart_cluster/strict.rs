@@ -4,7 +4,7 @@ use std::fs;
 
 use e2e::chart;
 
-use crate::fixture::Fixture;
+use super::fixture::Fixture;
 
 #[tokio::test]
 async fn api_server_accepts_all_options() {

@@ -8,7 +8,7 @@ use e2e::wait::eventually;
 use e2e::{objects, operator};
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use super::fixture::Fixture;
 
 /// Installs the chart for these namespaces. Returns the argument that the controller needs.
 async fn install(fixture: &Fixture, namespaces: [&TempNamespace; 2]) -> String {

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::fixture::Fixture;
-use crate::shell::Shell;
-use crate::{commands_with, fill_placeholders, objects};
+use super::shell::Shell;
+use super::{commands_with, fill_placeholders, objects};
+use crate::chart_cluster::fixture::Fixture;
 
 /// Panics unless a field has this value, and keeps it although the manifest in Git lacks it.
 ///

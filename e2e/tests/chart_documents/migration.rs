@@ -16,10 +16,10 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
-use crate::gitops::assert_flux_keeps;
-use crate::pages::{Piece, pieces};
-use crate::shell::Shell;
+use super::gitops::assert_flux_keeps;
+use super::pages::{Piece, pieces};
+use super::shell::Shell;
+use crate::chart_cluster::fixture::Fixture;
 
 const FROM_GO_OPERATOR: &str = "docs/migrate.md";
 const FROM_SYSTEM_UPGRADE_CONTROLLER: &str = "docs/system-upgrade-controller.md";

@@ -9,7 +9,7 @@ use e2e::assets::{self, Tool};
 use e2e::chart;
 use e2e::operator;
 
-use crate::fixture::{self, Fixture};
+use crate::chart_cluster::fixture::{self, Fixture};
 
 /// Wraps kubectl, because simulated nodes cannot print the log of a container, reboot for an
 /// upgrade or a rollback, finish a build or copy a file, and because there is no registry. A log

@@ -8,7 +8,7 @@ use e2e::assets::{self, Tool};
 use e2e::{chart, operator};
 use serde_json::Value;
 
-use crate::{documents, render};
+use super::{documents, render};
 
 const PAGE: &str = include_str!("../../../docs/registries.md");
 const REGISTRY: &str = "registry.example.com/kairos";

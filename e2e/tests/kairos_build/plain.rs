@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::PostParams;
 use serde_json::json;
 
-use crate::images;
+use super::images;
 
 /// Timeout for all commands together.
 const TIMEOUT: Duration = Duration::from_hours(1);

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::{SHA256, World, build, cluster, message, phase, report, volume};
+use super::{SHA256, World, build, cluster, message, phase, report, volume};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn build_reports_files_and_restarts_on_edit() {

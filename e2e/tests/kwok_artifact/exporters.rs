@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::{World, build, cluster, message, phase, report, volume};
+use super::{World, build, cluster, message, phase, report, volume};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ready_awaits_exporters_and_kept_pvc_survives() {

@@ -12,7 +12,7 @@ use e2e::world::World;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client};
 
-use crate::STAGES;
+use super::STAGES;
 
 const CONTROLLER: &str = "nodeop-controller";
 const NODES: usize = 6;

@@ -7,7 +7,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 /// The upgrade covers both the active and the recovery system, and runs the `afterLastNode` Job
 /// only once, after both.

@@ -18,7 +18,7 @@ use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 const PAGE: &str = include_str!("../../../docs/troubleshooting.md");
 const BAD: &str = "registry.example.com/kairos:v2";

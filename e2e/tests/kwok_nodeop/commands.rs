@@ -12,7 +12,7 @@ use e2e::world::condition;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::{World, cluster, start_cluster};
+use super::{World, cluster, start_cluster};
 
 #[tokio::test]
 async fn each_matching_node_gets_one_job() {

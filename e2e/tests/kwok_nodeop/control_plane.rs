@@ -4,7 +4,7 @@
 use api_types::nodeop::{NodeReason, Phase};
 use e2e::world::is_cordoned;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 const CONTROL_PLANE: (&str, &str) = ("node-role.kubernetes.io/control-plane", "");
 

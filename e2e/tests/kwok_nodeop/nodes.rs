@@ -12,7 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 #[tokio::test]
 async fn cordon_surrounds_command_in_two_patches() {

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 /// The label by which Flux marks its objects.
 const FLUX: &str = "kustomize.toolkit.fluxcd.io/name";

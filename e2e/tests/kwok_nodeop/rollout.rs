@@ -19,7 +19,7 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use crate::STAGES;
+use super::STAGES;
 
 const PAGE: &str = include_str!("../../../docs/rollouts.md");
 /// Makes the command fail on four workers.

@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use kube::api::DeleteParams;
 use serde_json::json;
 
-use crate::{World, cluster};
+use super::{World, cluster};
 
 type Upgrades = e2e::world::World<NodeOpUpgrade>;
 

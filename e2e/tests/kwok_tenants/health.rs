@@ -9,7 +9,7 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log, peak_memory};
+use super::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log, peak_memory};
 
 const PASSWORD: &str = "hunter2";
 const ALLOW_PODS: &str = "

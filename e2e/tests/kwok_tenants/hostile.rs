@@ -6,7 +6,7 @@ use e2e::tasks::Tasks;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log};
+use super::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log};
 
 /// Text in the tenant's objects that must not reach a log.
 const PRIVATE: &str = "private-command-of-the-tenant";

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use crate::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log, peak_memory};
+use super::fixture::{Fixture, NODEOP_CONTROLLER, TENANT, log, peak_memory};
 
 const MAX_MEMORY_MIB: u64 = 100;
 

@@ -5,7 +5,7 @@ use e2e::nodes::End;
 use e2e::wait;
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES};
+use super::fixture::{Fixture, NODES};
 
 /// Seconds that the host takes to shut down: longer than a Pod usually takes to terminate.
 const GOES_DOWN_SECONDS: u32 = 12;

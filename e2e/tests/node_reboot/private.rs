@@ -5,7 +5,7 @@ use e2e::nodes::NodeSpec;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES};
+use super::fixture::{Fixture, NODES};
 
 const PRIVATE_IMAGE: &str = include_str!("../data/compat/nodeop-private-image.yaml");
 const EVERY_FIELD: &str = include_str!("../data/compat/nodeop-full.yaml");

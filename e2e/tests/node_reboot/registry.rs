@@ -4,7 +4,7 @@ use api_types::nodeop::{NodeStep, Phase, RebootStatus};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES};
+use super::fixture::{Fixture, NODES};
 
 const HOST: &str = "registry.shop.example.com";
 

@@ -7,7 +7,7 @@ use api_types::nodeop::{NodeStep, Phase, RebootStatus};
 use e2e::nodes::End;
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES};
+use super::fixture::{Fixture, NODES};
 
 /// Time for which the test checks that the node does not reboot.
 const SILENCE: Duration = Duration::from_secs(6);

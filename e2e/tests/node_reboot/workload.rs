@@ -14,7 +14,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use crate::fixture::Fixture;
+use super::fixture::Fixture;
 
 pub(crate) struct Workload {
     fewest: Arc<AtomicUsize>,

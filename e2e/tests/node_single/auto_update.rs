@@ -18,7 +18,7 @@ use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use crate::{NODE, REGISTRY, ends};
+use super::{NODE, REGISTRY, ends};
 
 /// The name of the upgrade, which is the chart's default.
 pub(crate) const NAME: &str = "kairos";

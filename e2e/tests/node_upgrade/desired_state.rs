@@ -6,7 +6,7 @@ use e2e::plugin::kairos;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES, TIMEOUT, release};
+use super::fixture::{Fixture, NODES, TIMEOUT, release};
 
 const FIRST: &str = "registry.example.com/kairos:first";
 const REBUILT: &str = "registry.example.com/kairos:rebuilt";

@@ -9,8 +9,8 @@ use e2e::images::Upgrade;
 use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
 
-use crate::fixture::{Fixture, NODES};
-use crate::workloads::create_local_volumes;
+use super::fixture::{Fixture, NODES};
+use super::workloads::create_local_volumes;
 
 const WORKLOADS: &str = include_str!("requests.yaml");
 const IMAGE: &str = "registry.example.com/kairos:good";

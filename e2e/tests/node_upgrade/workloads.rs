@@ -15,7 +15,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::fixture::{Fixture, NODES};
+use super::fixture::{Fixture, NODES};
 
 const WORKLOADS: &str = include_str!("workloads.yaml");
 const GOOD_IMAGE: &str = "registry.example.com/kairos:good";

@@ -1,10 +1,10 @@
-//! What the main panels show after [`World::work`](crate::world::World::work), in a cluster without
+//! What the main panels show after [`World::work`](super::world::World::work), in a cluster without
 //! the label `cluster`.
 
 use e2e::wait;
 
-use crate::dashboards::Panel;
-use crate::prometheus::Prometheus;
+use super::dashboards::Panel;
+use super::prometheus::Prometheus;
 
 /// Dashboard, panel, the columns to compare, and the rows. A number has the column `Value`.
 #[rustfmt::skip]

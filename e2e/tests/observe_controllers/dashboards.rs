@@ -7,7 +7,7 @@ use e2e::assets::{self, Tool};
 use e2e::chart;
 use serde_json::Value;
 
-use crate::prometheus::{FOREIGN, Prometheus, Row, Rows, VALUE};
+use super::prometheus::{FOREIGN, Prometheus, Row, Rows, VALUE};
 
 const DASHBOARDS: [&str; 5] = ["overview", "nodeop", "upgrade", "artifact", "labeller"];
 

@@ -6,10 +6,10 @@ use std::time::SystemTime;
 use e2e::supervisor::Supervisor;
 use serde_json::json;
 
-use crate::dashboards::Panel;
-use crate::listed::check_series;
-use crate::prometheus::Prometheus;
-use crate::rules::promtool;
+use super::dashboards::Panel;
+use super::listed::check_series;
+use super::prometheus::Prometheus;
+use super::rules::promtool;
 
 const CLUSTERS: usize = 200;
 const PAGE: &str = include_str!("../../../docs/many-clusters.md");

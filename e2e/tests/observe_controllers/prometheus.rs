@@ -9,9 +9,9 @@ use e2e::supervisor::{Process, ProcessHandle};
 use e2e::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::http::http;
-use crate::rules::rule_files;
-use crate::world::World;
+use super::http::http;
+use super::rules::rule_files;
+use super::world::World;
 
 /// The label `cluster` of a target that is not ours.
 pub(crate) const FOREIGN: &str = "foreign";

@@ -13,8 +13,8 @@ use e2e::supervisor::{Process, Supervisor};
 use e2e::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::http::http;
-use crate::rules::succeed;
+use super::http::http;
+use super::rules::succeed;
 
 const SILENCE: &str = include_str!("../../../deploy/examples/silence-alerts.yaml");
 const WEBHOOK: &str = include_str!("../../../deploy/examples/webhook.yaml");

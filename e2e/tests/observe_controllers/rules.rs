@@ -8,7 +8,7 @@ use e2e::assets::debian_binary;
 use e2e::chart;
 use serde_json::Value;
 
-use crate::listed::check_series;
+use super::listed::check_series;
 
 /// Names of the rule files and of their tests.
 const NAMES: [&str; 5] = ["controllers", "nodeop", "upgrade", "artifact", "labeller"];

@@ -19,7 +19,7 @@ use kube::Api;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use crate::http::http;
+use super::http::http;
 
 const NODES: usize = 4;
 /// The node that never comes back from its reboot.

@@ -1,9 +1,19 @@
 //! `cargo xtask test`: runs the tests, and prints the output of those that fail, a table, and the
 //! line `N passed, N failed`.
+//!
+//! A run has two stages. In each, work that nobody waits for yet has a low priority, and uses the
+//! CPU time that the other work leaves:
+//!
+//! | stage | first | at a low priority |
+//! | --- | --- | --- |
+//! | 1 | compile, and run the suite `unit` | download and build the binaries of clusters |
+//! | 2 | the suites that start clusters, whose tests have deadlines | optimize and run the model |
 
+mod binaries;
 mod rbac;
 mod report;
 mod runner;
+mod schedule;
 
 use std::{path::PathBuf, process::ExitCode, time::Instant};
 
@@ -14,10 +24,11 @@ use clap::ValueEnum as _;
 use crate::{
     agent, inputs,
     root::{Preparation, Root},
-    suites::{self, Suite},
+    suites::{self, Suite, TestFile},
     workspace::Workspace,
 };
 
+use binaries::Binary;
 use rbac::Requests;
 use report::{Counts, Report, Row};
 use runner::Plan;
@@ -107,7 +118,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     if let Some(file) = arguments
         .only
         .iter()
-        .find(|file| !known.contains(&file.as_str()))
+        .find(|name| known.iter().all(|file| file.name != name.as_str()))
     {
         bail!("these suites have no test file {file}");
     }
@@ -125,25 +136,6 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     report.not_run = skipped;
 
-    // The other suites need nothing else, and do not fail if another one does not compile.
-    if selected.iter().any(|suite| suite.needs_cluster()) {
-        let get = || {
-            if all || arguments.strict {
-                report_and_continue(get_assets(root.as_ref()));
-            }
-            Ok(())
-        };
-        let compiles = assets::concurrently(get, || {
-            let build = build(workspace, &selected)?;
-            let compiles = build.is_good();
-            report.checks.push(build);
-            Ok(compiles)
-        })?;
-        if !compiles {
-            return Ok(report.print());
-        }
-    }
-
     let requests = Requests::create()?;
     let mut plan = plan(workspace, arguments, &selected, root.as_ref())?;
     plan.environment.push(requests.variable());
@@ -153,8 +145,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     } else {
         report.not_run.extend(skipped);
     }
-    report.tests = runner::run_files(workspace, &plan)?;
-    let all_passed = all && root.is_some() && report.tests.iter().all(Row::is_good);
+    let gets_assets = all || arguments.strict;
+    run_stages(workspace, &plan, gets_assets, &mut report)?;
+    let all_passed = all && root.is_some() && report.is_good();
     report.checks.extend(requests.row(workspace, all_passed)?);
     report.not_run.extend(plan.skipped.iter().map(|opt_in| {
         let suites::OptIn { binary, file, .. } = opt_in;
@@ -195,13 +188,13 @@ fn keep_possible(selected: &mut Vec<Suite>) -> (Option<Root>, Vec<String>) {
 }
 
 /// Removes the test files that start a binary which is missing. Returns what was removed and why.
-fn keep_files_with_tools(files: &mut Vec<&str>) -> Vec<String> {
+fn keep_files_with_tools(files: &mut Vec<TestFile>) -> Vec<String> {
     let mut skipped = Vec::new();
     for (file, requirement) in suites::UNIT_REQUIREMENTS {
-        if files.contains(&file)
+        if files.iter().any(|selected| selected.name == file)
             && let Err(reason) = requirements::check(&[requirement])
         {
-            files.retain(|other| *other != file);
+            files.retain(|other| other.name != file);
             skipped.push(format!("the test file {file}: {reason:#}"));
         }
     }
@@ -223,14 +216,14 @@ fn plan<'a>(
     let tools = arguments.kairos_tools.as_deref().map(KairosTools::parse);
     let (supplied, skipped): (Vec<_>, Vec<_>) = suites::OPT_IN
         .iter()
-        .filter(|opt_in| files.contains(&opt_in.file))
+        .filter(|opt_in| files.iter().any(|file| file.name == opt_in.file))
         .partition(|opt_in| {
             tools
                 .as_ref()
                 .is_some_and(|tools| tools.provides(opt_in.binary))
         });
     if supplied.is_empty() {
-        files.retain(|file| *file != suites::KAIROS_NODE);
+        files.retain(|file| file.name != suites::KAIROS_NODE);
     }
     Ok(Plan {
         files,
@@ -238,6 +231,89 @@ fn plan<'a>(
         environment,
         root,
     })
+}
+
+/// Runs the two stages that the module's documentation describes. Without `gets_assets`, each test
+/// fetches only what it uses.
+fn run_stages(
+    workspace: &Workspace,
+    plan: &Plan,
+    gets_assets: bool,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let with_cluster = plan.select(Suite::needs_cluster);
+    let get = || {
+        if gets_assets && !with_cluster.is_empty() {
+            assets::lower_priority();
+            report_and_continue(get_assets(plan.root));
+        }
+        Ok(())
+    };
+    let compiled = assets::concurrently(get, || {
+        let compiled = build(workspace, plan, report)?;
+        if let Some(binaries) = &compiled {
+            let unit = plan.select(|suite| suite == Suite::Unit);
+            report.tests = runner::run_files(workspace, plan, &unit, binaries)?;
+        }
+        Ok(compiled)
+    })?;
+    let Some(binaries) = compiled else {
+        return Ok(());
+    };
+
+    let model = || {
+        if !with_cluster.is_empty() {
+            assets::lower_priority();
+        }
+        run_model(workspace, plan, report)
+    };
+    let rows = assets::concurrently(model, || {
+        runner::run_files(workspace, plan, &with_cluster, &binaries)
+    })?;
+    report.tests.extend(rows);
+    Ok(())
+}
+
+/// Builds all files except for the model, and adds a row to the report. Returns `None` if they do
+/// not compile.
+fn build(
+    workspace: &Workspace,
+    plan: &Plan,
+    report: &mut Report,
+) -> anyhow::Result<Option<Vec<Binary>>> {
+    let files = plan.select(|suite| suite != Suite::Model);
+    if files.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
+    let start = Instant::now();
+    let compiled = binaries::build(workspace, &files)?;
+    if compiled.is_some() && files.iter().any(|file| file.suite.needs_real_nodes()) {
+        report_and_continue(agent::build(workspace));
+    }
+    let counts = Counts::single(compiled.is_some());
+    report
+        .checks
+        .push(Row::ran("build", counts, start.elapsed()));
+    Ok(compiled)
+}
+
+/// Builds and runs the selected files of the model, and adds their rows to the report.
+fn run_model(workspace: &Workspace, plan: &Plan, report: &mut Report) -> anyhow::Result<()> {
+    let files = plan.select(|suite| suite == Suite::Model);
+    if files.is_empty() {
+        return Ok(());
+    }
+    let start = Instant::now();
+    let compiled = binaries::build_model(workspace, &files)?;
+    let counts = Counts::single(compiled.is_some());
+    report
+        .checks
+        .push(Row::ran("build of the model", counts, start.elapsed()));
+    if let Some(binaries) = compiled {
+        let rows = runner::run_files(workspace, plan, &files, &binaries)?;
+        report.tests.extend(rows);
+    }
+    Ok(())
 }
 
 /// Fetches everything that the default suites use, so that no test waits for it.
@@ -252,16 +328,6 @@ fn get_assets(root: Option<&Root>) -> anyhow::Result<()> {
             assets::get_node_binaries()
         },
     )
-}
-
-/// Builds everything before the tests start, because they have deadlines.
-fn build(workspace: &Workspace, selected: &[Suite]) -> anyhow::Result<Row> {
-    let start = Instant::now();
-    let compiles = runner::build(workspace)?;
-    if compiles && selected.iter().any(|suite| suite.needs_real_nodes()) {
-        report_and_continue(agent::build(workspace));
-    }
-    Ok(Row::ran("build", Counts::single(compiles), start.elapsed()))
 }
 
 /// Prints an error that affects only some tests.

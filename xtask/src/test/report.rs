@@ -83,7 +83,7 @@ impl Report {
         }
     }
 
-    fn is_good(&self) -> bool {
+    pub(super) fn is_good(&self) -> bool {
         self.checks.iter().chain(&self.tests).all(Row::is_good)
             && self.required_but_not_run.is_empty()
     }

@@ -1,40 +1,29 @@
-//! Runs `cargo test` for each test file, and reads the summary lines.
+//! Runs the test binaries of each test file, and reads their summary lines.
 
-use std::{
-    collections::VecDeque,
-    iter,
-    sync::{Mutex, PoisonError},
-    thread,
-    time::Instant,
-};
+use std::{ffi::OsString, process::Command, thread, time::Instant};
 
-use anyhow::bail;
+use anyhow::{Context as _, ensure};
 use assets::Progress;
 
-use super::report::{Counts, Row};
+use super::{
+    binaries::Binary,
+    report::{Counts, Row},
+    schedule,
+};
 use crate::{
     output,
     root::Root,
-    suites::{self, OptIn, Suite},
-    workspace::{Workspace, compile},
+    suites::{OptIn, Suite, TestFile},
+    workspace::Workspace,
 };
 
-/// The CPU cores for one file with real nodes and two other files, which mostly wait for Pods and
-/// leases. Each real node has a cgroup of its own, so more nodes would starve all other processes.
-const CORES_PER_GROUP: usize = 2;
-/// Limits the memory and the inotify instances that a run needs on a large machine.
-const MAX_GROUPS: usize = 2;
 /// Kills a test file that hangs. Its output then names the test, which has been running for over 60
 /// seconds. The longest file takes 20 minutes on a busy machine.
 const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "40m"];
-/// The files for which an optimized build saves more time than it takes, and its arguments.
-const OPTIMIZED_FILES: [&str; 2] = ["clusters", "guarantees"];
-const OPTIMIZE: [&str; 2] = ["--config", ".cargo/model.toml"];
 
 /// What to run, and how.
 pub(super) struct Plan<'a> {
-    /// The test files, in the order in which they start.
-    pub(super) files: Vec<&'a str>,
+    pub(super) files: Vec<TestFile<'a>>,
     /// The tests whose Kairos binary was not supplied.
     pub(super) skipped: Vec<&'a OptIn>,
     pub(super) environment: Vec<(&'static str, String)>,
@@ -42,189 +31,174 @@ pub(super) struct Plan<'a> {
     pub(super) root: Option<&'a Root>,
 }
 
-impl Plan<'_> {
-    /// Returns the arguments of `cargo test` for one file.
-    fn arguments(&self, file: &str) -> Vec<String> {
-        let suite = Suite::for_file("e2e", file).unwrap_or(Suite::Unit);
-        let is_on_request = suites::is_on_request(file);
-        // Cargo itself runs as the user, and starts the test binary through this command line.
-        let mut runner = match self.root {
-            Some(root) if suite.needs_real_nodes() => root.prefix(&self.environment),
+impl<'a> Plan<'a> {
+    /// Returns the files of the suites for which `is_selected` is true.
+    pub(super) fn select(&self, is_selected: impl Fn(Suite) -> bool) -> Vec<TestFile<'a>> {
+        self.files
+            .iter()
+            .copied()
+            .filter(|file| is_selected(file.suite))
+            .collect()
+    }
+
+    /// Returns the part of the command line that comes before the test binary.
+    fn prefix(&self, file: TestFile) -> Vec<String> {
+        let mut prefix = match self.root {
+            Some(root) if file.suite.needs_real_nodes() => root.prefix(&self.environment),
             _ => Vec::new(),
         };
-        if !is_on_request {
-            runner.extend(TIMEOUT.map(str::to_owned));
+        if !file.is_on_request() {
+            prefix.extend(TIMEOUT.map(str::to_owned));
         }
-        // An array of JSON strings is valid TOML.
-        let config = format!("target.'cfg(all())'.runner = {}", serde_json::json!(runner));
-
-        let mut arguments = Vec::new();
-        if !runner.is_empty() {
-            arguments.extend(["--config", &config]);
-        }
-        if OPTIMIZED_FILES.contains(&file) {
-            arguments.extend(OPTIMIZE);
-        }
-        if file == suites::UNIT {
-            arguments.extend(["--lib", "--bins"]);
-        } else {
-            arguments.extend(["--test", file]);
-        }
-        // Most tests wait for Pods, so more of them run at once than there are CPUs.
-        let threads = if suite == Suite::Vm { "1" } else { "6" };
-        arguments.extend(["--", "--test-threads", threads]);
-        if is_on_request {
-            // They print how long each step takes.
-            arguments.push("--nocapture");
-        }
-        arguments.extend(
-            self.skipped
-                .iter()
-                .filter(|opt_in| opt_in.file == file)
-                .flat_map(|opt_in| opt_in.tests)
-                .flat_map(|name| ["--skip", name]),
-        );
-        arguments.into_iter().map(str::to_owned).collect()
+        prefix
     }
-}
 
-/// Builds all tests and the binaries that tests start. Returns `true` if they compile. With several
-/// calls, cargo would compile most dependencies twice.
-pub(super) fn build(workspace: &Workspace) -> anyhow::Result<bool> {
-    let cargo = workspace.cargo(["build", "--workspace", "--bins", "--tests"]);
-    compile("compiling all tests", cargo)
-}
-
-/// Runs the unit tests, and then the other files, several at once. Returns their rows.
-pub(super) fn run_files(workspace: &Workspace, plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    // Later, this build would hold cargo's lock and starve the tests that have deadlines.
-    if plan.files.iter().any(|file| OPTIMIZED_FILES.contains(file)) {
-        let mut cargo = workspace.cargo(["test", "--workspace", "--no-run"]);
-        cargo
-            .args(OPTIMIZE)
-            .args(OPTIMIZED_FILES.map(|file| format!("--test={file}")));
-        // If they do not compile, their rows say so.
-        compile("optimizing the model", cargo)?;
-    }
-    let cores = thread::available_parallelism().map_or(1, usize::from);
-    schedule(&plan.files, cores, |file| run_file(workspace, plan, file))
-}
-
-/// Calls `run` for each file, as many at once as these CPU cores allow.
-fn schedule<T: Send>(
-    files: &[&str],
-    cores: usize,
-    run: impl Fn(&str) -> anyhow::Result<T> + Sync,
-) -> anyhow::Result<Vec<T>> {
-    let mut results = Vec::new();
-    if files.contains(&suites::UNIT) {
-        results.push(run(suites::UNIT)?);
-    }
-    let (with_nodes, others): (VecDeque<&str>, _) = files
-        .iter()
-        .filter(|file| **file != suites::UNIT)
-        .partition(|file| Suite::for_file("e2e", file).is_some_and(Suite::needs_real_nodes));
-    let [with_nodes, others] = [with_nodes, others].map(Mutex::new);
-    // The queues from which each worker of a group takes its files.
-    let group: [&[_]; 3] = [&[&with_nodes, &others], &[&others], &[&others]];
-    let groups = (cores / CORES_PER_GROUP).clamp(1, MAX_GROUPS);
-    thread::scope(|scope| {
-        let workers: Vec<_> = group
-            .repeat(groups)
-            .into_iter()
-            .map(|queues| {
-                scope.spawn(|| {
-                    iter::from_fn(|| next_file(queues))
-                        .map(&run)
-                        .collect::<anyhow::Result<Vec<T>>>()
-                })
-            })
+    /// Returns the tests of a file in `e2e/tests`, given the output of `--list`. A filter would not
+    /// do, because it matches anywhere in a name: `cluster::` also selects `chart_cluster::`.
+    fn tests_in<'list>(&self, file: TestFile, list: &'list str) -> Vec<&'list str> {
+        let skipped: Vec<&str> = self
+            .skipped
+            .iter()
+            .filter(|opt_in| opt_in.file == file.name)
+            .flat_map(|opt_in| opt_in.tests)
+            .copied()
             .collect();
-        for worker in workers {
-            let Ok(finished) = worker.join() else {
-                bail!("failed to read the output of tests: a thread panicked");
-            };
-            results.extend(finished?);
+        list.lines()
+            .filter_map(|line| line.strip_suffix(": test"))
+            .filter(|test| test.split("::").next() == Some(file.name))
+            .filter(|test| !skipped.iter().any(|text| test.contains(text)))
+            .collect()
+    }
+
+    /// Returns the command that runs those tests of a binary that belong to this file.
+    fn command(
+        &self,
+        workspace: &Workspace,
+        file: TestFile,
+        binary: &Binary,
+    ) -> anyhow::Result<Command> {
+        let mut words = self
+            .prefix(file)
+            .into_iter()
+            .map(OsString::from)
+            .chain([binary.path.clone().into()]);
+        let mut command = workspace.command(words.next().unwrap_or_default());
+        // Most tests wait for Pods, so more of them run at once than there are CPUs.
+        let threads = if file.suite == Suite::Vm { "1" } else { "6" };
+        command
+            .args(words)
+            .args(["--test-threads", threads])
+            .current_dir(&binary.directory)
+            .envs(self.environment.iter().map(|(name, value)| (name, value)))
+            // Otherwise insta would ask cargo.
+            .env("INSTA_WORKSPACE_ROOT", &workspace.root);
+        // Tests may rely on this variable, because `cargo test` sets it.
+        let manifest = binary.directory.join("Cargo.toml");
+        command.envs(
+            workspace
+                .packages
+                .iter()
+                .filter(|package| package.manifest_path == manifest)
+                .map(|package| ("CARGO_PKG_NAME", package.name.as_str())),
+        );
+        if file.is_on_request() {
+            // They print how long each step takes.
+            command.arg("--nocapture");
         }
-        Ok(results)
-    })
+        if file.suite.needs_cluster() {
+            let list = list_tests(binary)?;
+            let tests = self.tests_in(file, &list);
+            // Without a name, the binary would run the tests of all files.
+            ensure!(!tests.is_empty(), "the file {} has no test", file.name);
+            command.arg("--exact").args(tests);
+        }
+        Ok(command)
+    }
 }
 
-fn next_file<'a>(queues: &[&Mutex<VecDeque<&'a str>>]) -> Option<&'a str> {
-    queues.iter().find_map(|queue| {
-        queue
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop_front()
+fn list_tests(binary: &Binary) -> anyhow::Result<String> {
+    let output = Command::new(&binary.path)
+        .arg("--list")
+        .output()
+        .with_context(|| format!("failed to run {}", binary.path.display()))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Runs these files, several at once, and returns their rows.
+pub(super) fn run_files(
+    workspace: &Workspace,
+    plan: &Plan,
+    files: &[TestFile],
+    binaries: &[Binary],
+) -> anyhow::Result<Vec<Row>> {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    schedule::run_all(files, cores, |file| {
+        run_file(workspace, plan, file, binaries)
     })
 }
 
 /// Runs a test file, and prints its result. Also prints its output if it fails. A file that runs
 /// only on request can take hours, so its output appears as it is written.
-fn run_file(workspace: &Workspace, plan: &Plan, file: &str) -> anyhow::Result<Row> {
-    let _shown = Progress::show(&format!("testing {file}"));
+fn run_file(
+    workspace: &Workspace,
+    plan: &Plan,
+    file: TestFile,
+    binaries: &[Binary],
+) -> anyhow::Result<Row> {
+    let name = file.name;
+    let _shown = Progress::show(&format!("testing {name}"));
     let start = Instant::now();
-    let is_live = suites::is_on_request(file);
-    let on_line = |line: &str| {
-        if is_live {
-            assets::print(line);
+    let is_live = file.is_on_request();
+    let mut counts = Counts::default();
+    for binary in binaries.iter().filter(|binary| binary.contains(file)) {
+        let command = plan.command(workspace, file, binary)?;
+        let (has_passed, text) = output::capture(command, |line| {
+            if is_live {
+                assets::print(line);
+            }
+        })?;
+        let (result, problem) = evaluate(has_passed, &text);
+        if !is_live && (result.failed > 0 || output::is_verbose()) {
+            assets::print(text);
         }
-    };
-    let (counts, text) = run(workspace, &plan.arguments(file), &plan.environment, on_line)?;
-    let row = Row::ran(file, counts, start.elapsed());
-    if !is_live && (!row.is_good() || output::is_verbose()) {
-        assets::print(text);
+        if let Some(problem) = problem {
+            assets::print(format!("{}: {problem}", binary.path.display()));
+        }
+        counts += result;
     }
+    if counts.passed + counts.failed == 0 {
+        assets::print(format!("{name}: no test has run"));
+        counts.failed = 1;
+    }
+    let row = Row::ran(name, counts, start.elapsed());
     let Counts { passed, failed, .. } = counts;
     let seconds = row.elapsed.as_secs();
     assets::print(format!(
-        "{file}: {passed} passed, {failed} failed in {seconds} s"
+        "{name}: {passed} passed, {failed} failed in {seconds} s"
     ));
     Ok(row)
 }
 
-/// Runs one selection, and returns its counts and its output. If the run fails without a failed
-/// test, or a test binary exits without a summary, this counts as one failure.
-fn run(
-    workspace: &Workspace,
-    selection: &[String],
-    environment: &[(&str, String)],
-    mut on_line: impl FnMut(&str),
-) -> anyhow::Result<(Counts, String)> {
-    let mut cargo = workspace.cargo(["test", "--workspace", "--no-fail-fast"]);
-    cargo
-        .args(selection)
-        .envs(environment.iter().map(|(name, value)| (name, value)));
-    let (has_passed, mut text) = output::capture(cargo, &mut on_line)?;
+/// Counts the tests in the output of one binary. If the binary has failed without a failed test, or
+/// has exited without a summary, this counts as one failure, and the second value says why.
+fn evaluate(has_passed: bool, text: &str) -> (Counts, Option<&'static str>) {
+    let summaries: Vec<Counts> = text.lines().filter_map(summary).collect();
+    let headers = text.lines().filter(|line| is_header(line)).count();
     let mut counts = Counts::default();
-    let mut without_summary = 0;
-    for line in text.lines() {
-        if is_header(line) {
-            without_summary += 1;
-        }
-        if let Some(summary) = summary(line) {
-            counts += summary;
-            without_summary -= 1;
-        }
+    for summary in &summaries {
+        counts += *summary;
     }
-    let mut add_line = |line: &str| {
-        on_line(line);
-        text.extend([line, "\n"]);
+    let problem = if summaries.len() < headers.max(1) {
+        Some("exited without its summary: one of its tests aborted the process, or hung")
+    } else if !has_passed && counts.failed == 0 {
+        Some("failed although its tests have passed")
+    } else {
+        None
     };
-    if without_summary > 0 {
-        add_line(
-            "a test binary exited without its summary: one of its tests aborted the process, \
-             or hung",
-        );
+    if problem.is_some() {
+        counts.failed = counts.failed.max(1);
     }
-    if counts == Counts::default() {
-        add_line("no test has run");
-    }
-    let is_good = has_passed && without_summary == 0 && counts.passed > 0;
-    if !is_good && counts.failed == 0 {
-        counts.failed = 1;
-    }
-    Ok((counts, text))
+    (counts, problem)
 }
 
 /// Returns `true` if this is the first line of a test binary: `running 3 tests`.
@@ -274,60 +248,63 @@ mod tests {
         );
     }
 
-    #[test]
-    fn only_real_nodes_run_under_sudo() {
-        let root = Root::Sudo(vec!["sudo".to_owned()]);
-        let plan = Plan {
+    fn plan<'a>(root: Option<&'a Root>, skipped: Vec<&'a OptIn>) -> Plan<'a> {
+        Plan {
             files: Vec::new(),
-            skipped: Vec::new(),
+            skipped,
             environment: Vec::new(),
-            root: Some(&root),
-        };
-        for (file, expected) in [
-            ("node_reboot", true),
-            ("artifact_build", true),
-            ("vm_upgrade", true),
-            ("kwok_nodeop", false),
-            ("process", false),
-            (suites::UNIT, false),
-        ] {
-            let line = plan.arguments(file).join(" ");
-            assert_eq!(line.contains(r#"runner = ["sudo""#), expected, "{line}");
+            root,
         }
     }
 
-    /// Two cores run only one file with real nodes at a time.
     #[test]
-    fn schedules_unit_first_and_real_nodes_serially() {
-        let files = [
-            "artifact_a",
-            "node_b",
-            "node_c",
-            "kwok_a",
-            "kwok_b",
-            suites::UNIT,
-        ];
-        let started = Mutex::new(Vec::new());
-        // Lets no worker take a second file before each has one.
-        let all_busy = std::sync::Barrier::new(3);
-        let threads = schedule(&files, 2, |file| {
-            let mut started = started.lock().unwrap();
-            started.push(file.to_owned());
-            let count = started.len();
-            drop(started);
-            if (2..=4).contains(&count) {
-                all_busy.wait();
-            }
-            Ok((file.to_owned(), thread::current().id()))
-        })
-        .unwrap();
-        assert_eq!(started.lock().unwrap()[0], suites::UNIT);
-        assert_eq!(threads.len(), files.len());
-        let thread_of = |name| threads.iter().find(|(file, _)| file == name).unwrap().1;
+    fn only_real_nodes_run_under_sudo() {
+        let root = Root::Sudo(vec!["sudo".to_owned()]);
+        for (suite, name, expected) in [
+            (Suite::Nodes, "node_reboot", "sudo"),
+            (Suite::Nodes, "artifact_build", "sudo"),
+            (Suite::Vm, "vm_upgrade", "sudo"),
+            (Suite::Kwok, "kwok_nodeop", "timeout"),
+            (Suite::Unit, "process", "timeout"),
+            (Suite::Unit, crate::suites::UNIT, "timeout"),
+        ] {
+            let prefix = plan(Some(&root), Vec::new()).prefix(TestFile { suite, name });
+            assert_eq!(prefix[0], expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn file_has_only_tests_of_its_module() {
+        let list = "chart_cluster::installs: test\ncluster::starts: test\n\
+                    cluster::tools::real_agent_runs: test\ncluster_two::starts: test\n\n\
+                    4 tests, 0 benchmarks\n";
+        let file = TestFile {
+            suite: Suite::Api,
+            name: "cluster",
+        };
         assert_eq!(
-            ["node_b", "node_c"].map(thread_of),
-            [thread_of("artifact_a"); 2]
+            plan(None, Vec::new()).tests_in(file, list),
+            ["cluster::starts", "cluster::tools::real_agent_runs"]
         );
+        let opt_in = OptIn {
+            binary: "kairos-agent",
+            file: "cluster",
+            tests: &["real_agent"],
+        };
+        assert_eq!(
+            plan(None, vec![&opt_in]).tests_in(file, list),
+            ["cluster::starts"]
+        );
+    }
+
+    #[test]
+    fn abnormal_exit_counts_as_failure() {
+        let complete = "running 1 test\ntest result: ok. 1 passed; 0 failed; 0 ignored";
+        assert_eq!(evaluate(true, complete), (Counts::new(1, 0), None));
+        assert_eq!(evaluate(false, complete).0, Counts::new(1, 1));
+        for text in ["running 1 test", ""] {
+            assert_eq!(evaluate(true, text).0, Counts::new(0, 1), "{text}");
+        }
     }
 
     #[test]

@@ -77,7 +77,7 @@ fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<Outcome
     let pages = workspace.read(&["md"])?;
     report("links", print(&links::check(&pages, &workspace.files()?)));
     report("table of contents", print(&docs::unlisted(&pages)));
-    report("test names", print(&suites::misnamed(workspace)));
+    report("test files", print(&suites::unreachable_files(workspace)?));
     report("generated files", print(&stale(workspace)?));
     let format = workspace.cargo(["fmt", "--all", "--check"]);
     report("format", passes(format)?);

@@ -2,12 +2,6 @@
 //! automatic upgrades, while the node runs the controllers and a database that cannot move
 //! elsewhere.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod auto_update;
 
 use api_types::nodeop::{NodeOp, Phase};

@@ -1,12 +1,6 @@
 //! Tests the nodeop-controller and the upgrade-controller as processes, with a real API server and
 //! simulated nodes. Node order and message wording are covered by unit tests.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod after_last_node;
 mod bad_image;
 mod commands;

@@ -1,12 +1,6 @@
 //! Tests a build with the real Kairos binaries: converts a Debian system into a Kairos image, an
 //! ISO, a raw disk and netboot files. Only `cargo xtask test nodes --only kairos_build` runs it.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod images;
 mod plain;
 

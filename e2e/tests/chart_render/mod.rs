@@ -1,12 +1,6 @@
 //! Tests what the chart renders, without a cluster: golden files, `helm lint`, rejected values, and
 //! the kustomizations.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod images;
 mod kustomize;
 

@@ -2,12 +2,6 @@
 //! succeed. The nodeop-controller's `fault_injection` module covers far more crashes, without a
 //! real API server.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod leaders;
 mod writes;
 

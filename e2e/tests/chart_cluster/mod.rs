@@ -1,13 +1,7 @@
 //! Tests the chart and the kustomizations on a real API server: installation, upgrade, rollback and
 //! removal, also while operations run.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
-mod fixture;
+pub(crate) mod fixture;
 mod kustomize;
 mod lifecycle;
 mod removal;

@@ -1,12 +1,6 @@
 //! Tests the list of metrics against the running controllers, the alerts against sample series, and
 //! the dashboards by the answers of a real Prometheus.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod answers;
 mod dashboards;
 mod fleet;

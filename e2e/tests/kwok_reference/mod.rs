@@ -1,12 +1,6 @@
 //! Checks the model's `kubectl drain` against the real one, with the real scheduler, workload
 //! controllers and Eviction API. Kubelets are simulated, so a drained node is not rebooted.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::fs;
 use std::time::Duration;
 

@@ -1,12 +1,6 @@
 //! Tests the node-labeller on simulated nodes that join at once. The suite `nodes` tests what the
 //! labeller reads on real nodes.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 use std::collections::BTreeMap;
 
 use e2e::cluster::{Cluster, SIMULATED_ANNOTATION};

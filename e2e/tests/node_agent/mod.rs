@@ -1,12 +1,6 @@
 //! Tests the node agent without a controller: the effect of its Pods on real nodes. The Pods are
 //! built the way the nodeop-controller builds them.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking, in its helpers too"
-)]
-
 mod pods;
 
 use std::time::{Duration, Instant};

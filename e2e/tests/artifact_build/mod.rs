@@ -3,12 +3,6 @@
 //! AuroraBoot and kairos-init write files, and a Pod reads them back from the volumes. All images
 //! use their published names.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod dockerfiles;
 mod fixture;
 mod flat;

@@ -1,12 +1,6 @@
 //! Tests the artifact-controller as a process, with a real API server, scheduler and controller
 //! manager. The tests write the status of builder Pods, as a kubelet would.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod builds;
 mod exporters;
 

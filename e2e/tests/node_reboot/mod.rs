@@ -1,12 +1,6 @@
 //! Tests complete operations on real nodes: preflight, cordon, drain, command, reboot, reboot
 //! confirmation and verify. Also tests pull secrets, a stalled kubelet and power failures.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod deleted;
 mod fixture;
 mod private;

@@ -1,19 +1,9 @@
 //! Runs every command and applies every manifest in the documentation as written.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
-#[path = "../chart_cluster/fixture.rs"]
-mod fixture;
 mod gitops;
 mod migration;
 mod pages;
 mod shell;
-#[path = "../chart_cluster/sweep.rs"]
-mod sweep;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +18,7 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use fixture::Fixture;
+use crate::chart_cluster::fixture::Fixture;
 use pages::{Piece, commands_of_notes, pieces};
 use shell::Shell;
 

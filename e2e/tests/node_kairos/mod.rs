@@ -1,13 +1,6 @@
 //! Tests upgrades with the real kairos-agent, on a node with the Kairos partition layout. Fails if
 //! the real Kairos binaries are not supplied.
 
-#![allow(
-    clippy::expect_used,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod flags;
 
 use std::time::Duration;

@@ -1,12 +1,6 @@
 //! Tests against a real API server that a tenant can neither stop a controller nor read data
 //! through it (guarantee G7).
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod fixture;
 mod health;
 mod hostile;

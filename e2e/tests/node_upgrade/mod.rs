@@ -1,12 +1,6 @@
 //! Tests upgrades of three real nodes, including reboots, with fake Kairos images. `kwok_nodeop`
 //! tests edits and node ordering, and `kwok_crash` tests controller crashes.
 
-#![allow(
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test ends at the first surprise"
-)]
-
 mod desired_state;
 mod fixture;
 mod requests;

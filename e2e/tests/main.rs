@@ -1,0 +1,43 @@
+//! The tests that start a cluster. They are one binary, because separate ones would each compile
+//! the same generic code of kube and serde again.
+//!
+//! Each module below is a *test file* for `cargo xtask test`, which runs it in a process of its
+//! own. A cluster that the tests of a file share therefore stops when the file ends. The prefix of
+//! the name selects the suite, see `xtask/src/suites.rs`.
+
+#![allow(
+    clippy::expect_used,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test ends at the first surprise"
+)]
+
+mod api_recipes;
+mod api_server;
+mod artifact_build;
+mod chart_cluster;
+mod chart_documents;
+mod chart_render;
+mod cluster;
+mod kairos_build;
+mod kwok_artifact;
+mod kwok_bench;
+mod kwok_crash;
+mod kwok_labeller;
+mod kwok_nodeop;
+mod kwok_reference;
+mod kwok_tenants;
+mod node_agent;
+mod node_control_plane;
+mod node_kairos;
+mod node_labeller;
+mod node_network;
+mod node_nodeop;
+mod node_reboot;
+mod node_release;
+mod node_single;
+mod node_upgrade;
+mod observe_controllers;
+mod vm_trusted_boot;
+mod vm_upgrade;
+mod vm_watchdog;
