@@ -1,5 +1,6 @@
 //! Fixtures for the tests of this crate.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -166,6 +167,8 @@ pub(crate) struct Watches {
     jobs: Writer<Job>,
     pods: Writer<Pod>,
     node_ops: Writer<WatchedNodeOp>,
+    /// The objects of each kind that its cache was last filled with.
+    shown: BTreeMap<String, Vec<Value>>,
 }
 
 impl Watches {
@@ -188,6 +191,7 @@ impl Watches {
             jobs: job_writer,
             pods: pod_writer,
             node_ops: node_op_writer,
+            shown: BTreeMap::new(),
         };
         (caches, watches)
     }
@@ -195,6 +199,13 @@ impl Watches {
     /// Syncs the cache of one kind with the current objects.
     pub(crate) fn show(&mut self, kind: &str, objects: &Objects) {
         let objects = objects.by_kind(kind);
+        // Parsing is slow, and most steps of a simulated schedule change few kinds.
+        let shown = self.shown.get(kind);
+        if shown.is_some_and(|shown| shown.iter().eq(objects.iter().copied())) {
+            return;
+        }
+        let copies = objects.iter().copied().cloned().collect();
+        self.shown.insert(kind.to_owned(), copies);
         match kind {
             "nodes" => fill(&mut self.nodes, &objects, trim_node),
             "jobs" => fill(&mut self.jobs, &objects, |_| {}),
