@@ -36,6 +36,8 @@ const MODEL: Pass = (
     &[
         "--cargo-arg=--package=cluster-model",
         "--cargo-arg=--test=guarantees",
+        // The model is compiled once, and then runs for each mutant.
+        "--cargo-arg=--config=profile.dev.package.cluster-model.opt-level=1",
     ],
 );
 
