@@ -231,7 +231,7 @@ impl Disturbance {
         }
     }
 
-    /// Returns `true` if `cargo test` includes this disturbance at this moment. The full table
+    /// Returns `true` if a default run includes this disturbance at this moment. The full table
     /// includes it at every moment at which it can happen.
     pub(crate) fn is_routine_at(self, moment: Moment) -> bool {
         use NodeStep::{Soaking, Verifying};
