@@ -21,12 +21,20 @@ pub(super) const REQUEST: Duration = Duration::from_mins(2);
 /// Name of the audit log in the cluster's directory. `run.sh` also reads it.
 pub(super) const AUDIT_LOG: &str = "audit.jsonl";
 
-/// Logs all requests without their bodies. The stage before the response is omitted, because it
-/// would log each request twice.
-const AUDIT_POLICY: &str = concat!(
-    r#"{"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "#,
-    r#""rules": [{"level": "Metadata"}]}"#,
-);
+/// Logs requests without their bodies. Tests count only the requests of the controllers and of
+/// their own clients, so those of Kubernetes itself and of kwok are left out. The stage before the
+/// response is omitted, because it would log each request twice.
+const AUDIT_POLICY: &str = r#"{
+    "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
+    "rules": [
+        {"level": "None", "userGroups": ["system:nodes", "system:serviceaccounts:kube-system"]},
+        {"level": "None", "users": [
+            "kwok", "system:apiserver", "system:kube-controller-manager", "system:kube-proxy",
+            "system:kube-scheduler"
+        ]},
+        {"level": "Metadata"}
+    ]
+}"#;
 
 /// The parts of a control plane to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
