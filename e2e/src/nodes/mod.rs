@@ -29,11 +29,22 @@ pub use spec::{BootState, NodeSpec};
 pub use start::{ControlPlane, RealNodes, registry_address};
 pub use trusted_boot::Signing;
 
-/// Takes an exclusive lock, held while the returned file is open. It serializes tests that attach a
-/// loop device to a `passive.img` with tests whose nodes must not see one, because loop devices are
-/// visible in all namespaces of a machine.
-pub fn lock_passive_image() -> io::Result<File> {
+/// What a test has to do with a loop device on a `passive.img`. Loop devices are visible in all
+/// namespaces of a machine, so the node agent of one test would see the device of another test.
+#[derive(Clone, Copy, Debug)]
+pub enum PassiveImage {
+    /// The test attaches such a device, so it needs the machine for itself.
+    Attached,
+    /// The test's nodes must not see such a device. Several of these tests can run at once.
+    Absent,
+}
+
+/// Waits until no conflicting test runs. The lock is held while the returned file is open.
+pub fn lock_passive_image(usage: PassiveImage) -> io::Result<File> {
     let lock = File::create(env::temp_dir().join("kairos-operator-e2e-passive-image"))?;
-    lock.lock()?;
+    match usage {
+        PassiveImage::Attached => lock.lock()?,
+        PassiveImage::Absent => lock.lock_shared()?,
+    }
     Ok(lock)
 }

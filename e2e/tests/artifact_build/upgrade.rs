@@ -48,7 +48,9 @@ pub(crate) async fn dockerfile_edit_reaches_node(
     start_controllers(cluster, nodes).await;
     let old = fixture.end_ready(NAME).await.image;
 
-    let lock = tokio::task::spawn_blocking(e2e::nodes::lock_passive_image);
+    let lock = tokio::task::spawn_blocking(|| {
+        e2e::nodes::lock_passive_image(e2e::nodes::PassiveImage::Absent)
+    });
     let _lock = lock.await.unwrap().unwrap();
     let edit = json!({"spec": {"image": {"ociSpec": {"inline": dockerfile("new")}}}});
     objects::patch(&fixture.artifacts(), NAME, edit).await;

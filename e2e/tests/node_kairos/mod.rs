@@ -53,7 +53,7 @@ struct Fixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn real_agent_writes_system_that_boots() {
     let agent = flags::binary("kairos-agent");
-    let _lock = nodes::lock_passive_image().unwrap();
+    let _lock = nodes::lock_passive_image(nodes::PassiveImage::Attached).unwrap();
     let fixture = Fixture::start().await;
     for (version, init) in [("v3.7.0", Init::Present), ("v3.8.0", Init::Missing)] {
         let image = fixture

@@ -16,7 +16,7 @@ const UPGRADE: &str = "rebuilt";
 /// The image reaches old and new nodes, and then their recovery systems.
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuilt_image_reaches_all_nodes_and_recovery() {
-    let _lock = e2e::nodes::lock_passive_image().unwrap();
+    let _lock = e2e::nodes::lock_passive_image(e2e::nodes::PassiveImage::Absent).unwrap();
     let fixture = &Fixture::start().await;
     install_the_first_build(fixture).await;
     let [_, old, new] = NODES;

@@ -33,7 +33,7 @@ const SUPERSEDED_IMAGE: &str = "registry.example.com/kairos:superseded";
 /// Each step needs what the previous one has left on the nodes, such as the cordon of a failure.
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrades_fail_succeed_and_fall_back() {
-    let _lock = nodes::lock_passive_image().unwrap();
+    let _lock = nodes::lock_passive_image(nodes::PassiveImage::Absent).unwrap();
     let fixture = Fixture::start().await;
     for (name, version, upgrade, seconds) in [
         (
