@@ -2,6 +2,7 @@
 //!
 //! - [`assets`]: the binaries of a cluster, downloaded or built once and cached.
 //! - [`chart`]: renders the Helm chart, and the kustomize components from it.
+//! - [`client`]: a Kubernetes client that never repeats a create.
 //! - [`cluster`]: the control plane, simulated nodes, namespaces of tests, the audit log.
 //! - [`supervisor`]: starts processes, and stops everything that a run started, even after a panic
 //!   or SIGKILL.
@@ -19,6 +20,7 @@
 
 mod binaries;
 pub mod chart;
+pub mod client;
 pub mod cluster;
 mod dumps;
 mod forwarder;

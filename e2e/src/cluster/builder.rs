@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Client, Config};
+use kube::Config;
 
 use super::control_plane::{self, Addresses, Binaries, ControlPlane, REQUEST};
 use super::identities::Identities;
@@ -171,7 +171,7 @@ impl Builder {
             identities.admin_token(),
         )?;
         let config = config(&host_url, &authority, identities.admin_token())?;
-        let client = Client::try_from(config.clone()).context("failed to make a client")?;
+        let client = crate::client::from_config(&config).context("failed to make a client")?;
 
         let launcher = control_plane::Launcher {
             supervisor: &supervisor,

@@ -231,7 +231,7 @@ impl Endpoint {
             Config::from_custom_kubeconfig(Kubeconfig::from_yaml(&text)?, &options).await?;
         Ok(Self {
             kubeconfig: path,
-            client: Client::try_from(config)?,
+            client: crate::client::from_config(&config)?,
             _port: port,
         })
     }

@@ -35,7 +35,7 @@ pub struct Cluster {
 impl Cluster {
     /// Returns a new admin client. Each tokio runtime needs its own.
     pub fn client(&self) -> anyhow::Result<Client> {
-        Client::try_from(self.config.clone())
+        crate::client::from_config(&self.config)
             .context("failed to make a client for the embedded cluster")
     }
 

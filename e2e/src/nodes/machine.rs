@@ -456,7 +456,7 @@ impl Machine {
         let kubeconfig = Kubeconfig::from_yaml(&text)?;
         let options = KubeConfigOptions::default();
         let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-        Ok(Client::try_from(config)?)
+        Ok(crate::client::from_config(&config)?)
     }
 
     /// Returns an admin client for the machine's cluster.

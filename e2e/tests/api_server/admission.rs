@@ -7,9 +7,9 @@ use e2e::cluster::Cluster;
 use e2e::objects;
 use e2e::wait::eventually;
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
+use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Api, Client};
 use serde_json::{Value, json};
 
 const POLICY: &str = include_str!("../../../deploy/policies/admission-policy.yaml");
@@ -30,7 +30,7 @@ async fn create(
     let mut config = cluster.config();
     config.auth_info.impersonate = Some(user.to_owned());
     config.auth_info.impersonate_groups = Some(vec!["system:masters".to_owned()]);
-    let client = Client::try_from(config).unwrap();
+    let client = e2e::client::from_config(&config).unwrap();
     let api_version = manifest["apiVersion"].as_str().unwrap();
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
     let kind = GroupVersionKind::gvk(group, version, manifest["kind"].as_str().unwrap());

@@ -56,7 +56,7 @@ fn client(cluster: &Cluster, controller: &str) -> Client {
         "system:serviceaccounts".to_owned(),
         "system:authenticated".to_owned(),
     ]);
-    Client::try_from(config).unwrap()
+    e2e::client::from_config(&config).unwrap()
 }
 
 /// Returns the rules of a controller in a namespace, without the rules that every account has.

@@ -58,9 +58,24 @@ impl Fixture {
     pub(crate) async fn post(&self, path: &str, object: &Value) {
         let request = http::Request::post(path).header("content-type", "application/json");
         let request = request.body(object.to_string().into_bytes()).unwrap();
-        if let Err(error) = self.client.request_text(request).await {
-            panic!("failed to post to {path}: {error:.500}");
+        match self.client.request_text(request).await {
+            Ok(_) => {}
+            // A hostile object can take the API server longer than its timeout on a busy machine.
+            // It may still store the object.
+            Err(kube::Error::Api(status)) if status.code == 504 => {
+                let name = object["metadata"]["name"].as_str().unwrap();
+                self.wait_until_stored(&format!("{path}/{name}")).await;
+            }
+            Err(error) => panic!("failed to post to {path}: {error:.500}"),
         }
+    }
+
+    async fn wait_until_stored(&self, path: &str) {
+        eventually(&format!("{path} is stored after a timeout"), async || {
+            let request = http::Request::get(path).body(Vec::new()).unwrap();
+            self.client.request_text(request).await.ok()
+        })
+        .await;
     }
 
     /// Creates a `NodeOp` for the simulated node, with further fields in `spec`.

@@ -16,9 +16,9 @@ const MAX_MEMORY_MIB: u64 = 100;
 async fn large_jobs_and_admin_flood_stay_bounded() {
     let fixture = Fixture::start().await;
     let container = json!({"name": "a", "image": "a", "args": ["x".repeat(800_000)]});
-    let job = json!({
+    let mut job = json!({
         "metadata": {
-            "generateName": "large-", "labels": {LABEL_NODEOP: "x"},
+            "labels": {LABEL_NODEOP: "x"},
             "annotations": {"large": "x".repeat(200_000)},
         },
         "spec": {
@@ -26,7 +26,8 @@ async fn large_jobs_and_admin_flood_stay_bounded() {
             "template": {"spec": {"restartPolicy": "Never", "containers": [container]}},
         },
     });
-    for _ in 0..200 {
+    for index in 0..200 {
+        job["metadata"]["name"] = json!(format!("large-{index}"));
         let path = format!("/apis/batch/v1/namespaces/{TENANT}/jobs");
         fixture.post(&path, &job).await;
     }
@@ -77,14 +78,15 @@ async fn draining_many_large_pods_stays_bounded() {
     let volumes: Vec<_> = (0..140).map(volume).collect();
     for number in 0..NODES {
         // The API server escapes each of these characters with six bytes.
-        for args in ["<".repeat(400_000)]
+        for (index, args) in ["<".repeat(400_000)]
             .into_iter()
             .chain(vec![String::new(); 19])
+            .enumerate()
         {
             let containers = [json!({"name": "a", "image": "a", "args": [args]})];
             let node = format!("node-{number}");
             let pod = json!({
-                "metadata": {"generateName": "large-"},
+                "metadata": {"name": format!("large-{number}-{index}")},
                 "spec": {"nodeName": node, "containers": containers, "volumes": volumes},
             });
             let path = format!("/api/v1/namespaces/{TENANT}/pods");
