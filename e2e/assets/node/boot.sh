@@ -118,6 +118,8 @@ pivot_root . old-root
 cd /
 umount --lazy /old-root
 mount --make-rshared /
+# These name directories of the machine, which do not exist here. runc could not run `kubectl exec`.
+unset TMPDIR XDG_RUNTIME_DIR
 if [ -e /sbin/init ]; then
     exec /sbin/init < /dev/null
 fi
