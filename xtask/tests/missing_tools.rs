@@ -1,6 +1,8 @@
-//! Runs `cargo xtask test` on machines that lack tools.
+//! Runs xtask on machines that lack tools.
 
-use std::{env, fs, os::unix::fs::PermissionsExt as _, process::Command};
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+use std::{env, fs, path::Path, process::Command};
 
 /// Stands in for cargo, and for each test binary that it is asked to build. Such a binary has one
 /// test, which passes.
@@ -26,35 +28,22 @@ esac
 /// Stands in for `timeout --foreground DURATION`.
 const TIMEOUT: &str = "#!/bin/sh\nshift 2\nexec \"$@\"\n";
 
-/// Without apt or conda, the other tests still run, and the summary says what was skipped.
+/// Without apt or a required package, the other tests still run, and the summary says what was skipped.
 #[test]
-fn missing_package_managers_skip_suites() {
+fn missing_tools_skip_suites() {
     for (installed, reason) in [
-        ("micromamba", "they need apt"),
-        ("apt-get dpkg-deb", "micromamba, mamba or conda is missing"),
+        ("flock setpriv", "they need apt"),
+        ("apt-get dpkg-deb", "packages are missing"),
     ] {
         let bin = tempfile::tempdir().unwrap();
-        for name in installed
-            .split(' ')
-            .chain(["git", "cc", "flock", "setpriv", "grep"])
-        {
+        for name in installed.split(' ').chain(["git", "cc", "grep"]) {
             fs::write(bin.path().join(name), "").unwrap();
         }
-        for (name, script) in [("cargo", CARGO), ("timeout", TIMEOUT)] {
-            let path = bin.path().join(name);
-            fs::write(&path, script).unwrap();
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-        }
-        let cargo = bin.path().join("cargo");
+        write_script(&bin.path().join("cargo"), CARGO);
+        write_script(&bin.path().join("timeout"), TIMEOUT);
         let run = |arguments: &str| {
-            let output = Command::new(env!("CARGO_BIN_EXE_xtask"))
+            let output = xtask(bin.path())
                 .args(arguments.split(' '))
-                .env("REAL_PATH", env::var_os("PATH").unwrap())
-                .env("REAL_CARGO", env!("CARGO"))
-                .env("PATH", bin.path())
-                .env("CARGO", &cargo)
-                .env_remove("MAMBA_EXE")
-                .env_remove("CONDA_EXE")
                 .output()
                 .unwrap();
             (
@@ -78,4 +67,84 @@ fn missing_package_managers_skip_suites() {
             assert!(!has_passed && text.contains(reason), "{required}: {text}");
         }
     }
+}
+
+/// Stands in for micromamba and for rattler. It installs a cargo-deny that finds nothing.
+const CONDA_CLIENT: &str = r#"#!/bin/sh
+PATH=$REAL_PATH
+echo "${0##*/} $1" >> "$CALLS"
+while [ "$1" != --prefix ]; do shift; done
+mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny"
+"#;
+/// Stands in for a cargo that installs that client as rattler.
+const INSTALLING_CARGO: &str = r#"#!/bin/sh
+PATH=$REAL_PATH
+[ "$1" != metadata ] || exec "$REAL_CARGO" "$@"
+echo "cargo $1 $2" >> "$CALLS"
+while [ "$1" != --root ]; do shift; done
+mkdir -p "$2/bin" && cp "${0%/*}/client" "$2/bin/rattler"
+"#;
+
+/// Lets `cargo xtask deny` download its tool twice, on a machine where the conda client has this
+/// file name. Returns the commands that it has started.
+fn download_twice(client: &str) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    write_script(&here.join("cargo"), INSTALLING_CARGO);
+    write_script(&here.join(client), CONDA_CLIENT);
+    for _ in 0..2 {
+        let output = xtask(here)
+            .arg("deny")
+            .env("CALLS", here.join("calls"))
+            .env(assets::CACHE_VARIABLE, here.join("cache"))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        fs::remove_dir_all(here.join("cache/conda")).unwrap();
+    }
+    fs::read_to_string(here.join("calls")).unwrap()
+}
+
+#[test]
+fn rattler_is_built_once_without_conda() {
+    assert_eq!(
+        download_twice("client"),
+        "cargo install rattler-bin\nrattler create\nrattler create\n"
+    );
+}
+
+#[test]
+fn installed_conda_client_is_preferred() {
+    assert_eq!(
+        download_twice("micromamba"),
+        "micromamba create\nmicromamba create\n"
+    );
+}
+
+/// Returns xtask on a machine that has only the commands in this directory.
+fn xtask(bin: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_xtask"));
+    command
+        .env("REAL_PATH", env::var_os("PATH").unwrap())
+        .env("REAL_CARGO", env!("CARGO"))
+        .env("PATH", bin)
+        .env("CARGO", bin.join("cargo"))
+        .env_remove("MAMBA_EXE")
+        .env_remove("CONDA_EXE");
+    command
+}
+
+/// Writes an executable through a child process. If this process wrote it, a process that another
+/// test forks meanwhile could inherit the open file, and keep it from being executed.
+fn write_script(path: &Path, text: &str) {
+    let status = Command::new("sh")
+        .args([
+            "-c",
+            r#"printf %s "$1" > "$2" && chmod +x "$2""#,
+            "sh",
+            text,
+        ])
+        .arg(path)
+        .status();
+    assert!(status.unwrap().success());
 }

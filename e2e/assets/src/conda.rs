@@ -15,24 +15,95 @@ use crate::progress::with_progress;
 /// The commands that install packages of conda-forge, in the order of their speed.
 const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
 
-/// The installer of micromamba, which needs no root, and detects the architecture.
-const INSTALL: &str = r#"bash -c "$(curl -fsSL https://micro.mamba.pm/install.sh)""#;
+/// The version of the crate `rattler-bin`, the command line of conda's own Rust libraries.
+const RATTLER_VERSION: &str = "0.5.14";
 
-/// Returns the command that installs packages of conda-forge. The error says how to install one.
-pub(super) fn command() -> anyhow::Result<PathBuf> {
-    // Their installers define a shell function and these variables, and may leave PATH alone.
-    let of_shell = ["MAMBA_EXE", "CONDA_EXE"]
-        .into_iter()
-        .filter_map(env::var_os)
-        .map(PathBuf::from);
-    COMMANDS
-        .into_iter()
-        .filter_map(installed_binary)
-        .chain(of_shell)
-        .find(|path| path.is_file())
-        .with_context(|| {
-            format!("micromamba, mamba or conda is missing: run `{INSTALL}`, and open a new shell")
-        })
+/// A command that installs packages of conda-forge.
+enum Client {
+    /// One of [`COMMANDS`], which the user has installed.
+    Installed(PathBuf),
+    /// rattler, which cargo has built into the cache.
+    Rattler(PathBuf),
+}
+
+impl Client {
+    /// Prefers an installed client, because building rattler takes minutes.
+    fn find_or_build() -> anyhow::Result<Self> {
+        // Their installers define a shell function and these variables, and may leave PATH alone.
+        let from_variables = ["MAMBA_EXE", "CONDA_EXE"]
+            .into_iter()
+            .filter_map(env::var_os)
+            .map(PathBuf::from);
+        let installed = COMMANDS
+            .into_iter()
+            .filter_map(installed_binary)
+            .chain(from_variables)
+            .find(|path| path.is_file());
+        match installed {
+            Some(path) => Ok(Self::Installed(path)),
+            None => rattler().map(Self::Rattler),
+        }
+    }
+}
+
+/// Returns the command that creates an environment from conda-forge. The caller adds `--prefix` and
+/// the packages. Builds a client if the machine has none.
+pub(super) fn create_command() -> anyhow::Result<Command> {
+    // Otherwise root would own files in the user's directory of packages.
+    let cache = cache_directory()?.join("conda");
+    let client = Client::find_or_build()?;
+    let (Client::Installed(path) | Client::Rattler(path)) = &client;
+    let mut command = Command::new(path);
+    command.args(["create", "--channel", "conda-forge"]);
+    match client {
+        Client::Installed(_) => command
+            .args(["--yes", "--quiet", "--override-channels"])
+            .env("CONDA_PKGS_DIRS", cache.join("packages")),
+        Client::Rattler(_) => command.env("RATTLER_CACHE_DIR", cache.join("rattler")),
+    };
+    Ok(command)
+}
+
+/// Builds a conda client unless the machine has one. Call this before starting a process under
+/// sudo, which finds the client in the user's cache, and must not run cargo itself.
+pub fn ensure_conda_client() -> anyhow::Result<()> {
+    Client::find_or_build().map(drop)
+}
+
+/// Returns the path of rattler. Builds it the first time.
+fn rattler() -> anyhow::Result<PathBuf> {
+    let name = format!("rattler-{RATTLER_VERSION}");
+    if let Some(binary) = find_cached(Path::new(&format!("programs/{name}/bin/rattler")))? {
+        return Ok(binary);
+    }
+    let programs = cache_directory()?.join("programs");
+    let root = programs.join(name);
+    let binary = root.join("bin/rattler");
+    fs::create_dir_all(&root).with_context(|| format!("failed to create {}", root.display()))?;
+    let _lock = lock(&root.join("lock"), "rattler")?;
+    if binary.exists() {
+        return Ok(binary);
+    }
+    // A build that was interrupted continues in this directory.
+    let target = root.join("target");
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo
+        .args(["install", "rattler-bin", "--version", RATTLER_VERSION])
+        // A debug build takes half the time, and is fast enough.
+        .args(["--locked", "--quiet", "--debug"])
+        .args(["--no-default-features", "--features", "rustls"])
+        .arg("--root")
+        .arg(&root)
+        .arg("--target-dir")
+        .arg(&target)
+        .env("CARGO_PROFILE_DEV_DEBUG", "false");
+    let what = "building rattler once, because micromamba, mamba and conda are not installed";
+    with_progress(what, || run(&mut cargo)).context(
+        "failed to build rattler; install micromamba instead, see https://mamba.readthedocs.io",
+    )?;
+    // It has more than a gigabyte, and is not needed again.
+    fs::remove_dir_all(target).ok();
+    Ok(binary)
 }
 
 /// Returns the path of a binary of conda-forge, such as `cargo-deny`. Downloads its package the
@@ -54,10 +125,11 @@ pub(super) fn file(package: &str, version: &str, file: &str) -> anyhow::Result<P
     fs::create_dir_all(&cache).with_context(|| format!("failed to create {}", cache.display()))?;
     let _lock = lock(&cache.join(format!("{name}.lock")), package)?;
     if !directory.exists() {
+        let create = create_command()?;
         let what = format!("downloading {package} {version}");
         let unfinished = cache.join(format!("{name}.unfinished"));
         with_progress(&what, || {
-            install(&format!("{package}={version}"), &cache, &unfinished)
+            install(create, &format!("{package}={version}"), &unfinished)
         })?;
         fs::rename(&unfinished, &directory)
             .with_context(|| format!("failed to put {} in place", directory.display()))?;
@@ -68,29 +140,27 @@ pub(super) fn file(package: &str, version: &str, file: &str) -> anyhow::Result<P
     Ok(path)
 }
 
-fn install(package: &str, cache: &Path, directory: &Path) -> anyhow::Result<()> {
+fn install(mut create: Command, package: &str, directory: &Path) -> anyhow::Result<()> {
     let failed = || format!("failed to install {package} from conda-forge");
     if directory.exists() {
         // Left by an installation that was killed.
         fs::remove_dir_all(directory).with_context(failed)?;
     }
     // The binaries need only the C library of the machine.
-    let output = Command::new(command()?)
-        .args(["create", "--yes", "--quiet", "--no-deps"])
-        .args(["--override-channels", "--channel", "conda-forge"])
-        .arg("--prefix")
-        .args([directory.as_os_str(), package.as_ref()])
-        // Otherwise root would own files in the user's directory of packages.
-        .env("CONDA_PKGS_DIRS", cache.join("packages"))
+    create
+        .args(["--no-deps", package, "--prefix"])
+        .arg(directory);
+    run(&mut create).with_context(failed)
+}
+
+/// Runs a command. If it fails, the error has its output.
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command
         .output()
-        .with_context(failed)?;
+        .with_context(|| format!("failed to start {}", command.get_program().display()))?;
     if !output.status.success() {
         let messages = [output.stdout, output.stderr].concat();
-        bail!(
-            "{}:\n{}",
-            failed(),
-            String::from_utf8_lossy(&messages).trim()
-        );
+        bail!("{}", String::from_utf8_lossy(&messages).trim());
     }
     Ok(())
 }

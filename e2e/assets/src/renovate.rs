@@ -33,21 +33,11 @@ pub fn renovate() -> anyhow::Result<Command> {
 }
 
 fn install(directory: &Path) -> anyhow::Result<()> {
-    let conda = conda::command()?;
+    let mut create = conda::create_command()?;
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
-    run(Command::new(conda)
-        .args([
-            "create",
-            "--yes",
-            "--quiet",
-            "--override-channels",
-            "--channel=conda-forge",
-        ])
-        .args([NODE_JS, "--prefix"])
-        .arg(directory)
-        .env("CONDA_PKGS_DIRS", cache_directory()?.join("conda/packages")))?;
+    run(create.args([NODE_JS, "--prefix"]).arg(directory))?;
     run(Command::new(directory.join("bin/node"))
         .arg(directory.join("bin/npm"))
         .args([

@@ -5,7 +5,6 @@ use std::env::consts::{ARCH, OS};
 
 use anyhow::{bail, ensure};
 
-use crate::conda;
 use crate::host::{installed_binary, is_root};
 
 /// A binary, and the package that has it. Debian, Fedora, Arch and SUSE all know these names.
@@ -49,11 +48,7 @@ pub fn check_platform() -> anyhow::Result<()> {
 /// missing.
 pub fn check_for_clusters() -> anyhow::Result<()> {
     check_platform()?;
-    match (check(&CLUSTERS), conda::command()) {
-        (Err(packages), Err(conda)) => bail!("{packages}\n{conda}"),
-        (Err(error), _) | (_, Err(error)) => Err(error),
-        (Ok(()), Ok(_)) => Ok(()),
-    }
+    check(&CLUSTERS)
 }
 
 /// Fails if one of these binaries is missing. The error has the command that installs them.

@@ -246,8 +246,12 @@ fn run_stages(
 ) -> anyhow::Result<()> {
     let with_cluster = plan.select(Suite::needs_cluster);
     let get = || {
-        if gets_assets && !with_cluster.is_empty() {
-            assets::lower_priority();
+        if with_cluster.is_empty() {
+            return Ok(());
+        }
+        assets::lower_priority();
+        assets::ensure_conda_client()?;
+        if gets_assets {
             report_and_continue(get_assets(plan.root));
         }
         Ok(())
