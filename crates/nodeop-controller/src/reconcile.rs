@@ -504,8 +504,9 @@ async fn delete_pods_of_completed_nodes(
     Ok(())
 }
 
-/// Cleans up after a finished operation. Unless the operation includes new nodes, it is reconciled
-/// again only after an edit, and that only updates `observedGeneration`.
+/// Cleans up after a finished operation. Unless the operation includes new nodes or waits for its
+/// post-rollout Job, it is reconciled again only after an edit, and that only updates
+/// `observedGeneration`.
 async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     let uid = node_op.uid().unwrap_or_default();
     let generation = node_op.metadata.generation;

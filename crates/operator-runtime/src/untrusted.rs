@@ -23,9 +23,8 @@
 //! For example, the Pod `shop/db-0` on `worker-1` has a `nodeSelector` with 20,000 keys. A list of
 //! Pods returns all other Pods as usual, and a placeholder for `db-0` that is Running on
 //! `worker-1`, even if the real Pod has succeeded. The drain of `worker-1` waits for `db-0` to be
-//! deleted, while drains of other nodes are unaffected. Likewise, an unreadable PDB covers its
-//! whole namespace and allows no eviction, and an unreadable Node is a control-plane node that is
-//! down.
+//! deleted, while other nodes can still be drained. Likewise, an unreadable PDB covers its whole
+//! namespace and allows no eviction, and an unreadable Node is a control-plane node that is down.
 //!
 //! The following must stay true:
 //!

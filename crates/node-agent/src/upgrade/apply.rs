@@ -1,14 +1,15 @@
 //! Writes the image to the node. If the node boots by GRUB, the image's own kairos-agent does that.
 //!
 //! This step is safe to retry, even after a reboot. That takes care, because kairos-agent moves the
-//! active image to the passive slot each time it runs. Suppose that a node runs v1. The first run
-//! leaves v2 in the active slot and v1 in the passive slot. A second run would put v2 in both, and
-//! the node would have no working system to fall back to.
+//! active image to the passive slot each time it runs, unless the node has booted from the passive
+//! slot. Suppose that a node runs v1. The first run leaves v2 in the active slot and v1 in the
+//! passive slot. A second run would put v2 in both, and the node would have no working system to
+//! fall back to.
 //!
 //! The passive slot must therefore hold the running system after any number of runs.
-//! [`upgrade_active`] does not write the same image twice in one boot, and
-//! [`protect_running_system`] keeps the passive slot if another image is written. Finally,
-//! [`installed`] checks the slots before the node may reboot.
+//! [`upgrade_active`] skips an image that it has already written successfully in this boot. If
+//! kairos-agent does run again, after a failure or for another image, [`protect_running_system`]
+//! keeps the passive slot. Finally, [`installed`] checks the slots before the node may reboot.
 
 use std::fs;
 use std::io;

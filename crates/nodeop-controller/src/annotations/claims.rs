@@ -25,7 +25,9 @@
 //! ```
 //!
 //! A cordon without a claim of the same operation is how `repair` recognizes a failed node. The
-//! caller of [`release`] decides what happens to the cordon, by passing a [`Cordon`].
+//! caller of [`release`] decides what happens to the cordon, by passing a [`Cordon`]. The example
+//! assumes that `uncordonOnFailure` is false and that another node can take the worker's Pods.
+//! Otherwise, a failed node may be uncordoned.
 //!
 //! What must stay true:
 //!
@@ -33,10 +35,12 @@
 //! - Every patch in this module contains the UID and the resourceVersion of the Node. Of two
 //!   operations that claim a node at the same time, one gets a conflict.
 //! - An administrator's cordon is never removed. If the node has such a cordon before the claim,
-//!   `cordoned-by` is not set, and the node is still cordoned afterwards.
+//!   `cordoned-by` is not set, and the node is still cordoned afterwards. However, `kubectl cordon`
+//!   changes nothing on a node that an operation has already cordoned, so that cordon still belongs
+//!   to the operation.
 //! - An operation never removes the cordon of a node that another operation has claimed.
-//! - No node stays claimed forever. A NodeOp has a finalizer while it may have claims,
-//!   and `teardown::sweep` removes what a NodeOp still leaves behind.
+//! - A claim is removed when its operation finishes or is deleted. A NodeOp has a finalizer while
+//!   it may have claims, and `teardown::sweep` removes what a NodeOp still leaves behind.
 
 use std::fmt;
 

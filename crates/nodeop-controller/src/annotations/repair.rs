@@ -8,9 +8,10 @@
 //! for the usual checks, it would never reach the one node that needs it.
 //!
 //! So a node that needs repair is an exception. It goes first among the control-plane nodes or
-//! among the workers (`rollout::selection`), health checks do not hold it back, and it does not
-//! wait for the replacements of its evicted Pods (`workloads`). PDBs, maintenance windows and the
-//! rules of the control plane still apply.
+//! among the workers (`rollout::selection`), a failing health check does not hold it back, and it
+//! does not wait for the replacements of its evicted Pods (`workloads`). A worker that needs repair
+//! even goes before the control plane if a health check fails, or if the drain of a control-plane
+//! node has stalled. PDBs, maintenance windows and the rules in `node::control_plane` still apply.
 //!
 //! A node needs repair in two cases, which are both read from its Node, because the failed NodeOp
 //! may be gone:

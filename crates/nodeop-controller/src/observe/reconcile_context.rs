@@ -62,8 +62,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
-    /// `true` until all selected control-plane nodes have a result. Until then, a worker starts
-    /// only if it needs repair.
+    /// `true` while the workers have to wait for the result of a control-plane node. In that time,
+    /// a worker starts only if it needs repair.
     pub is_control_plane_pending: bool,
     /// `true` if a new NodeOp is replacing this operation.
     pub is_replaced: bool,
@@ -83,7 +83,7 @@ pub(crate) struct ReconcileContext<'a> {
 }
 
 impl ReconcileContext<'_> {
-    /// Returns `true` if no maintenance window is open, or whether that is unknown after an invalid
+    /// Returns `true` if no maintenance window is open, or if that is unknown after an invalid
     /// edit.
     pub(crate) fn is_window_closed(&self) -> bool {
         self.closed_gates

@@ -2,8 +2,8 @@
 //! node or its pre-rollout Job.
 //!
 //! The status records the Job as Pending as soon as a node starts, so that the Job is still due
-//! after a crash. An upgrade keeps that state while it replaces its NodeOp. The NodeOp for the
-//! active system runs the Job when the whole upgrade has ended.
+//! after a crash. An upgrade keeps that state while it replaces its NodeOp. The NodeOp with the
+//! upgrade's name runs the Job when the whole upgrade has ended.
 
 use std::time::Duration;
 

@@ -437,7 +437,7 @@ pub(crate) fn has_stopped(view: &View<'_>) -> bool {
     stop(view, scope(view, &selected(view))).is_some()
 }
 
-/// Returns `true` if a selected control-plane node has no result yet.
+/// Returns `true` if the workers have to wait for a control-plane node that has no result yet.
 pub(crate) fn is_control_plane_pending(view: &View<'_>) -> bool {
     matches!(
         workers(view, &selected(view), |_, _| true),

@@ -35,11 +35,12 @@
 //!   the API server. Only the controller's clock is used, because a node's clock may be wrong.
 //! - A restart of the controller resets no timer. Each change of the timers is a status write, so a
 //!   running timer is saved only once a minute, and a crash loses at most that minute.
-//! - Moving back and forth between steps resets no timer. The timers are cleared only when the node
-//!   leaves its group of steps; see [`first_step_of_loop`].
+//! - A change of the step clears the timers only if the node leaves its group of steps, so a loop
+//!   within a group still times out; see [`first_step_of_loop`].
 //! - Otherwise, only [`restart_preflight`], [`restart_drain`], [`restart_workloads`] and
-//!   [`Timeouts::interrupt_soak`] reset timers. A caller must make sure that something else still
-//!   bounds the wait.
+//!   [`Timeouts::interrupt_soak`] reset single timers, and `start_over` in
+//!   `node::steps::disruption` clears all timers of a node that gives up its drain. A caller must
+//!   make sure that something else still bounds the wait.
 
 use std::ops::Range;
 

@@ -130,7 +130,7 @@ async fn check_workloads(
         forget_runs(&mut wait);
     }
     // An application may need a database that is down with another node, so its timeout restarts
-    // until that node is back. A missing DaemonSet Pod gets no extra time.
+    // until that node is back. If only DaemonSet Pods are missing, the timeout does not restart.
     let lacks_application = counts
         .missing_replicas
         .iter()

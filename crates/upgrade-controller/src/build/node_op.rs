@@ -229,8 +229,8 @@ fn options(
     stage: UpgradeStage,
     accepted: &AcceptedRequest,
 ) -> UpgradeOptions {
-    // A recovery stage skips no node, because the running version says nothing about the version of
-    // the recovery system.
+    // A recovery stage does not skip a node for being up to date, because the running version says
+    // nothing about the version of the recovery system.
     let skip = if upgrade.force || !stage.writes_active() {
         SkipPolicy::Never
     } else if accepted.keeps_newer {

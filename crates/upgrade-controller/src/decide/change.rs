@@ -110,7 +110,8 @@ impl Change {
 /// The most far-reaching difference between two specs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
-    /// No difference, or only in fields that control when and how many nodes are upgraded.
+    /// No difference, or only in fields that never restart an upgrade, such as `paused`,
+    /// `concurrency` and `activeDeadlineSeconds`.
     Pacing,
     /// The timeouts and options of the steps around the command.
     Steps,

@@ -125,8 +125,8 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
         node_op.filter(|node_op| is_running(node_op) || node_op.spec.rollout.include_new_nodes)?;
     let desired = build::node_op::node_op(observed.upgrade, observed.settings);
     let mut spec = updated_spec(observed.upgrade, node_op, desired.spec);
-    // Do not use `Action::stop` here. It leaves the nodes in progress cordoned for the next NodeOp,
-    // which does not exist until a retry.
+    // Do not use `Action::stop` here. It leaves a node that waits for its reboot cordoned for the
+    // next NodeOp, which does not exist until a retry.
     spec.stop_on_failure = true;
     spec.rollout.max_failures = None;
     spec.rollout.include_new_nodes = false;

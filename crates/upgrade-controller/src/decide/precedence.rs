@@ -86,7 +86,9 @@ impl Precedence {
 
     /// Takes an upgrade into account that cannot be deserialized. Its NodeOp may be running, so
     /// `other` blocks `upgrade` regardless of age, unless its readable fields show that it is
-    /// finished, has the same image, or selects other nodes.
+    /// finished, has the same image, or selects other nodes. If its image or selector was edited
+    /// after its NodeOp was created, it blocks `upgrade` until it is finished, whatever those
+    /// fields say now.
     pub(crate) fn add_unreadable(
         &mut self,
         upgrade: &NodeOpUpgrade,

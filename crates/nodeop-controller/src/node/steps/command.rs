@@ -69,7 +69,8 @@ pub(super) async fn starting(
         return Ok(StepOutcome::Next(NodeStep::Running));
     }
     if is_late && entry.reason == Some(NodeReason::PodRejected) {
-        // The API server has rejected every attempt to create the Job, so the command has not run.
+        // The API server has rejected the last attempt and there is no Job, so the command counts
+        // as not run.
         let message = cause_of_wait(entry);
         Ok(StepOutcome::Wait(WaitReason::PodRejected, message))
     } else if is_late {

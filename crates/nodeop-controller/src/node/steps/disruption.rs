@@ -278,8 +278,9 @@ async fn write_claim(
     Ok(())
 }
 
-/// Claims a node for the first time. First runs the checks that would make its cordon pointless,
-/// records its workloads, and takes the lock of the control plane if it needs it.
+/// Claims a node for the first time. Before that, runs the checks whose failure would make the
+/// cordon pointless, records the node's workloads, and takes the lock of the control plane if the
+/// node needs it.
 async fn claim_first(
     pass: &ReconcileContext<'_>,
     node: &Node,

@@ -120,8 +120,9 @@ fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a St
 }
 
 /// Repeats the precondition check for a reboot Pod that has not started, or whose request the host
-/// has rejected. Deletes the Pod unless the preconditions still hold, because it could otherwise
-/// reboot the node minutes after they were checked.
+/// has rejected. Deletes the Pod if the check fails, because the Pod could otherwise reboot the
+/// node minutes after the preconditions were checked. The Pod stays if the node is gone, is not
+/// Ready or has already rebooted.
 async fn withdraw_unless_safe(
     pass: &ReconcileContext<'_>,
     name: &str,
