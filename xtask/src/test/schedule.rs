@@ -1,9 +1,12 @@
 //! Decides which test files run at the same time.
 //!
-//! A test with a cluster spends most of its time waiting for Pods and leases, so several files have
-//! to run at once to keep the cores busy. Files with real nodes are limited separately. Each real
-//! node has a cgroup with as much CPU weight as all other processes together, so too many nodes
-//! would starve the API servers.
+//! A test with a cluster often waits for Pods and leases, so several files have to run at once to
+//! keep the cores busy. More is not faster, because an idle cluster uses CPU too.
+//!
+//! Files with real nodes need particular care. Each real node has a cgroup with as much CPU weight
+//! as all other processes together. Beside four busy nodes, the API servers of all files therefore
+//! share a fifth of the machine, and their tests miss deadlines. A second file with real nodes
+//! starts only when no other file is left to start.
 
 use std::{
     collections::VecDeque,
@@ -16,8 +19,7 @@ use anyhow::bail;
 
 use crate::suites::{TestFile, UNIT};
 
-/// The number of cores for one group of workers, which runs two files with real nodes and two other
-/// files.
+/// The number of cores for one group of workers, which runs three files at once.
 const CORES_PER_GROUP: usize = 2;
 /// Limits the memory and the inotify instances that a run needs on a large machine.
 const MAX_GROUPS: usize = 2;
@@ -55,13 +57,14 @@ pub(super) fn run_all<'a, T: Send>(
     // A virtual machine without hardware virtualization needs the cores for itself.
     let has_slow_file = with_nodes.iter().any(|file| file.is_on_request());
     let [with_nodes, others] = [with_nodes, others].map(Mutex::new);
+    // The queues from which each worker of a group takes its files, in order.
     let prefers_nodes: &[&Queue] = &[&with_nodes, &others];
     let without_nodes: &[&Queue] = &[&others];
-    // The queues from which each worker of a group takes its files.
+    let prefers_others: &[&Queue] = &[&others, &with_nodes];
     let group = if has_slow_file {
-        vec![prefers_nodes, without_nodes]
+        [prefers_nodes, without_nodes, without_nodes]
     } else {
-        [prefers_nodes, without_nodes].repeat(2)
+        [prefers_nodes, without_nodes, prefers_others]
     };
     let groups = (cores / CORES_PER_GROUP).clamp(1, MAX_GROUPS);
     thread::scope(|scope| {
@@ -98,66 +101,66 @@ fn next_file<'a>(queues: &[&Queue<'a>]) -> Option<TestFile<'a>> {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashSet, sync::Barrier};
+    use std::{collections::HashSet, sync::Barrier, time::Duration};
 
     use super::*;
     use crate::suites::Suite;
 
-    /// Runs the files on two cores. Returns the first `workers` files that have started, and the
-    /// number of workers that have run a file with real nodes.
-    fn run_on_two_cores<'a>(files: &[(Suite, &'a str)], workers: usize) -> (Vec<&'a str>, usize) {
+    /// Runs the files on two cores, and returns the three that have started first.
+    fn first_on_two_cores<'a>(files: &[(Suite, &'a str)]) -> Vec<&'a str> {
+        const WORKERS: usize = 3;
         let files: Vec<TestFile> = files
             .iter()
             .map(|&(suite, name)| TestFile { suite, name })
             .collect();
         let started = Mutex::new(Vec::new());
         // Lets no worker take a second file before each has one.
-        let all_busy = Barrier::new(workers);
-        let threads = run_all(&files, 2, |file| {
+        let all_busy = Barrier::new(WORKERS);
+        let results = run_all(&files, 2, |file| {
             let mut started = started.lock().unwrap();
             started.push(file.name);
             let count = started.len();
             drop(started);
-            if count <= workers {
+            if count <= WORKERS {
                 all_busy.wait();
             }
-            Ok((file.suite, thread::current().id()))
+            Ok(())
         })
         .unwrap();
-        assert_eq!(threads.len(), files.len());
-        let with_nodes: HashSet<_> = threads
-            .into_iter()
-            .filter(|(suite, _)| suite.needs_real_nodes())
-            .map(|(_, thread)| thread)
-            .collect();
+        assert_eq!(results.len(), files.len());
         let mut first = started.into_inner().unwrap();
-        first.truncate(workers);
+        first.truncate(WORKERS);
         first.sort_unstable();
-        (first, with_nodes.len())
+        first
     }
 
     #[test]
-    fn longest_files_start_first_on_two_node_workers() {
+    fn longest_files_start_first() {
         let files = [
             (Suite::Kwok, "kwok_a"),
             (Suite::Kwok, "kwok_b"),
             (Suite::Kwok, "kwok_nodeop"),
             (Suite::Nodes, "node_a"),
-            (Suite::Nodes, "node_b"),
-            (Suite::Nodes, "node_c"),
             (Suite::Nodes, "node_upgrade"),
         ];
-        let first = vec!["kwok_a", "kwok_nodeop", "node_a", "node_upgrade"];
-        assert_eq!(run_on_two_cores(&files, 4), (first, 2));
+        assert_eq!(
+            first_on_two_cores(&files),
+            ["kwok_a", "kwok_nodeop", "node_upgrade"]
+        );
     }
 
     #[test]
-    fn virtual_machines_run_one_at_a_time() {
-        let files = [
-            (Suite::Kwok, "kwok_a"),
-            (Suite::Vm, "vm_a"),
-            (Suite::Vm, "vm_b"),
-        ];
-        assert_eq!(run_on_two_cores(&files, 2), (vec!["kwok_a", "vm_a"], 1));
+    fn at_most_two_workers_run_real_nodes() {
+        for (suite, limit) in [(Suite::Nodes, 2), (Suite::Vm, 1)] {
+            let files = ["a", "b", "c", "d"].map(|name| TestFile { suite, name });
+            let workers = run_all(&files, 2, |_| {
+                // Gives every worker the time to take a file.
+                thread::sleep(Duration::from_millis(50));
+                Ok(thread::current().id())
+            })
+            .unwrap();
+            let workers: HashSet<_> = workers.into_iter().collect();
+            assert!(workers.len() <= limit, "{suite:?}");
+        }
     }
 }
