@@ -253,12 +253,27 @@ where
         what: &str,
         holds: impl Fn(&K::Status) -> bool,
     ) -> K::Status {
-        let mut last = K::Status::default();
+        self.until_status::<K>(name, what, holds).await
+    }
+
+    /// Like [`Self::until`], for an object of another kind.
+    pub async fn until_status<T>(
+        &self,
+        name: &str,
+        what: &str,
+        holds: impl Fn(&T::Status) -> bool,
+    ) -> T::Status
+    where
+        T: Namespaced + HasStatus,
+        T::Status: Status,
+    {
+        let mut last = T::Status::default();
         let mut shown = String::new();
         let mut found = false;
         let mut changed = Instant::now();
         wait::within(4 * wait::TIMEOUT, async || {
-            last = self.status(name).await;
+            let object = self.api::<T>().get(name).await.unwrap();
+            last = object.status().cloned().unwrap_or_default();
             found = holds(&last);
             let text = format!("{last:?}");
             if text != shown {

@@ -117,13 +117,10 @@ impl Machines {
 
     /// Waits for this phase of the upgrade, and returns its failed nodes.
     async fn wait_for(&self, phase: UpgradePhase) -> Vec<String> {
-        let upgrades = self.world.api::<NodeOpUpgrade>();
+        let what = format!("the upgrade is {phase:?}");
         let status = self
             .world
-            .eventually(&format!("the upgrade is {phase:?}"), async || {
-                let status = upgrades.get("kairos").await.unwrap().status?;
-                (status.phase == Some(phase)).then_some(status)
-            })
+            .until_status::<NodeOpUpgrade>("kairos", &what, |status| status.phase == Some(phase))
             .await;
         status
             .node_statuses
