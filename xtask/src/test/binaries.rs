@@ -43,6 +43,9 @@ pub(super) fn build(
     workspace: &Workspace,
     files: &[TestFile],
 ) -> anyhow::Result<Option<Vec<Binary>>> {
+    if files.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
     let cargo = if files.iter().any(|file| file.suite.needs_cluster()) {
         workspace.cargo(["build", "--workspace", "--bins", "--tests"])
     } else {
@@ -57,6 +60,9 @@ pub(super) fn build_model(
     workspace: &Workspace,
     files: &[TestFile],
 ) -> anyhow::Result<Option<Vec<Binary>>> {
+    if files.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
     let mut cargo = select(workspace, files);
     cargo.args(["--config", ".cargo/model.toml"]);
     compile("optimizing the model", cargo)

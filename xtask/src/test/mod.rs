@@ -1,13 +1,9 @@
 //! `cargo xtask test`: runs the tests, and prints the output of those that fail, a table, and the
 //! line `N passed, N failed`.
 //!
-//! A run has two stages. In each, work that nobody waits for yet has a low priority, and uses the
-//! CPU time that the other work leaves:
-//!
-//! | stage | first | at a low priority |
-//! | --- | --- | --- |
-//! | 1 | compile, and run the suite `unit` | download and build the binaries of clusters |
-//! | 2 | the suites that start clusters, whose tests have deadlines | optimize and run the model |
+//! A run has two stages. The first does all the compiling, and runs the suite `unit` as soon as it
+//! is built, so that the first results come early. The second runs the other suites, whose tests
+//! have deadlines and must not compete with a compiler.
 
 mod binaries;
 mod rbac;
@@ -30,7 +26,7 @@ use crate::{
 
 use binaries::Binary;
 use rbac::Requests;
-use report::{Counts, Report, Row};
+use report::Report;
 use runner::Plan;
 
 /// Run all tests, or only some suites.
@@ -244,11 +240,11 @@ fn run_stages(
     gets_assets: bool,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let with_cluster = plan.select(Suite::needs_cluster);
     let get = || {
-        if with_cluster.is_empty() {
+        if plan.select(Suite::needs_cluster).is_empty() {
             return Ok(());
         }
+        // The unit tests do not need any of this.
         assets::lower_priority();
         assets::ensure_conda_client()?;
         if gets_assets {
@@ -256,71 +252,49 @@ fn run_stages(
         }
         Ok(())
     };
-    let compiled = assets::concurrently(get, || {
-        let compiled = build(workspace, plan, report)?;
-        if let Some(binaries) = &compiled {
-            let unit = plan.select(|suite| suite == Suite::Unit);
-            report.tests = runner::run_files(workspace, plan, &unit, binaries)?;
-        }
-        Ok(compiled)
-    })?;
-    let Some(binaries) = compiled else {
-        return Ok(());
-    };
-
-    let model = || {
-        if !with_cluster.is_empty() {
-            assets::lower_priority();
-        }
-        run_model(workspace, plan, report)
-    };
-    let rows = assets::concurrently(model, || {
-        runner::run_files(workspace, plan, &with_cluster, &binaries)
-    })?;
-    report.tests.extend(rows);
-    Ok(())
-}
-
-/// Builds all files except for the model, and adds a row to the report. Returns `None` if they do
-/// not compile.
-fn build(
-    workspace: &Workspace,
-    plan: &Plan,
-    report: &mut Report,
-) -> anyhow::Result<Option<Vec<Binary>>> {
-    let files = plan.select(|suite| suite != Suite::Model);
-    if files.is_empty() {
-        return Ok(Some(Vec::new()));
-    }
-    let start = Instant::now();
-    let compiled = binaries::build(workspace, &files)?;
-    if compiled.is_some() && files.iter().any(|file| file.suite.needs_real_nodes()) {
-        report_and_continue(agent::build(workspace));
-    }
-    let counts = Counts::single(compiled.is_some());
-    report
-        .checks
-        .push(Row::ran("build", counts, start.elapsed()));
-    Ok(compiled)
-}
-
-/// Builds and runs the selected files of the model, and adds their rows to the report.
-fn run_model(workspace: &Workspace, plan: &Plan, report: &mut Report) -> anyhow::Result<()> {
-    let files = plan.select(|suite| suite == Suite::Model);
-    if files.is_empty() {
-        return Ok(());
-    }
-    let start = Instant::now();
-    let compiled = binaries::build_model(workspace, &files)?;
-    let counts = Counts::single(compiled.is_some());
-    report
-        .checks
-        .push(Row::ran("build of the model", counts, start.elapsed()));
+    let compiled = assets::concurrently(get, || build_and_run_unit(workspace, plan, report))?;
     if let Some(binaries) = compiled {
+        let files = plan.select(|suite| suite != Suite::Unit);
         let rows = runner::run_files(workspace, plan, &files, &binaries)?;
         report.tests.extend(rows);
     }
     Ok(())
+}
+
+/// Builds all files, and runs the suite `unit` while the model compiles. Returns `None` if a file
+/// does not compile.
+fn build_and_run_unit(
+    workspace: &Workspace,
+    plan: &Plan,
+    report: &mut Report,
+) -> anyhow::Result<Option<Vec<Binary>>> {
+    let start = Instant::now();
+    let files = plan.select(|suite| suite != Suite::Model);
+    let Some(mut binaries) = binaries::build(workspace, &files)? else {
+        report.add_check("build", false, start.elapsed());
+        return Ok(None);
+    };
+    if files.iter().any(|file| file.suite.needs_real_nodes()) {
+        report_and_continue(agent::build(workspace));
+    }
+
+    let model = plan.select(|suite| suite == Suite::Model);
+    let run_unit = || {
+        let unit = plan.select(|suite| suite == Suite::Unit);
+        report.tests = runner::run_files(workspace, plan, &unit, &binaries)?;
+        Ok(())
+    };
+    let (optimized, elapsed) = assets::concurrently(run_unit, || {
+        Ok((binaries::build_model(workspace, &model)?, start.elapsed()))
+    })?;
+    report.add_check("build", optimized.is_some(), elapsed);
+    let Some(optimized) = optimized else {
+        return Ok(None);
+    };
+    // A build of the whole workspace also has unoptimized copies of the model's files.
+    binaries.retain(|binary| !model.iter().any(|file| binary.contains(*file)));
+    binaries.extend(optimized);
+    Ok(Some(binaries))
 }
 
 /// Fetches everything that the default suites use, so that no test waits for it.

@@ -70,6 +70,12 @@ pub(super) struct Report {
 }
 
 impl Report {
+    /// Adds the row of a check that either passes or fails.
+    pub(super) fn add_check(&mut self, name: &str, has_passed: bool, elapsed: Duration) {
+        self.checks
+            .push(Row::ran(name, Counts::single(has_passed), elapsed));
+    }
+
     pub(super) fn print(&self) -> ExitCode {
         if let Some(time) = output::total_time() {
             let (minutes, seconds) = (time.as_secs() / 60, time.as_secs() % 60);
