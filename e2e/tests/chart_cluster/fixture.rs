@@ -129,6 +129,16 @@ impl Fixture {
         run(kubectl).await
     }
 
+    /// Waits until all CRDs are established. `kubectl wait` alone fails at once for a CRD that has
+    /// no conditions yet, which lasts a moment on a busy machine.
+    pub(crate) async fn wait_for_crds(&self) {
+        let args = ["wait", "crd", "--all", "--for=condition=Established"];
+        eventually("all CRDs are established", async || {
+            self.kubectl(&args).await.succeeded.then_some(())
+        })
+        .await;
+    }
+
     /// Uninstalls the chart with the command in its README.
     pub(crate) async fn uninstall(&self) {
         let readme = std::fs::read_to_string(chart::directory().join("README.md")).unwrap();

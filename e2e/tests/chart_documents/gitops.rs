@@ -50,9 +50,8 @@ async fn with_crds(fixture: &Fixture) -> Shell {
         .await
         .unwrap();
     let shell = Shell::new(fixture);
-    let install = "kubectl apply -f deploy/crds\n\
-        kubectl wait crd --all --for=condition=Established --timeout=3m";
-    shell.run("setup", install).await;
+    shell.run("setup", "kubectl apply -f deploy/crds").await;
+    fixture.wait_for_crds().await;
     shell
 }
 
