@@ -148,8 +148,6 @@ pub(super) fn go(directory: &Path) -> anyhow::Result<Command> {
         // The compiler exits before it needs much memory, so it need not collect garbage.
         .env("GOGC", "off")
         .env("GOMEMLIMIT", "1GiB")
-        // Tests set it for their clusters, but a build should use all cores.
-        .env_remove("GOMAXPROCS")
         .env_remove("GOOS")
         .env_remove("GOARCH")
         .env_remove("GOROOT");

@@ -73,9 +73,6 @@ impl Arguments {
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
         let mut environment = workspace.cluster_variables();
-        // Dozens of Go processes share the cores. With a thread for each core, they would spend
-        // much of their time waking threads that find no work.
-        environment.push(("GOMAXPROCS", "1".to_owned()));
         // Only the nightly run uses new random input: a change must not fail because of an
         // unrelated bug.
         if std::env::var_os("PROPTEST_RNG_SEED").is_none() {
