@@ -28,7 +28,7 @@ esac
 /// Stands in for `timeout --foreground DURATION`.
 const TIMEOUT: &str = "#!/bin/sh\nshift 2\nexec \"$@\"\n";
 
-/// Without apt or a required package, the other tests still run, and the summary says what was skipped.
+/// Without apt or a package, the other tests still run, and the summary says what was skipped.
 #[test]
 fn missing_tools_skip_suites() {
     for (installed, reason) in [
