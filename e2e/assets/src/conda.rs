@@ -101,7 +101,7 @@ fn rattler() -> anyhow::Result<PathBuf> {
     with_progress(what, || run(&mut cargo)).context(
         "failed to build rattler; install micromamba instead, see https://mamba.readthedocs.io",
     )?;
-    // It has more than a gigabyte, and is not needed again.
+    // The build directory is large, and is not needed again.
     fs::remove_dir_all(target).ok();
     Ok(binary)
 }

@@ -55,7 +55,7 @@ pub(super) fn build(
 }
 
 /// Like [`build`], for files of the suite `model`. Optimizing the controllers takes minutes, but
-/// makes the model about six times faster.
+/// makes the model several times faster.
 pub(super) fn build_model(
     workspace: &Workspace,
     files: &[TestFile],

@@ -1,7 +1,7 @@
 //! Decides which test files run at the same time.
 //!
 //! A test with a cluster often waits for Pods and leases, so several files have to run at once to
-//! keep the cores busy. More is not faster, because an idle cluster uses CPU too.
+//! keep the cores busy.
 //!
 //! Files with real nodes need particular care. Each real node has a cgroup with as much CPU weight
 //! as all other processes together. Beside four busy nodes, the API servers of all files therefore

@@ -189,8 +189,8 @@ fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
 }
 
 /// Returns the image of the node agent that the nodes are most likely to have. The image runs as
-/// root, so only upgrades in the namespace of the rollback are trusted: whoever can create a NodeOp
-/// there is root on the nodes anyway.
+/// root, so only upgrades in the namespace of the rollback are trusted: a user who can create a
+/// NodeOp there is root on the nodes anyway.
 async fn agent_image(
     connection: &Connection,
     nodes: &[&str],

@@ -265,7 +265,7 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
         patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
         patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
     }
-    // An operation that has claimed the node relies on its cordon, whoever has set it.
+    // An operation that has claimed the node relies on its cordon, no matter who set it.
     let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
     if let Claim::Remove(record) = claim {
         record.add_to(&mut patch, node);

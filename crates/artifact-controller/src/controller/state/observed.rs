@@ -24,11 +24,11 @@ const ANNOTATION_BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 pub(crate) struct Observed<'a> {
     pub(crate) artifact: &'a OSArtifact,
     pub(crate) now: Timestamp,
-    /// The Pods with the OSArtifact's label, whoever owns them, sorted by name.
+    /// The Pods with the OSArtifact's label, with any owner, sorted by name.
     pub(crate) pods: Vec<Pod>,
     /// The Jobs that the OSArtifact owns.
     pub(crate) jobs: Vec<Job>,
-    /// The PVC with the name that the controller uses, whoever owns it.
+    /// The PVC with the name that the controller uses, with any owner.
     pub(crate) pvc: Option<PersistentVolumeClaim>,
     /// The Events about the [`Self::stalled_objects`], by UID.
     pub(crate) events: BTreeMap<String, Vec<Event>>,
