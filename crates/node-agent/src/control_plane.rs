@@ -6,12 +6,20 @@
 //! saves the names of the components that are listening. After the reboot, [`wait`] expects each of
 //! them to listen again.
 //!
+//! An open port is not enough. k3s runs all components in one process, so if one of them is broken,
+//! the process opens all ports, exits a few seconds later, and is started again (k3s#12639). A
+//! component therefore has to keep the same socket, which its inode identifies, for
+//! [`STEADY_SECONDS`]. A restart only starts that count again, because a good server may restart
+//! once, for example when it loses a leader election. There is no shortcut for a server that has
+//! been up for long: Linux does not record the age of a socket, and the age of its process says
+//! nothing, because k3s can wait for minutes before it starts the component that ends it.
+//!
 //! The list has to survive a failed upgrade. If v2 breaks the scheduler and the node is then
 //! upgraded to v3, the running system no longer has a scheduler, but v3 must bring it back. So
 //! while a node is unverified, an upgrade only adds to the list, and a rollback takes the list
 //! over. Otherwise, an upgrade starts a new list, because the user may have turned a component off.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::time::Duration;
@@ -34,6 +42,9 @@ const MAX_TABLE_BYTES: u64 = 4 << 20;
 const LISTEN: &str = "0A";
 /// Seconds between two reads of the ports on which the node listens.
 const INTERVAL_SECONDS: u64 = 3;
+/// How long a component has to keep its socket. It is a sixth of the minimum of
+/// `verifyTimeoutSeconds`.
+const STEADY_SECONDS: u64 = 30;
 
 /// A file on the node with the names of the components that have to be back, one per line.
 #[derive(Clone, Copy)]
@@ -82,38 +93,100 @@ impl fmt::Display for Component {
     }
 }
 
-/// Returns the components that listen on the node now, on any address.
-fn listening(node: &HostRoot) -> anyhow::Result<BTreeSet<Component>> {
+/// Why a component does not count as back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// It has not listened in time.
+    Absent,
+    /// It has listened, but has closed its socket again.
+    Unsteady,
+}
+
+/// The components that are not back.
+pub(crate) type Faults = BTreeMap<Component, Fault>;
+
+/// A listening TCP socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Socket {
+    port: u16,
+    /// A socket that is opened again gets another inode.
+    inode: u64,
+}
+
+/// Returns the sockets on which the node listens now, on any address.
+fn listening(node: &HostRoot) -> anyhow::Result<BTreeSet<Socket>> {
     let read =
-        |table| listening_ports(node, table).with_context(|| format!("failed to read /{table}"));
-    let mut ports = read(IPV4_SOCKETS)?;
+        |table| listening_sockets(node, table).with_context(|| format!("failed to read /{table}"));
+    let mut sockets = read(IPV4_SOCKETS)?;
     // A kernel without IPv6 has no such table.
     if node.exists(IPV6_SOCKETS) {
-        ports.extend(read(IPV6_SOCKETS)?);
+        sockets.extend(read(IPV6_SOCKETS)?);
     }
-    Ok(COMPONENTS
-        .into_iter()
-        .filter(|component| ports.contains(&component.port))
-        .collect())
+    Ok(sockets)
 }
 
-fn listening_ports(node: &HostRoot, table: &str) -> io::Result<BTreeSet<u16>> {
+fn listening_sockets(node: &HostRoot, table: &str) -> io::Result<BTreeSet<Socket>> {
     let file = File::from(node.open_file(table, OFlags::RDONLY | OFlags::NONBLOCK)?);
-    let mut ports = BTreeSet::new();
+    let mut sockets = BTreeSet::new();
     for row in BufReader::new(file.take(MAX_TABLE_BYTES)).lines() {
-        ports.extend(listening_port(&row?));
+        sockets.extend(listening_socket(&row?));
     }
-    Ok(ports)
+    Ok(sockets)
 }
 
-/// Parses a row such as `1: 0100007F:2811 00000000:0000 0A …`.
-fn listening_port(row: &str) -> Option<u16> {
+/// Parses a row such as `1: 0100007F:2811 00000000:0000 0A …`, whose tenth column is the inode.
+fn listening_socket(row: &str) -> Option<Socket> {
     let columns: Vec<&str> = row.split_whitespace().collect();
-    let [_, local, _, LISTEN, ..] = columns[..] else {
+    let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = columns[..] else {
         return None;
     };
     let (_, port) = local.split_once(':')?;
-    u16::from_str_radix(port, 16).ok()
+    Some(Socket {
+        port: u16::from_str_radix(port, 16).ok()?,
+        inode: inode.parse().ok()?,
+    })
+}
+
+/// What the reads of the socket tables have shown so far. Times are seconds since the first read.
+#[derive(Default)]
+struct History {
+    /// The sockets of the last read, each with the time since which it has been in every read.
+    open: BTreeMap<Socket, u64>,
+    /// The ports on which a socket has been closed.
+    closed: BTreeSet<u16>,
+}
+
+impl History {
+    fn add_read(&mut self, sockets: BTreeSet<Socket>, now: u64) {
+        let closed = self.open.extract_if(.., |old, _| !sockets.contains(old));
+        self.closed.extend(closed.map(|(socket, _)| socket.port));
+        for socket in sockets {
+            self.open.entry(socket).or_insert(now);
+        }
+    }
+
+    /// Returns the components that have no socket which has been open since `time`. One socket is
+    /// enough, although a component may listen on several addresses.
+    fn not_up_since(&self, components: &BTreeSet<Component>, time: u64) -> Faults {
+        components
+            .iter()
+            .filter(|component| {
+                !self
+                    .open
+                    .iter()
+                    .any(|(socket, since)| socket.port == component.port && *since <= time)
+            })
+            .map(|component| (*component, self.fault(*component)))
+            .collect()
+    }
+
+    fn fault(&self, component: Component) -> Fault {
+        if self.closed.contains(&component.port) {
+            Fault::Unsteady
+        } else {
+            Fault::Absent
+        }
+    }
 }
 
 /// Returns the components in a list.
@@ -127,8 +200,14 @@ fn recorded(node: &HostRoot, list: ComponentList) -> anyhow::Result<BTreeSet<Com
 
 /// Adds the components that are listening now to the upgrade's list.
 pub(crate) fn record(node: &HostRoot) -> anyhow::Result<()> {
-    let names: String = recorded(node, ComponentList::Upgrade)?
-        .union(&listening(node)?)
+    let earlier = recorded(node, ComponentList::Upgrade)?;
+    let sockets = listening(node)?;
+    let names: String = COMPONENTS
+        .into_iter()
+        .filter(|component| {
+            earlier.contains(component)
+                || sockets.iter().any(|socket| socket.port == component.port)
+        })
         .flat_map(|component| [component.name, "\n"])
         .collect();
     let file = ComponentList::Upgrade.path();
@@ -159,9 +238,9 @@ pub(crate) fn remove_lists(node: &HostRoot) -> anyhow::Result<()> {
         .try_for_each(|path| remove_file(&node.join(path)))
 }
 
-/// Returns how long a verification waits for the components: half of its timeout. The other half is
-/// for the start of its Pod. If the verification itself timed out, the status could not name the
-/// missing component.
+/// Returns how long a verification waits for the components to listen: half of its timeout. The
+/// other half is for the start of its Pod, and for [`STEADY_SECONDS`]. If the verification itself
+/// timed out, the status could not name the missing component.
 pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> {
     let seconds: u64 = container
         .variable(ENV_VERIFY_TIMEOUT_SECONDS)?
@@ -170,46 +249,65 @@ pub(crate) fn timeout_seconds(container: &Container<'_>) -> anyhow::Result<u64> 
     Ok(seconds / 2)
 }
 
-/// Waits up to `seconds` for the recorded components, and returns the missing ones. Each has to
-/// listen twice in a row, because one that crashes at its start may listen briefly.
+/// Waits for the recorded components, and returns those that are not back. Each has to open a
+/// socket within `seconds`, and keep it for [`STEADY_SECONDS`], so the wait can take their sum. If
+/// `seconds` is 0, it reads the ports once, and does not wait.
 pub(crate) fn wait(
     container: &Container<'_>,
     node: &HostRoot,
     list: ComponentList,
     seconds: u64,
-) -> anyhow::Result<BTreeSet<Component>> {
+) -> anyhow::Result<Faults> {
     let expected = recorded(node, list)?;
-    let mut missing = expected.clone();
-    let mut logged = BTreeSet::new();
-    for _ in 0..(seconds / INTERVAL_SECONDS).max(1) {
-        if missing.is_empty() {
-            break;
+    if expected.is_empty() {
+        return Ok(Faults::new());
+    }
+    let steady_seconds = STEADY_SECONDS.min(seconds);
+    container.commands.log(&format!(
+        "waiting for {} to listen for {steady_seconds} s",
+        names(expected.iter())
+    ));
+    let mut history = History::default();
+    let mut now = 0;
+    loop {
+        history.add_read(listening(node)?, now);
+        let is_steady = now
+            .checked_sub(steady_seconds)
+            .is_some_and(|time| history.not_up_since(&expected, time).is_empty());
+        if is_steady {
+            return Ok(Faults::new());
         }
-        if missing != logged {
-            let line = format!("waiting for {}", names(&missing));
-            container.commands.log(&line);
-            logged = missing;
+        let late = history.not_up_since(&expected, seconds);
+        if now >= seconds && !late.is_empty() {
+            return Ok(late);
         }
-        let before = listening(node)?;
         let interval = Duration::from_secs(INTERVAL_SECONDS);
         container.kernel.sleep(interval);
-        let steady = &before & &listening(node)?;
-        missing = &expected - &steady;
+        now += INTERVAL_SECONDS;
     }
-    Ok(missing)
 }
 
-fn names(components: &BTreeSet<Component>) -> String {
+fn names<'a>(components: impl Iterator<Item = &'a Component>) -> String {
     components
-        .iter()
         .map(Component::to_string)
         .collect::<Vec<_>>()
         .join(" and ")
 }
 
 /// Returns a sentence that says that an image has booted without these components.
-pub(crate) fn describe_missing(image: &str, missing: &BTreeSet<Component>) -> String {
-    format!("{image} booted, but {} did not come back.", names(missing))
+pub(crate) fn describe_missing(image: &str, missing: &Faults) -> String {
+    let clauses: Vec<String> = [
+        (Fault::Absent, "did not come back"),
+        (Fault::Unsteady, "did not stay up"),
+    ]
+    .into_iter()
+    .filter_map(|(fault, verb)| {
+        let affected = missing.iter().filter(|(_, found)| **found == fault);
+        let names = names(affected.map(|(component, _)| component));
+        (!names.is_empty()).then(|| format!("{names} {verb}"))
+    })
+    .collect();
+    format!("{image} booted, but {}.", clauses.join(", and "))
 }
 
 /// Returns the warning for a list of components that cannot be read or written.
@@ -231,8 +329,12 @@ mod tests {
         let client = TcpStream::connect(server).unwrap();
         let root = HostRoot::open(Path::new("/")).unwrap();
         let table = format!("proc/{}/net/tcp", std::process::id());
-        let ports = listening_ports(&root, &table).unwrap();
-        assert!(ports.contains(&server.port()));
-        assert!(!ports.contains(&client.local_addr().unwrap().port()));
+        let sockets = listening_sockets(&root, &table).unwrap();
+        assert!(sockets.contains(&Socket {
+            port: server.port(),
+            inode: rustix::fs::fstat(&listener).unwrap().st_ino,
+        }));
+        let client_port = client.local_addr().unwrap().port();
+        assert!(sockets.iter().all(|socket| socket.port != client_port));
     }
 }

@@ -14,22 +14,31 @@ const MISSING: &str = "MissingComponent v2; v2 booted, but ";
 /// The ports of a k0s controller with a kubelet.
 const K0S: &[u16] = &[2379, 2380, 6443, 8132, 9443, 10250, 10257, 10259];
 
-/// Returns a socket table as Linux prints it. The connections of the components outlive them.
-fn table(address: &str, ports: &[u16]) -> String {
+/// Returns a socket table as Linux prints it. The connections of the components outlive them. The
+/// sockets get other inodes at each `start` of the server.
+fn table(address: &str, ports: &[u16], start: u32) -> String {
     let listening = ports.iter().map(|port| (*port, 0, "0A"));
     let connected = [2380, 10257, 10259]
         .into_iter()
         .flat_map(|port| [(port, 40000, "06"), (40000, port, "01")]);
-    let mut text = "  sl  local_address rem_address   st tx_queue rx_queue\n".to_owned();
+    let mut text = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   \
+        uid  timeout inode\n"
+        .to_owned();
     for (row, (local, remote, state)) in listening.chain(connected).enumerate() {
         let ends = format!("{address}:{local:04X} {address}:{remote:04X}");
-        writeln!(text, "{row:4}: {ends} {state} 00000000:00000000").unwrap();
+        let inode = start * 100_000 + u32::from(local);
+        writeln!(
+            text,
+            "{row:4}: {ends} {state} 00000000:00000000 00:00000000 00000000     0        0 {inode} \
+             1 00000000d607d4ca 100 0 0 10 0"
+        )
+        .unwrap();
     }
     text
 }
 
 fn listen(node: &TestNode, ports: &[u16]) {
-    node.write(IPV4, &table("0100007F", ports));
+    node.write(IPV4, &table("0100007F", ports, 0));
 }
 
 fn without(port: u16) -> Vec<u16> {
@@ -142,7 +151,7 @@ fn ipv6_listener_among_many_is_found() {
     let node = control_plane_node(K0S);
     upgrade(&node, &without(10257));
     let ports: Vec<u16> = (30000..32768).chain([10257]).collect();
-    node.write(IPV6, &table(&"0".repeat(32), &ports));
+    node.write(IPV6, &table(&"0".repeat(32), &ports, 0));
     assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
 }
 
@@ -159,6 +168,60 @@ fn slow_component_passes_but_flapping_fails() {
         );
         node.fake_command("sleep", &sleep);
         assert_eq!(verify(&node).is_ok(), passes, "{is_up}");
+    }
+}
+
+/// Verifies a server that runs all components in one process, as k3s does, with the minimum of
+/// `verifyTimeoutSeconds`. For each second of the verification, `start_at` returns the number of the
+/// start that is running, or `None` if the server is down. Also returns the seconds that it took.
+fn verify_server(start_at: impl Fn(u32) -> Option<u32>) -> (Result<String, String>, u32) {
+    let node = control_plane_node(K0S);
+    upgrade(&node, K0S);
+    for second in 0..180 {
+        let sockets = start_at(second).map(|start| table("0100007F", K0S, start));
+        node.write(&format!("fake/{second}"), &sockets.unwrap_or_default());
+    }
+    node.write(IPV4, &read(&node.path("fake/0")));
+    let sleep = "#!/bin/sh\necho $1 >> $FAKE/sleeps\nnow=0\n\
+        while read seconds; do now=$((now + seconds)); done < $FAKE/sleeps\n\
+        cp $FAKE/$now $HOST_DIR/proc/1/net/tcp\n";
+    node.fake_command("sleep", sleep);
+    (verify(&node), seconds_waited(&node))
+}
+
+/// The first loop is that of k3s#12639. In the last one, the ports are open at every read.
+#[test]
+fn server_in_restart_loop_fails() {
+    for (up, down) in [(4, 10), (20, 5), (28, 5), (10, 0)] {
+        let period = up + down;
+        let (result, seconds) = verify_server(|now| (now % period < up).then_some(now / period));
+        let message = result.unwrap_err();
+        let cause = "etcd (port 2380) and kube-controller-manager (port 10257) and kube-scheduler \
+            (port 10259) did not stay up.";
+        assert!(
+            message.starts_with(&format!("{MISSING}{cause}")),
+            "{message}"
+        );
+        assert!((90..=120).contains(&seconds), "{seconds}");
+    }
+}
+
+#[test]
+fn server_that_restarts_once_passes() {
+    for (exit, restart) in [(4, 15), (28, 30), (28, 90)] {
+        let outcome = verify_server(|now| {
+            (!(exit..restart).contains(&now)).then_some(u32::from(now >= restart))
+        });
+        assert_eq!(outcome, (Ok(UPGRADED.to_owned()), restart + 30));
+    }
+}
+
+/// The observation of a server that starts at the last moment does not count toward its timeout.
+#[test]
+fn steady_server_passes_after_thirty_seconds() {
+    for start in [0, 90] {
+        let outcome = verify_server(|now| (now >= start).then_some(1));
+        assert_eq!(outcome, (Ok(UPGRADED.to_owned()), start + 30));
     }
 }
 
@@ -239,7 +302,7 @@ fn allow_accepts_disabled_component() {
         (outcome.status, outcome.termination),
         (0, format!("{UPGRADED}\n{warning}"))
     );
-    assert_eq!(seconds_waited(&node), 3);
+    assert_eq!(seconds_waited(&node), 0);
     upgrade(&node, &without(10259));
     assert_eq!(verify(&node).as_deref(), Ok(UPGRADED));
 }
