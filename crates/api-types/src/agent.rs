@@ -274,7 +274,8 @@ pub enum OverridableCheck {
     KubernetesDowngrade,
     /// The minor version of Kubernetes in the image is too far from those in the cluster.
     KubernetesSkew,
-    /// With the image, the disk is so full that the kubelet deletes the images of drained Pods.
+    /// With the image, the disk is so full that the kubelet deletes the images of drained Pods, and
+    /// no registry responds from which the node could pull them again.
     ImageDiskFull,
     /// The image is for another hardware model than the node, such as generic and rpi4.
     OtherModel,

@@ -58,7 +58,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     // Read before anything is written, so that a missing variable changes nothing.
     let role = target.role()?;
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(space::image_disk_warning(target));
     if options.stage.writes_active()
         && let Err(error) = record_components(target, role)
     {

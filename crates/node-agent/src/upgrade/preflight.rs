@@ -10,7 +10,7 @@ use kairos_host::version::KubernetesMinor;
 
 use super::checks::{CHECKS, CheckResult, Facts, Rejection, RejectionCode, Scope, fatal};
 use super::target::Target;
-use super::{probes, watchdog};
+use super::{probes, space, watchdog};
 use crate::container::Exit;
 
 /// Explains [`UpgradeCode::NotRunning`].
@@ -218,6 +218,7 @@ fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
 fn preview(target: &Target<'_>) -> anyhow::Result<StepResult> {
     let mut sentences = vec!["The node can be upgraded.".to_owned()];
     sentences.extend(watchdog::blocker(target)?.map(watchdog::describe));
+    sentences.extend(space::image_disk_warning(target));
     sentences.extend(target.rollback_advice());
     Ok(StepResult::plain(sentences.join(" ")))
 }

@@ -182,34 +182,69 @@ fn fits(target: &Target<'_>, label: &str, free: Option<u64>, remedy: &str) -> Ch
     }
 }
 
-/// Checks that the kubelet will not garbage-collect images after the drain, when few are in use. It
-/// does so while disk usage is at or above its threshold. The upgrade image is already pulled.
+/// A disk for images that is so full that the kubelet deletes unused images.
+struct FullImageDisk {
+    used_percent: u64,
+    threshold_percent: u64,
+    /// The space to free in order to get below the threshold.
+    excess: u64,
+}
+
+/// Measures the disk for images, on which the upgrade image is already. Returns `None` if its usage
+/// is below the kubelet's threshold, or is unknown.
+fn full_image_disk(target: &Target<'_>) -> Option<FullImageDisk> {
+    let threshold_percent = image_gc_percent(target);
+    let kernel = target.container.kernel;
+    let disk = kernel.file_system_size(&target.container.root)?;
+    // A threshold of 100 disables image garbage collection.
+    if disk.total == 0 || threshold_percent >= 100 {
+        return None;
+    }
+    let excess = (disk.total * (101 - threshold_percent) / 100).saturating_sub(disk.available);
+    (excess > 0).then(|| FullImageDisk {
+        used_percent: 100 - disk.available * 100 / disk.total,
+        threshold_percent,
+        excess,
+    })
+}
+
+/// Checks that the kubelet will not delete images that the node cannot pull again. After the drain,
+/// few images are in use, and the kubelet deletes the others while the disk is full.
+///
+/// With a registry, a full disk is normal, and gets only [a warning](image_disk_warning): the
+/// images of earlier upgrades stay until the disk reaches the threshold, and the kubelet then frees
+/// only 5 %. A rejection would stop a weekly update again and again. The digest is unknown only if
+/// no registry has responded, so that the nodes use their own copies of the image.
 pub(super) fn image_disk(target: &Target<'_>) -> CheckResult {
-    if target.commands.variable(ENV_NODE_IS_DRAINED) != Some("yes") {
+    let is_drained = target.commands.variable(ENV_NODE_IS_DRAINED) == Some("yes");
+    if !is_drained || target.image_digest.is_some() {
         return Ok(());
     }
-    let threshold = image_gc_percent(target);
-    let disk = target
-        .container
-        .kernel
-        .file_system_size(&target.container.root);
-    // A threshold of 100 disables image garbage collection.
-    let Some(disk) = disk.filter(|disk| disk.total > 0 && threshold < 100) else {
+    let Some(disk) = full_image_disk(target) else {
         return Ok(());
     };
-    let missing = (disk.total * (101 - threshold) / 100).saturating_sub(disk.available);
-    if missing == 0 {
-        return Ok(());
-    }
     overridable(
         OverridableCheck::ImageDiskFull,
         format!(
-            "The node's disk for images is {} % full. From {threshold} %, the kubelet deletes the \
-             images of drained Pods.",
-            100 - disk.available * 100 / disk.total,
+            "The node's disk for images is {} % full. From {} %, the kubelet deletes drained Pods' \
+             images, and no registry responds.",
+            disk.used_percent, disk.threshold_percent
         ),
-        format!("Free {} MiB, and retry.", missing / 1024 + 1),
+        format!("Free {} MiB, and retry.", disk.excess / 1024 + 1),
     )
+}
+
+/// Returns a warning if the kubelet may delete images while the node's Pods are stopped.
+pub(super) fn image_disk_warning(target: &Target<'_>) -> Option<String> {
+    if !target.options.stage.writes_active() {
+        return None;
+    }
+    let disk = full_image_disk(target)?;
+    Some(format!(
+        "The node's disk for images is {} % full. From {} %, the kubelet deletes unused images, so \
+         Pods may have to pull theirs again.",
+        disk.used_percent, disk.threshold_percent
+    ))
 }
 
 fn image_gc_percent(target: &Target<'_>) -> u64 {

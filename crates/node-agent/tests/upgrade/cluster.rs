@@ -91,29 +91,54 @@ fn other_linux_distribution_is_rejected() {
     accepts(node(&release("ubuntu-22-lts"), &release("ubuntu")), UNKNOWN);
 }
 
-/// Otherwise the kubelet would delete the images of drained Pods, and they would have to be pulled
-/// again, possibly over a slow link.
+/// Returns a node whose disk of 100 GiB is full to this percentage.
+fn full(used: u32) -> TestNode {
+    let node = TestNode::new();
+    let size = 104_857_600;
+    let left = 1_048_576 * (100 - used);
+    let numbers = format!("/dev/vda5 {size} 0 {left} {used}% /");
+    node.fake_command(
+        "df",
+        &format!("#!/bin/sh\necho Filesystem\necho {numbers}\n"),
+    );
+    node
+}
+
+/// The images of earlier upgrades fill every disk up to the kubelet's threshold.
 #[test]
-fn full_image_disk_is_rejected() {
-    let full = |used: u32| {
-        let node = TestNode::new();
-        let size = 104_857_600;
-        let left = 1_048_576 * (100 - used);
-        let numbers = format!("/dev/vda5 {size} 0 {left} {used}% /");
-        node.fake_command(
-            "df",
-            &format!("#!/bin/sh\necho Filesystem\necho {numbers}\n"),
-        );
-        node
-    };
+fn full_image_disk_with_registry_only_warns() {
+    let warning = "The node's disk for images is 86 % full. From 85 %, the kubelet deletes unused \
+        images, so Pods may have to pull theirs again.";
+    let mut node = full(86);
+    node.variables = vec![
+        ("NODE_IS_DRAINED", "yes".to_owned()),
+        ("IMAGE_DIGEST", format!("sha256:{}", "a".repeat(64))),
+    ];
+    let outcome = node.run(&["preflight", "active"]);
+    assert_eq!((outcome.status, &*outcome.termination), (0, ""));
+
+    node.variables.push(("PREVIEW", "yes".to_owned()));
+    let preview = node.run(&["preflight", "active"]).termination;
+    assert!(preview.contains(warning), "{preview}");
+
+    let outcome = node.run(&["run", "active", "--"]);
+    assert_eq!(outcome.status, 0, "{outcome:?}");
+    let result = StepResult::from(outcome.termination.as_str());
+    assert_eq!(result.warning.as_deref(), Some(warning));
+    assert_eq!(full(84).run(&["run", "active", "--"]).termination, "");
+}
+
+/// Otherwise the kubelet would delete the images of drained Pods, which cannot be pulled again.
+#[test]
+fn full_image_disk_without_registry_is_rejected() {
     let reject = |mut node: TestNode, is_drained: &str| {
         node.variables = vec![("NODE_IS_DRAINED", is_drained.to_owned())];
         let outcome = node.run(&["preflight", "active"]);
         outcome.termination
     };
     let message = "ImageDiskFull; The node's disk for images is 91 % full. From 85 %, the kubelet \
-        deletes the images of drained Pods.\nnext step: Free 7169 MiB, and retry. To upgrade \
-        anyway, add ImageDiskFull to spec.allow.";
+        deletes drained Pods' images, and no registry responds.\nnext step: Free 7169 MiB, and \
+        retry. To upgrade anyway, add ImageDiskFull to spec.allow.";
     assert_eq!(reject(full(91), "yes"), message);
     assert!(message.len() <= 230, "{}", message.len());
     assert_eq!(reject(full(91), "no"), "");

@@ -172,8 +172,8 @@ fn slow_component_passes_but_flapping_fails() {
 }
 
 /// Verifies a server that runs all components in one process, as k3s does, with the minimum of
-/// `verifyTimeoutSeconds`. For each second of the verification, `start_at` returns the number of the
-/// start that is running, or `None` if the server is down. Also returns the seconds that it took.
+/// `verifyTimeoutSeconds`. For each second of the verification, `start_at` returns the number of
+/// the start that is running, or `None` if the server is down. Also returns the seconds it took.
 fn verify_server(start_at: impl Fn(u32) -> Option<u32>) -> (Result<String, String>, u32) {
     let node = control_plane_node(K0S);
     upgrade(&node, K0S);

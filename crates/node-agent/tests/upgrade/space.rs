@@ -12,8 +12,13 @@ case $2 in
 *) echo "0 $2" ;;
 esac
 "#;
-const DF: &str =
-    "#!/bin/sh\necho Filesystem 1024-blocks\necho /dev/vda4 5242880 4194304 0 99% /state\n";
+/// Reports 1 GiB free on the partitions, and an empty disk for images.
+const DF: &str = r#"#!/bin/sh
+case $1 in
+*/image) echo /dev/vda5 5242880 0 5242880 0% / ;;
+*) echo /dev/vda4 5242880 4194304 0 99% /state ;;
+esac
+"#;
 /// Prints the contents of the files `systems` and `features`, and reports 1 GiB free.
 const DEBUGFS: &str = r#"#!/bin/sh
 case "$1 $2" in

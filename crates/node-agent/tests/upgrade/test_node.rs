@@ -369,9 +369,10 @@ exec {} \"$@\"
 
 impl Kernel for TestNode {
     fn file_system_size(&self, path: &Path) -> Option<FileSystemSize> {
-        let Some(numbers) = self.fake("df", &[]) else {
-            return Linux.file_system_size(path);
-        };
+        // The disk of this machine may be full enough for a warning.
+        let numbers = self
+            .fake("df", &[path])
+            .unwrap_or_else(|| vec![1 << 30, 0, 1 << 30]);
         Some(FileSystemSize {
             total: numbers[0],
             free: numbers[0] - numbers[1],
