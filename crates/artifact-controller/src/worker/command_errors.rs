@@ -107,10 +107,25 @@ impl CommandErrors {
     }
 }
 
+/// Returns what a line of the log says, without the time and the level of a log record. Returns
+/// `None` for a heartbeat, and for a debug record other than the output of a command. The tools run
+/// at the level debug only for that output.
+pub(super) fn message_of(line: &str) -> Option<&str> {
+    let Some((level, text)) = parse_log_record(line) else {
+        return Some(line);
+    };
+    let is_output = OUTPUT_LABELS.iter().any(|label| text.starts_with(label));
+    let is_noise = level == "DBG" && !is_output || text.starts_with(HEARTBEAT);
+    (!is_noise).then_some(text)
+}
+
 /// Returns the level and the text of a line that starts a log record: `TIME LEVEL [PID] TEXT`, with
 /// or without the PID.
 fn parse_log_record(line: &str) -> Option<(&str, &str)> {
-    let (_, rest) = line.split_once(' ')?;
+    let (time, rest) = line.split_once(' ')?;
+    if !time.starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
     let (level, text) = rest.split_once(' ')?;
     let after_pid = text
         .strip_prefix('[')

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use console::strip_ansi_codes;
 use kairos_host::output::shorten;
 
-use super::command_errors::CommandErrors;
+use super::command_errors::{CommandErrors, message_of};
 
 /// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
 /// equal share of 12 KiB, which is about 870 bytes for the largest build.
@@ -43,7 +43,11 @@ impl Tail {
             self.command_errors.push(part);
         }
         // A progress bar overwrites its line.
-        let Some(line) = line.rsplit('\r').find(|part| is_informative(part.trim())) else {
+        let Some(line) = line
+            .rsplit('\r')
+            .filter_map(message_of)
+            .find(|part| is_informative(part.trim()))
+        else {
             return;
         };
         if begins_instruction(line) {
@@ -175,6 +179,25 @@ mod tests {
             let cause = cause(&format!("rsync: No space left on device (28)\n{error}"));
             assert!(cause.contains("No space left on device"), "{cause}");
         }
+    }
+
+    /// AuroraBoot and kairos-init run at the level debug, for the output of their commands.
+    #[test]
+    fn cause_omits_debug_records_and_prefixes() {
+        let log = "2026-12-30T04:00:00Z INF [7] Creating squashfs...\n\
+            2026-12-30T04:00:00Z DBG [7] Running cmd: 'mksquashfs /tmp/rootfs /tmp/iso'\n\
+            2026-12-30T04:00:01Z INF [7] Still running stage 'squashfs'\n\
+            2026-12-30T04:00:02Z DBG [7] Command output: cannot stat /tmp/rootfs\n\
+            2026-12-30T04:00:02Z ERR [7] Failed creating the image\n\
+            2026-12-30T04:00:02Z DBG [7] Removing /tmp/iso\n\
+            1 error occurred:\n\t* mksquashfs: exit status 1\n\
+            2026-12-30T04:00:02Z DBG [7] Closing the log";
+        assert_eq!(
+            cause(log),
+            "* mksquashfs: exit status 1, after the output: Creating squashfs... | Command output: \
+             cannot stat /tmp/rootfs | Failed creating the image | 1 error occurred:"
+        );
+        assert_eq!(cause("redis: ERR unknown"), "redis: ERR unknown");
     }
 
     #[test]
