@@ -54,12 +54,35 @@ pub(crate) enum Source {
     Dockerfile,
 }
 
+/// The form in which a spec is written. The API server rejects a spec with fields of both, so a
+/// message must name the fields of the form that the user has chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Form {
+    /// With `spec.image` and `spec.artifacts`.
+    Nested,
+    /// With all fields directly below `spec`.
+    Legacy,
+}
+
+impl From<&OSArtifactSpec> for Form {
+    fn from(spec: &OSArtifactSpec) -> Self {
+        if spec.is_nested_form() {
+            Self::Nested
+        } else {
+            Self::Legacy
+        }
+    }
+}
+
 /// A validated spec.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Plan {
     /// The name of the `OSArtifact`.
     pub(crate) artifact: String,
+    /// The form of its spec, for messages. All other fields are as in the nested form.
+    pub(crate) form: Form,
     /// The names that replace the OSArtifact's name in file names, by kind of file.
     pub(crate) names: BTreeMap<String, String>,
     /// The output formats.
@@ -222,13 +245,9 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidSpec> {
 /// Returns the plan for `artifact`.
 pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, InvalidSpec> {
     let spec = &without_empty_strings(&artifact.spec);
-    let is_nested = spec.is_nested_form();
-    let (mut image, mut files, legacy_name) = if is_nested {
-        let files = spec.artifacts.clone().unwrap_or_default();
-        (spec.image.clone().unwrap_or_default(), files, None)
-    } else {
-        nested_form(spec)
-    };
+    let form = Form::from(spec);
+    let is_nested = form == Form::Nested;
+    let (mut image, mut files, legacy_name) = nested_form(spec);
     let output_volume = spec.own_volume();
     if output_volume.is_some_and(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
     {
@@ -238,7 +257,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         );
     }
 
-    let (source, dockerfile) = source(&mut image)?;
+    let (source, dockerfile) = source(&mut image, form)?;
     let builds_image = !matches!(source, Source::Image(_));
     let mut formats = Format::requested(&files);
     if is_nested && !builds_image && formats.is_empty() {
@@ -311,6 +330,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         .and_then(|status| status.rebuild.as_ref());
     let plan = Plan {
         artifact: artifact.name_any(),
+        form,
         names: name_overrides(spec),
         formats,
         source,
@@ -344,8 +364,12 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
     }
 }
 
-/// Returns the legacy fields converted to the nested form, and the name of the image to build.
+/// Returns the spec in the nested form, and the name that a legacy spec gives the image to build.
 fn nested_form(spec: &OSArtifactSpec) -> (ImageSpec, ArtifactsSpec, Option<String>) {
+    if spec.is_nested_form() {
+        let files = spec.artifacts.clone().unwrap_or_default();
+        return (spec.image.clone().unwrap_or_default(), files, None);
+    }
     let bindings = spec.volume_bindings.clone().unwrap_or_default();
     let mut name = spec.image_name.clone();
     let mut image = ImageSpec::default();
@@ -413,7 +437,11 @@ fn without_empty_strings(spec: &OSArtifactSpec) -> OSArtifactSpec {
 
 /// Takes the source and the Dockerfile out of the image. Like the Go operator, it ignores the other
 /// sources if `image.ref` is set.
-fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpec> {
+fn source(image: &mut ImageSpec, form: Form) -> Result<(Source, Option<OciSpec>), InvalidSpec> {
+    let (image_field, base_field) = match form {
+        Form::Nested => ("image.ref", "image.buildOptions.baseImage"),
+        Form::Legacy => ("imageName", "baseImageName"),
+    };
     if let Some(existing) = image.reference.take() {
         if image.build_image.is_some() {
             return invalid(
@@ -421,7 +449,7 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
                  Remove one of them.",
             );
         }
-        let existing = reference("image.ref", &existing)?;
+        let existing = reference(image_field, &existing)?;
         return Ok((Source::Image(existing), None));
     }
     let dockerfile = image
@@ -442,7 +470,7 @@ fn source(image: &mut ImageSpec) -> Result<(Source, Option<OciSpec>), InvalidSpe
              example \"debian:13\".",
         );
     };
-    let base = reference("image.buildOptions.baseImage", base)?;
+    let base = reference(base_field, base)?;
     Ok((Source::Base(base), dockerfile))
 }
 

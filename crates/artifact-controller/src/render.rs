@@ -17,7 +17,7 @@ pub fn print_file(dockerfile: &Path, values: Option<&Path>) -> anyhow::Result<()
         .with_context(|| format!("failed to read {}", dockerfile.display()))?;
     let rendered = template::render(&source, &values)?;
     print!("{}", rendered.text);
-    if let Some(warning) = rendered.warning {
+    if let Some(warning) = rendered.warning("the file of --values") {
         eprintln!("warning: {warning}");
     }
     Ok(())

@@ -20,12 +20,9 @@ use super::objects::exporter::run_hash;
 use super::state::observed::Observed;
 use super::state::status;
 use crate::args::Settings;
-use crate::plan::{InvalidSpec, Plan, plan};
+use crate::plan::{Form, InvalidSpec, Plan, plan};
 pub(crate) use decision::{Action, Activity, Decision};
 use wait::Wait;
-
-const DEFAULT_PASSWORD: &str = "The disk images have the user kairos with the default password \
-    kairos. Set artifacts.cloudConfigRef to a cloud config with your own users.";
 
 /// Where an OSArtifact with a valid spec stands.
 enum Stage {
@@ -163,12 +160,10 @@ fn start_build<'a>(
         ..OSArtifactStatus::default()
     };
     pvc::warn_if_not_updated(decision, observed, plan);
-    let has_default_password = plan.builds_disk() && plan.files.cloud_config_ref.is_none();
-    let warning = has_default_password.then_some(DEFAULT_PASSWORD);
     status::set_warnings(
         &mut decision.status,
         WarningReason::DefaultPassword,
-        warning,
+        password_warning(plan),
     );
     decision.activity = Activity::Waiting;
 
@@ -188,6 +183,19 @@ fn start_build<'a>(
     decision.status.builder_pod = Some(name);
     decision.status.retry = retry;
     decision.set_phase(ArtifactPhase::Pending, BuildReason::Pending, &message);
+}
+
+fn password_warning(plan: &Plan) -> Option<String> {
+    let field = match plan.form {
+        Form::Nested => "artifacts.cloudConfigRef",
+        Form::Legacy => "cloudConfigRef",
+    };
+    (plan.builds_disk() && plan.files.cloud_config_ref.is_none()).then(|| {
+        format!(
+            "The disk images have the user kairos with the default password kairos. Set {field} to \
+             a cloud config with your own users."
+        )
+    })
 }
 
 fn delete_previous_build<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>) {

@@ -393,3 +393,11 @@ fn build_args_need_dockerfile_and_plain_names() {
         assert!(error.0.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn legacy_spec_errors_name_legacy_fields() {
+    for field in ["imageName", "baseImageName"] {
+        let error = validation_error(&format!("{{{field}: 'a b', iso: true}}"));
+        assert!(error.starts_with(&format!("{field} \"a b\"")), "{error}");
+    }
+}

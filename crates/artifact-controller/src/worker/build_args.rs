@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::report::{list_names, suspicious};
-use crate::plan::{Plan, Source, generated};
+use crate::plan::{Form, Plan, Source, generated};
 
 /// Maximum number of names to collect, which is more than a message can show.
 const MAX_NAMES: usize = 100;
@@ -36,12 +36,12 @@ impl Reported {
     /// Returns the warnings as lines of a termination message.
     pub(super) fn warnings(mut self, plan: &Plan) -> String {
         self.missing.retain(|name| !is_option(plan, name));
-        let missing = list_names(&self.missing).map(|names| {
-            format!(
-                "These ARGs of the Dockerfile have no value: {names}. Set them in \
-                 image.ociSpec.buildArgs."
-            )
-        });
+        let remedy = match plan.form {
+            Form::Nested => "Set them in image.ociSpec.buildArgs.",
+            Form::Legacy => "Give them default values in the Dockerfile.",
+        };
+        let missing = list_names(&self.missing)
+            .map(|names| format!("These ARGs of the Dockerfile have no value: {names}. {remedy}"));
         let unused = list_names(&self.unused).map(|names| {
             format!("The Dockerfile has no ARG for these buildArgs: {names}. Check their spelling.")
         });

@@ -8,11 +8,10 @@ use operator_runtime::names::short_hash;
 use super::fs::{Layout, create_directory, file, secret_files, set_mode, write};
 use super::redact::Redactor;
 use super::report::suspicious;
-use super::template::Rendered;
 use super::{architecture, auth, build_args, cloud_config, template};
 use crate::plan::formats::Format;
 use crate::plan::steps::LOCAL_TAG;
-use crate::plan::{Plan, Source, generated, paths};
+use crate::plan::{Form, Plan, Source, generated, paths};
 
 /// Replaces mksquashfs for AuroraBoot, which does not choose a compression. The default, gzip -9,
 /// takes most of the time of an ISO. Every kernel and boot loader reads gzip.
@@ -141,6 +140,12 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
     Ok(warning.flatten())
 }
 
+/// The user's Dockerfile as buildah gets it.
+struct Rendered {
+    text: String,
+    warning: Option<String>,
+}
+
 /// Renders the user's Dockerfile. Returns it with the values from a Secret that it contains.
 fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, String>)> {
     let dockerfile = plan.dockerfile.clone().unwrap_or_default();
@@ -188,7 +193,12 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
         redactor.add_value(name, value);
         redactor.redact(&rendered.text) != rendered.text
     });
-    Ok((rendered, secrets))
+    let warning = rendered.warning(match plan.form {
+        Form::Nested => "image.ociSpec.templateValues",
+        Form::Legacy => "dockerfileTemplateValues",
+    });
+    let text = rendered.text;
+    Ok((Rendered { text, warning }, secrets))
 }
 
 /// Returns `true` if a line begins with `FROM`, unless it continues the line before or is text in a

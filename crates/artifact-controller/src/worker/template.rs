@@ -34,8 +34,19 @@ const DEFINED: &str = "\0defined";
 /// The result of a template.
 pub(crate) struct Rendered {
     pub(crate) text: String,
-    /// Names the missing values that the template has printed as empty text.
-    pub(crate) warning: Option<String>,
+    /// The names of the missing values that the template has printed as empty text.
+    missing: BTreeSet<String>,
+}
+
+impl Rendered {
+    /// Returns the warning about missing values, if there are any. `place` is where to set them.
+    pub(crate) fn warning(&self, place: &str) -> Option<String> {
+        let names = list_names(&self.missing)?;
+        Some(format!(
+            "The Dockerfile has empty text for these missing template values: {names}. Set them in \
+             {place}. {LITERAL_BRACES}."
+        ))
+    }
 }
 
 /// The names of the values from which each variable was last assigned.
@@ -230,15 +241,9 @@ struct Output {
 impl Output {
     fn finish(mut self, given: &BTreeMap<String, String>) -> Rendered {
         self.printed.retain(|name| !given.contains_key(name));
-        let warning = list_names(&self.printed).map(|names| {
-            format!(
-                "The Dockerfile has empty text for these missing template values: {names}. Set \
-                 them in image.ociSpec.templateValues. {LITERAL_BRACES}."
-            )
-        });
         Rendered {
             text: self.text,
-            warning,
+            missing: self.printed,
         }
     }
 }

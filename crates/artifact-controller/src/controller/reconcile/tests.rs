@@ -258,3 +258,18 @@ async fn push_finishes_build_and_its_failure_keeps_files() {
     assert_eq!(status.image.as_deref(), Some("r.io/a@sha256:01"));
     assert_eq!(warning_reasons(&status), json!(["ImageReused"]));
 }
+
+/// The API server rejects a spec that has fields of both forms.
+#[tokio::test]
+async fn password_warning_names_field_of_same_form() {
+    for (spec, advice) in [
+        ("{imageName: a, cloudImage: true}", "Set cloudConfigRef "),
+        (
+            "{image: {ref: a}, artifacts: {cloudImage: true}}",
+            "Set artifacts.cloudConfigRef ",
+        ),
+    ] {
+        let warnings = World::new(spec).settle().await.warnings;
+        assert!(warnings[0].message.contains(advice), "{warnings:?}");
+    }
+}

@@ -52,6 +52,27 @@ fn missing_and_unused_build_args_warn() {
     assert!(message.contains("no value: K3S."), "{message}");
 }
 
+/// The API server rejects a spec that has fields of both forms.
+#[test]
+fn legacy_spec_warnings_name_legacy_fields() {
+    let spec = "{baseImageDockerfile: {name: d}, iso: true}";
+    let sandbox = Sandbox::new(&[
+        ("/kairos/dockerfile/Dockerfile", "FROM a{{ .Tag }}"),
+        ("/output", MISSING),
+    ])
+    .prepared(spec);
+    let message = prepare(&sandbox.layout, &plan(spec)).unwrap();
+    assert!(
+        message.contains("Set them in dockerfileTemplateValues."),
+        "{message}"
+    );
+    let message = run_step(&sandbox, StepName::BuildImage, "cat output");
+    assert!(
+        message.contains("no value: NAME. Give them default values"),
+        "{message}"
+    );
+}
+
 #[test]
 fn build_arg_named_like_option_warns() {
     let plan = plan(

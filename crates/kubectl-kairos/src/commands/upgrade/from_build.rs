@@ -46,8 +46,8 @@ pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow:
         };
         let no_push = || {
             format!(
-                "{artifact} pushes no image. Set image.buildImage and \
-                                  image.push."
+                "{artifact} pushes no image. Name its source in spec.image, and set buildImage and \
+                 push there."
             )
         };
         ensure!(artifact.spec["image"]["push"] == true, no_push());
