@@ -5,6 +5,7 @@
 mod architecture;
 mod archive;
 mod auth;
+mod bootable;
 mod build_args;
 mod cloud_config;
 mod collect;
@@ -13,7 +14,6 @@ mod customize;
 mod disk;
 mod encode;
 mod fs;
-mod kernels;
 pub(crate) mod last_error;
 mod overlay;
 mod pack;
@@ -26,6 +26,7 @@ mod root;
 mod run;
 mod scratch;
 mod storage;
+mod system;
 pub(crate) mod template;
 mod trusted_boot;
 

@@ -3,7 +3,7 @@
 //! An image with added layers also keeps the manifest of the image below them, in an entry that
 //! other tools ignore. The next build can therefore reuse that image with other changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, SeekFrom};
 use std::path::Path;
@@ -21,10 +21,6 @@ const MANIFEST: &str = "manifest.json";
 const BUILT_MANIFEST: &str = "built-manifest.json";
 /// Each entry of a tar archive is padded to a multiple of this.
 const BLOCK_BYTES: u64 = 512;
-/// In a layer, the prefix of a name that deletes a file of the layers below.
-const WHITEOUT: &str = ".wh.";
-/// In a layer, the name that hides everything that the layers below have in its directory.
-const OPAQUE: &str = ".wh..wh..opq";
 
 /// An image in an archive, by the names of its entries.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -82,29 +78,16 @@ impl Reader {
     }
 }
 
-/// Returns the names in a top-level directory of [the built image](Reader::built_image).
-pub(super) fn names_in_image(path: &Path, directory: &str) -> io::Result<BTreeSet<String>> {
+/// Passes each layer of [the built image](Reader::built_image) to `read`, the lowest first.
+pub(super) fn read_layers(
+    path: &Path,
+    mut read: impl FnMut(&mut dyn Read) -> io::Result<()>,
+) -> io::Result<()> {
     let mut archive = Reader::open(path)?;
-    let mut names = BTreeSet::new();
     for layer in archive.built_image()?.layers {
-        let mut added = Vec::new();
-        for entry in tar::Archive::new(io::BufReader::new(archive.entry(&layer)?)).entries()? {
-            let path = String::from_utf8_lossy(&entry?.path_bytes()).into_owned();
-            let path = path.trim_start_matches("./").trim_start_matches('/');
-            let Some((_, name)) = path.split_once('/').filter(|(top, _)| *top == directory) else {
-                continue;
-            };
-            if name == OPAQUE {
-                names.clear();
-            } else if let Some(deleted) = name.strip_prefix(WHITEOUT) {
-                names.remove(deleted);
-            } else {
-                added.push(name.to_owned());
-            }
-        }
-        names.extend(added);
+        read(&mut io::BufReader::new(archive.entry(&layer)?))?;
     }
-    Ok(names)
+    Ok(())
 }
 
 /// An archive under construction.

@@ -37,11 +37,12 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use serde::{Deserialize, Serialize};
 
-use super::archive::{Writer, names_in_image};
+use super::archive::Writer;
 use super::fs::{Layout, file, remove, write};
 use super::process::capture_stdout;
 use super::redact::Redactor;
 use super::storage::with_usable_driver;
+use super::system::{Listing, System as _};
 use crate::plan::steps::LOCAL_TAG;
 use crate::plan::tools::buildah;
 use crate::plan::{Plan, paths};
@@ -183,7 +184,7 @@ pub(super) fn restore(
     );
     let fits = match origin.conversion {
         Conversion::NotRequested => {
-            plan.skips_conversion() || names_in_image(&archive, "etc")?.contains("kairos-release")
+            plan.skips_conversion() || Listing::from_archive(&archive)?.is_kairos()
         }
         Conversion::NotNeeded => true,
         Conversion::Done => !plan.skips_conversion(),

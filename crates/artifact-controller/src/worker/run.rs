@@ -21,7 +21,7 @@ use super::redact::Redactor;
 use super::report::{suspicious, warning_line};
 use super::root::{Root, is_kairos};
 use super::storage::with_usable_driver;
-use super::{build_args, kernels, overlay, reuse, trusted_boot};
+use super::{bootable, build_args, overlay, reuse, trusted_boot};
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 use crate::plan::{Plan, paths};
 
@@ -75,7 +75,7 @@ pub(super) struct Run {
     /// Afterwards, record the sources and base images of the image.
     #[arg(long)]
     record_origin: bool,
-    /// Afterwards, check the system's kernels and its way to boot, even if nothing was done.
+    /// Afterwards, check that the system can boot in the requested way, even if nothing was done.
     #[arg(long)]
     check_system: bool,
     /// Afterwards, empty this directory, even if nothing was done. Can be repeated.
@@ -114,7 +114,7 @@ impl Run {
             };
         }
         if self.check_system {
-            message.extend(kernels::warning(layout, &plan)?.as_deref().map(suspicious));
+            message.extend(bootable::warning(layout, &plan)?.as_deref().map(suspicious));
             if plan.is_signed() {
                 message.extend(trusted_boot::check(layout)?.map(suspicious));
             }

@@ -120,23 +120,109 @@ fn added_layers_can_be_removed_again() {
     shell(&sandbox, "diff -r -x manifest.json image built");
 }
 
+/// Creates the files of an Ubuntu that kairos-init has converted.
+const SYSTEM: &str = "mkdir -p etc boot usr/lib/modules/6.1; ln -s usr/lib lib
+    echo KAIROS_VERSION=v1 > etc/kairos-release
+    touch boot/vmlinuz-6.1 boot/vmlinuz-0-rescue-1 boot/initrd usr/lib/modules/6.1/modules.dep
+    ln -s /boot/vmlinuz-6.1 boot/vmlinuz";
+
+/// Returns the warnings about an image with these layers. With `iso: true` in `files`, the check
+/// reads the root file system, and otherwise the archive.
+fn check_system(files: &str, layers: &[&str]) -> String {
+    let spec = format!("{{image: {{ociSpec: {{inline: FROM a}}}}, artifacts: {{{files}}}}}");
+    let sandbox = Sandbox::new(&[]).prepared(&spec);
+    build_image(&sandbox, layers);
+    sandbox.run("run --check-system --if-exists /missing -- false")
+}
+
 #[test]
 fn two_kernels_warn() {
-    let first = "mkdir boot; touch boot/vmlinuz-6.1 boot/vmlinuz-0-rescue-1 boot/vmlinuz";
+    let replace = "touch boot/vmlinuz-6.8; ln -s vmlinuz-6.8 boot/vmlinuz";
     for (files, second, warns) in [
         ("iso: true", "touch boot/vmlinuz-6.8", true),
         ("iso: true", "touch boot/initrd-6.1", false),
         ("", "touch boot/vmlinuz-6.8", true),
-        ("", "touch boot/vmlinuz-6.8 boot/.wh.vmlinuz-6.1", false),
-        ("", "touch boot/vmlinuz-6.8 boot/.wh..wh..opq", false),
+        ("", &format!("{replace}; touch boot/.wh.vmlinuz-6.1"), false),
+        (
+            "",
+            &format!("{replace}; touch boot/initrd boot/.wh..wh..opq"),
+            false,
+        ),
     ] {
-        let spec = format!("{{image: {{ociSpec: {{inline: FROM a}}}}, artifacts: {{{files}}}}}");
-        let sandbox = Sandbox::new(&[]).prepared(&spec);
-        build_image(&sandbox, &[first, &format!("mkdir boot; {second}")]);
-        let message = sandbox.run("run --check-system --if-exists /missing -- false");
+        let message = check_system(files, &[SYSTEM, &format!("mkdir boot; {second}")]);
         let warning = "SuspiciousInput: The image has 2 kernels in /boot (6.1, 6.8)";
         assert_eq!(message.starts_with(warning), warns, "{second}: {message}");
         assert_eq!(message.is_empty(), !warns, "{message}");
+    }
+}
+
+/// Each row changes [`SYSTEM`], and has the start of the warning.
+#[test]
+fn system_that_may_not_boot_warns() {
+    let modules = "The image has the modules of 2 kernels in /lib/modules (6.1, 6.8)";
+    for (change, warning) in [
+        // `apt-get remove` leaves the directory of the modules, which kairos-init then chooses.
+        (
+            "mkdir usr/lib/modules/6.8; rm boot/vmlinuz",
+            "The image has no /boot/vmlinuz, so it cannot boot. It has the modules of 2 kernels",
+        ),
+        ("mkdir usr/lib/modules/6.8", modules),
+        ("rm lib; mkdir -p lib/modules/6.1 lib/modules/6.8", modules),
+        ("rm boot/vmlinuz-6.1", "The image has no /boot/vmlinuz"),
+        (
+            "ln -sf vmlinuz boot/vmlinuz",
+            "The image has no /boot/vmlinuz",
+        ),
+        ("rm boot/initrd", "The image has no /boot/initrd"),
+    ] {
+        for files in ["iso: true", ""] {
+            let message = check_system(files, &[&format!("{SYSTEM}; {change}")]);
+            let expected = format!("SuspiciousInput: {warning}");
+            assert!(message.starts_with(&expected), "{change}: {message}");
+        }
+    }
+}
+
+#[test]
+fn usual_systems_get_no_warning() {
+    for (name, change) in [
+        ("Ubuntu", "true"),
+        (
+            "openSUSE",
+            "touch usr/lib/modules/6.1/vmlinuz
+             ln -sf ../lib/modules/6.1/vmlinuz boot/vmlinuz-6.1",
+        ),
+        (
+            "Alpine",
+            "rm lib boot/vmlinuz*; mkdir -p lib/modules/6.1-lts lib/modules/firmware
+             touch boot/vmlinuz-lts; ln -s /boot/vmlinuz-lts boot/vmlinuz",
+        ),
+        (
+            "Trusted Boot",
+            "rm boot/initrd; echo KAIROS_TRUSTED_BOOT=true >> etc/kairos-release",
+        ),
+        (
+            "Kairos 3.1",
+            "mv etc/kairos-release usr/lib/os-release; ln -s ../usr/lib/os-release etc/os-release",
+        ),
+    ] {
+        for files in ["iso: true", ""] {
+            let message = check_system(files, &[&format!("{SYSTEM}; {change}")]);
+            assert_eq!(message, "", "{name} with {files:?}");
+        }
+    }
+}
+
+#[test]
+fn unconverted_image_without_kairos_warns() {
+    let hadron = "mkdir etc; echo ID=hadron > etc/os-release";
+    for layers in [
+        &[hadron][..],
+        &[SYSTEM, "mkdir etc; touch etc/.wh.kairos-release"],
+    ] {
+        let message = check_system("", layers);
+        let warning = "SuspiciousInput: The image is not a Kairos image";
+        assert!(message.starts_with(warning), "{message}");
     }
 }
 

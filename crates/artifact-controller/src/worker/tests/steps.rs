@@ -182,7 +182,11 @@ fn signing_requires_trusted_boot_image() {
         (signed, "KAIROS_TRUSTED_BOOT=\"true\"", ""),
         ("iso: true", "KAIROS_TRUSTED_BOOT=\"false\"", ""),
     ] {
-        let sandbox = Sandbox::new(&[("/build/rootfs/etc/kairos-release", release)]);
+        let sandbox = Sandbox::new(&[
+            ("/build/rootfs/etc/kairos-release", release),
+            ("/build/rootfs/boot/vmlinuz", ""),
+            ("/build/rootfs/boot/initrd", ""),
+        ]);
         let plan = plan(&format!("{{image: {{ref: a}}, artifacts: {{{files}}}}}"));
         sandbox.write(paths::PLAN, serde_json::to_vec(&plan).unwrap());
         let message = run_step(&sandbox, StepName::UnpackConverted, "true");
