@@ -129,7 +129,8 @@ pub const LABEL_HEALTH_CHECKS: &str = "operator.kairos.io/health-checks";
 /// Annotation on an exporter Job: a hash of the exporter and the build.
 pub const ANNOTATION_EXPORT_HASH: &str = "build.kairos.io/export-hash";
 
-/// Annotation on an OSArtifact that failed: any new value retries what is missing.
+/// Annotation on an OSArtifact: any new value retries what has failed. If the OSArtifact is Ready,
+/// it builds again, and reuses the image unless one of its inputs has changed.
 pub const ANNOTATION_RETRY: &str = "build.kairos.io/retry";
 
 /// Annotation on an OSArtifact: any new value builds everything again, also the image.

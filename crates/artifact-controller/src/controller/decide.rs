@@ -89,9 +89,11 @@ fn stage(observed: &Observed<'_>, plan: &Plan, status: &OSArtifactStatus) -> Sta
     if *name != builder_name(observed.artifact, plan, status.retry.as_deref()) {
         Stage::Start
     } else if status::is_built(status) {
-        if status::are_files_lost(observed.artifact, status)
-            && is_retry_since(&status.last_handled_retry)
-        {
+        // While an exporter is running or has failed, a retry is meant for the exporters, unless
+        // their files are gone.
+        let needs_build = status.phase == Some(ArtifactPhase::Ready)
+            || status::are_files_lost(observed.artifact, status);
+        if needs_build && is_retry_since(&status.last_handled_retry) {
             return Stage::Start;
         }
         Stage::Export

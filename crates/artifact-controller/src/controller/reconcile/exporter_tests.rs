@@ -96,8 +96,14 @@ async fn retry_reruns_failed_exporter_without_rebuild() {
         end(&world, "Complete").await.phase,
         Some(ArtifactPhase::Ready)
     );
+    assert_eq!(world.pods(), pod);
+
+    // Now that nothing is missing, a retry builds and exports again.
     world.retry("2");
-    assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Ready));
+    assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Pending));
+    assert_eq!(world.object(JOB), None);
+    world.report("Succeeded", 99, &Value::Null);
+    assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Exporting));
 }
 
 #[tokio::test]

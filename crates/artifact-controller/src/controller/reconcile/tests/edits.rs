@@ -117,3 +117,34 @@ async fn removing_rebuild_annotation_builds_nothing() {
         assert!(plan.unwrap().contains(r#""rebuild":"1""#));
     });
 }
+
+#[tokio::test]
+async fn each_retry_of_ready_artifact_builds_once() {
+    let (world, mut previous) = ready(ISO).await;
+    for value in ["week 1", "week 2"] {
+        world.retry(value);
+        let started = world.settle().await;
+        assert_eq!(started.phase, Some(ArtifactPhase::Pending));
+        assert_ne!(started.builder_pod, previous.builder_pod);
+        assert_eq!(started.artifacts, previous.artifacts);
+        // Another value here would prevent the reuse of the image.
+        assert_eq!(started.rebuild, None);
+        world.report("Succeeded", STEPS, &Value::Null);
+        previous = world.settle().await;
+        assert_eq!(previous.phase, Some(ArtifactPhase::Ready));
+        assert_eq!(previous.builder_pod, started.builder_pod);
+    }
+    world.annotate("build.kairos.io/retry", None);
+    assert_eq!(world.settle().await, previous);
+}
+
+#[tokio::test]
+async fn retry_during_build_starts_no_second_build() {
+    let (world, first) = building(ISO).await;
+    world.retry("1");
+    world.settle().await;
+    world.report("Succeeded", STEPS, &Value::Null);
+    let status = world.settle().await;
+    assert_eq!(status.phase, Some(ArtifactPhase::Ready));
+    assert_eq!(status.builder_pod, Some(first));
+}

@@ -102,9 +102,11 @@ async fn edit_keeps_bound_pvc_and_warns() {
 
 #[tokio::test]
 async fn new_retry_rebuilds_after_pvc_deletion() {
-    let (world, first) = ready(ISO).await;
+    let (world, _) = ready(ISO).await;
     world.retry("before the deletion");
     world.settle().await;
+    world.report("Succeeded", STEPS, &Value::Null);
+    let first = world.settle().await;
     world.remove(PVC);
     let status = world.settle().await;
     assert_eq!(status.builder_pod, first.builder_pod);
