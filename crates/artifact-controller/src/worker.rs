@@ -10,6 +10,7 @@ mod build_args;
 mod cloud_config;
 mod collect;
 mod command_errors;
+mod context;
 mod customize;
 mod disk;
 mod encode;

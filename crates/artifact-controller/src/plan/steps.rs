@@ -92,7 +92,7 @@ impl Plan {
     }
 
     /// Returns `true` if the user's Dockerfile has a build context.
-    fn has_context(&self) -> bool {
+    pub(crate) fn has_context(&self) -> bool {
         let dockerfile = self.dockerfile.as_ref();
         dockerfile.is_some_and(|dockerfile| dockerfile.build_context_volume.is_some())
     }
@@ -113,10 +113,9 @@ impl Plan {
     }
 
     /// Returns the step that may reuse the image of the previous build. Returns `None` if the image
-    /// is not an output, or if there is a build context, whose files are not compared.
-    /// `worker/reuse.rs` explains the mechanism.
+    /// is not an output. `worker/reuse.rs` explains the mechanism.
     pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
-        (self.archive.is_some() && !self.has_context()).then(|| self.first_build())
+        self.archive.is_some().then(|| self.first_build())
     }
 
     /// Returns the step that builds an image from a Dockerfile, under these conditions.

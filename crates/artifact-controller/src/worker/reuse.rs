@@ -1,8 +1,8 @@
 //! Reuses the container image of the previous build if its sources and base images are unchanged.
 //!
-//! An edit that changes any output file starts a new build, even if the edit does not affect the
-//! image. Building the image again would be slow. It would also install whichever packages are
-//! current and give the image a new digest, and a new digest makes an upgrade reboot every node.
+//! A retry or an edit of any output file starts a new build, even if nothing affects the image.
+//! Building the image again would be slow. It would also install whichever packages are current
+//! and give the image a new digest, and a new digest makes an upgrade reboot every node.
 //! The worker has no access to the API server, so the information for this decision is kept with
 //! the image: the archive `NAME.tar` in the output volume has its [`Origin`] in an extended
 //! attribute.
@@ -17,11 +17,11 @@
 //!
 //! The following must stay true:
 //!
-//! - A changed input must lead to a new image. The hash covers the Dockerfiles, the build
-//!   arguments, `buildEnv`, the references to build Secrets, the architecture and the rebuild
-//!   annotation. A build with a context volume never reuses an image. The worker cannot see changes
-//!   in what the instructions download, and does not compare the contents of build Secrets or of
-//!   `valueFrom` in `buildEnv`. After such a change, the user has to set the rebuild annotation.
+//! - A changed input must lead to a new image. The hash covers the Dockerfiles, the build context,
+//!   the build arguments, `buildEnv`, the references to build Secrets, the architecture and the
+//!   rebuild annotation. The worker cannot see changes in what the instructions download, and does
+//!   not compare the contents of build Secrets or of `valueFrom` in `buildEnv`. After such a
+//!   change, the user has to set the rebuild annotation.
 //! - Only the layers that buildah has built are reused. Bundles, the overlay and the release files
 //!   are applied again in every build, and [`layer_mtime`] keeps their layer identical for as long
 //!   as its content is the same.
@@ -38,7 +38,8 @@ use rustix::fs::{XattrFlags, getxattr, setxattr};
 use serde::{Deserialize, Serialize};
 
 use super::archive::Writer;
-use super::fs::{Layout, file, remove, write};
+use super::context;
+use super::fs::{Layout, file, remove, volume_content, write};
 use super::process::capture_stdout;
 use super::redact::Redactor;
 use super::storage::with_usable_driver;
@@ -173,6 +174,9 @@ pub(super) fn restore(
     redactor: &Redactor,
     log: &mut impl Write,
 ) -> Result<String> {
+    if plan.has_context() {
+        add_context_to_sources(layout)?;
+    }
     let archive = layout.path(paths::ARTIFACTS).join(plan.image_file());
     let mut text = vec![0; MAX_ORIGIN_BYTES];
     let length = getxattr(&archive, ORIGIN, &mut text).context("there is no previous image")?;
@@ -210,6 +214,13 @@ pub(super) fn restore(
     file("copy", &archive, restored)?;
     write(&layout.path(paths::IMAGE_ORIGIN), text)?;
     Ok(origin.warnings)
+}
+
+/// Adds the hash of the build context to [`paths::IMAGE_SOURCES`]. The first step cannot do this,
+/// because it is unprivileged and may be unable to read the context.
+fn add_context_to_sources(layout: &Layout) -> Result<()> {
+    let hash = context::hash(&volume_content(&layout.path(paths::CONTEXT_VOLUME)))?;
+    write(&layout.path(paths::IMAGE_SOURCES), sources(layout)? + &hash)
 }
 
 fn sources(layout: &Layout) -> Result<String> {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use kairos_host::root::open_in_root;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, XattrFlags, chmodat, chownat, getxattr,
+    AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, XattrFlags, chmodat, chownat, lgetxattr,
     mkdirat, mknodat, openat, setxattr, symlinkat, unlinkat,
 };
 use rustix::io::Errno;
@@ -109,17 +109,11 @@ impl Root {
             let mode = Mode::from_raw_mode(metadata.mode());
             chmodat(&parent, name, mode, AtFlags::empty())?;
         }
-        let mut capabilities = [0; 24];
         if kind == FileType::RegularFile
-            && let Ok(length) = getxattr(source, CAPABILITIES, &mut capabilities)
+            && let Some(capabilities) = capabilities(source)
         {
             let copy = proc_path(&parent).join(name);
-            setxattr(
-                copy,
-                CAPABILITIES,
-                &capabilities[..length],
-                XattrFlags::empty(),
-            )?;
+            setxattr(copy, CAPABILITIES, &capabilities, XattrFlags::empty())?;
         }
         Ok(())
     }
@@ -147,6 +141,13 @@ impl Root {
         let flags = OFlags::PATH | OFlags::DIRECTORY;
         open_in_root(&self.0, &Path::new(".").join(path), flags, Mode::empty())
     }
+}
+
+/// Returns the capabilities of a file, if it has any.
+pub(super) fn capabilities(path: &Path) -> Option<Vec<u8>> {
+    let mut value = [0; 24];
+    let length = lgetxattr(path, CAPABILITIES, &mut value).ok()?;
+    Some(value[..length].to_vec())
 }
 
 /// Returns the symlink through which the kernel shows an open file.

@@ -36,9 +36,9 @@ const LOOP: u32 = 7;
 const SEARCH_FILE: &str = "/etc/containers/registries.conf.d/0-docker-hub.conf";
 const SEARCH: &str = "unqualified-search-registries = [\"docker.io\"]\n";
 /// The warning of a build that has reused the previous image.
-const REUSED: &str = "The image of the previous build was reused, because its Dockerfile and its \
-    base images are unchanged. For newer packages, give the annotation build.kairos.io/rebuild a \
-    new value.";
+const REUSED: &str = "The image of the previous build was reused, because its Dockerfile, context \
+    and base images are unchanged. For newer packages, give the annotation build.kairos.io/rebuild \
+    a new value.";
 
 /// The commands to run, and the conditions for running them.
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use super::*;
 use crate::worker::archive::Writer;
 
 /// Runs a script in the sandbox, and returns its output.
-fn shell(sandbox: &Sandbox, script: &str) -> String {
+pub(super) fn shell(sandbox: &Sandbox, script: &str) -> String {
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).current_dir(&sandbox.directory);
     let output = shell.output().unwrap();

@@ -95,6 +95,57 @@ fn other_build_arg_prevents_reuse() {
     assert_eq!(std::collections::BTreeSet::from(hashes).len(), 3);
 }
 
+/// Returns the hash of the sources with which a build looks for the previous image, after a script
+/// has changed the build context.
+fn sources_with_context(script: &str) -> String {
+    let spec =
+        "{image: {ociSpec: {inline: FROM a, buildContextVolume: c}}, artifacts: {iso: true}}";
+    let sandbox = Sandbox::new(&[]).prepared(spec);
+    let script = format!(
+        "umask 022; mkdir -p kairos/context; cd kairos/context; mkdir etc .git; echo a > etc/motd
+         ln -s etc/motd link; echo a > .git/index; echo /.git/ > .dockerignore; {script}"
+    );
+    super::images::shell(&sandbox, &script);
+    assert_eq!(run_step(&sandbox, StepName::BuildImage, "true"), "");
+    sandbox.read(paths::IMAGE_SOURCES)
+}
+
+#[test]
+fn changed_context_prevents_reuse() {
+    let changes = [
+        "true",
+        "echo b > etc/motd",
+        "chmod +x etc/motd",
+        "mv etc/motd etc/issue",
+        "mv etc/motd motd",
+        "touch etc/empty",
+        "mkdir etc/empty",
+        "ln -sf etc/issue link",
+        "rm link",
+        // An exception may bring back any ignored file.
+        "echo '!.git/index' >> .dockerignore",
+        "echo '!.git/index' >> .dockerignore; echo b > .git/index",
+        // buildah prefers this file.
+        "touch .containerignore",
+        "touch .containerignore; echo b > .git/index",
+    ];
+    let hashes = std::collections::BTreeSet::from(changes.map(sources_with_context));
+    assert_eq!(hashes.len(), changes.len());
+}
+
+/// An importer writes the context anew for each build, and the kubelet does so with a ConfigMap.
+#[test]
+fn rewritten_context_permits_reuse() {
+    let unchanged = sources_with_context("true");
+    for script in [
+        "touch -d 2001-01-01 etc etc/motd",
+        "echo b > .git/index; touch .git/FETCH_HEAD",
+        "mkdir ..2026; mv etc link .dockerignore ..2026; ln -s ..2026 ..data; ln -s ..data/etc etc",
+    ] {
+        assert_eq!(sources_with_context(script), unchanged, "{script}");
+    }
+}
+
 #[test]
 fn inline_dockerfile_without_values_is_literal() {
     // Kairos renders these on each machine.

@@ -1,0 +1,87 @@
+//! Hashes a build context, so that a build can tell whether it has changed.
+//!
+//! An importer writes the context anew for each build. The hash therefore leaves out the times of
+//! the files, as the cache of Docker does. It also leaves out what `.dockerignore` excludes by
+//! name, because `.git` differs after each clone of the same commit. Files that only a wildcard
+//! excludes are hashed: that may cause a needless build, but never hides a change.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use sha2::{Digest as _, Sha256};
+
+use super::fs::{entries, file};
+use super::report::hex;
+use super::root::capabilities;
+
+/// buildah reads the first of these files that the context has.
+const IGNORE_FILES: [&str; 2] = [".containerignore", ".dockerignore"];
+
+/// Returns a hash of the names, types, owners, permissions and contents of the files in a context.
+/// Symlinks are not followed.
+pub(super) fn hash(context: &Path) -> Result<String> {
+    let ignored = ignored_paths(context);
+    let mut hasher = Sha256::new();
+    let mut pending = sorted_paths(context)?;
+    while let Some(path) = pending.pop() {
+        let name = path.strip_prefix(context)?;
+        // The ignore file itself counts, because it decides what COPY gets.
+        let is_ignore_file = IGNORE_FILES.iter().any(|known| name == Path::new(known));
+        if !is_ignore_file && ignored.iter().any(|ignored| ignored == name) {
+            continue;
+        }
+        let metadata = file("read", &path, path.symlink_metadata())?;
+        let mut data = Sha256::new();
+        if metadata.is_dir() {
+            pending.extend(sorted_paths(&path)?);
+        } else if metadata.is_symlink() {
+            data.update(
+                file("read", &path, path.read_link())?
+                    .as_os_str()
+                    .as_bytes(),
+            );
+        } else if metadata.is_file() {
+            let copied = File::open(&path).and_then(|mut open| io::copy(&mut open, &mut data));
+            file("read", &path, copied)?;
+        }
+        // Each part has a fixed length, so that two contexts cannot give the same bytes.
+        hasher.update(Sha256::digest(name.as_os_str().as_bytes()));
+        for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
+            hasher.update(number.to_be_bytes());
+        }
+        hasher.update(Sha256::digest(capabilities(&path).unwrap_or_default()));
+        hasher.update(data.finalize());
+    }
+    Ok(hex(&hasher.finalize()))
+}
+
+fn sorted_paths(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths: Vec<PathBuf> = entries(directory)?
+        .into_iter()
+        .map(|(_, path)| path)
+        .collect();
+    paths.sort();
+    Ok(paths)
+}
+
+/// Returns the paths that the ignore file certainly excludes. There are none if it has an
+/// exception, which starts with `!` and may bring back a file below any of them.
+fn ignored_paths(context: &Path) -> Vec<PathBuf> {
+    let text = IGNORE_FILES
+        .iter()
+        .map(|name| context.join(name))
+        .find(|path| path.is_file())
+        .and_then(|path| fs::read_to_string(path).ok())
+        .unwrap_or_default();
+    if text.contains('!') {
+        return Vec::new();
+    }
+    text.lines()
+        .filter(|line| !line.starts_with('#') && !line.contains(['*', '?', '[', '\\']))
+        .map(|line| PathBuf::from(line.trim_matches('/')))
+        .collect()
+}
